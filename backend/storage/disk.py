@@ -8,8 +8,10 @@ Knows no format. Whatever the operating system refuses becomes `DiskFailed` with
 """
 
 import contextlib
+import errno
 import fcntl
 import os
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, Protocol, final
@@ -22,7 +24,20 @@ TEMPORARY: Final = ".tmp"
 _OWNER_ONLY: Final = 0o600
 """The log holds credentials."""
 
-_sync_data = getattr(os, "fdatasync", os.fsync)
+if sys.platform == "darwin":
+
+    def _sync_all(descriptor: int) -> None:
+        """The fsync of macOS leaves the data in the drive's cache, where a power loss takes it."""
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):
+                raise
+            os.fsync(descriptor)  # All that a network file system offers.
+
+    _sync_data = _sync_all
+else:
+    _sync_all, _sync_data = os.fsync, os.fdatasync
 
 
 class File(Protocol):
@@ -237,7 +252,7 @@ class DirectoryLock:
 def _sync_folder(folder: Path) -> None:
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(descriptor)
+        _sync_all(descriptor)
     finally:
         os.close(descriptor)
 

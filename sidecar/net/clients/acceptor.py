@@ -161,9 +161,9 @@ class Acceptor:
             connection.close()
 
     async def _handshake(self, connection: socket.socket, peer: str, factory: Factory) -> None:
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         done = False
         try:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await asyncio.get_running_loop().connect_accepted_socket(
                 factory,
                 connection,

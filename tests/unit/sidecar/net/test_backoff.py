@@ -1,6 +1,7 @@
 """Closes are delayed the longer the more often a broker has failed, and connections use TCP keepalive."""
 
 import socket
+import sys
 
 import pytest
 
@@ -35,4 +36,5 @@ def test_accepted_connections_inherit_tcp_keepalive() -> None:
             accepted, _ = listening.accept()
             with accepted:
                 assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) == 1
-                assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 60
+                idle = socket.TCP_KEEPALIVE if sys.platform == "darwin" else socket.TCP_KEEPIDLE
+                assert accepted.getsockopt(socket.IPPROTO_TCP, idle) == 60
