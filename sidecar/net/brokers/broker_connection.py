@@ -14,6 +14,7 @@ import logging
 import random
 import ssl
 from collections.abc import Callable, Mapping
+from importlib import metadata as packages
 from types import MappingProxyType
 from typing import Any, Final, cast
 
@@ -40,7 +41,7 @@ from tidegate.sidecar.net.credentials.sasl import Login, LoginFailed, login
 log = logging.getLogger("tidegate.connection")
 
 CLIENT_ID: Final = "tidegate"
-SOFTWARE: Final = {"client_software_name": "tidegate", "client_software_version": "0.1.0"}
+SOFTWARE: Final = {"client_software_name": "tidegate", "client_software_version": packages.version("tidegate")}
 NO_TOPICS: Final[Mapping[str, Any]] = MappingProxyType({"topics": [], "allow_auto_topic_creation": False})
 """The body of a Metadata request that needs no privilege and creates no topic."""
 API_VERSIONS_VERSION: Final = 3

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -127,4 +128,4 @@ def test_changes_needs_no_extra() -> None:
 
 def test_version() -> None:
     result = run(SCRIPT, "--version")
-    assert (result.returncode, result.stdout) == (0, "tidegate 0.1.0\n")
+    assert (result.returncode, result.stdout) == (0, f"tidegate {version('tidegate')}\n")

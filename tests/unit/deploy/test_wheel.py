@@ -43,7 +43,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_wheel_contains_one_package(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         names = archive.namelist()
-    assert {name.partition("/")[0] for name in names} == {"tidegate", "tidegate-0.1.0.dist-info"}
+    assert {name.partition("/")[0] for name in names} == {"tidegate", f"tidegate-{wheel.name.split('-')[1]}.dist-info"}
     assert {"tidegate/py.typed", "tidegate/sidecar/app.py", "tidegate/codec/frames.py"} <= set(names)
     assert {f"tidegate/sidecar/net/admin/page/page.{kind}" for kind in ("html", "css", "js")} <= set(names)
 
