@@ -14,7 +14,7 @@ import uvloop
 
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar import descriptors, logs, memory
+from tidegate.sidecar import descriptors, logs, memory, systemd
 from tidegate.sidecar.app import App, StartError
 
 log = logging.getLogger("tidegate.app")
@@ -31,14 +31,22 @@ async def serve(config: SidecarConfig, on_ready: Callable[[str], None], source: 
         StartError: a configured port cannot be bound.
         config.faults.ConfigError: a configured file cannot be used.
     """
-    app = App(config, on_ready, source)
+
+    def ready(line: str) -> None:
+        without_kafka.cancel()
+        on_ready(line)
+        systemd.notify_started(line)
+
+    app = App(config, ready, source)
     loop = asyncio.get_running_loop()
+    without_kafka = loop.call_later(systemd.START_TIMEOUT_S, systemd.notify_started, "waiting for Kafka")
     signals = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
     for signum in signals:
         loop.add_signal_handler(signum, app.reload if signum == signal.SIGHUP else app.stop)
     try:
         await app.run()
     finally:
+        without_kafka.cancel()
         for signum in signals:
             loop.remove_signal_handler(signum)
 
