@@ -12,8 +12,7 @@ spec:
     - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
       ports: [{port: 9464}]
   egress:
-    - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kafka}}}]
-      ports:
+    - ports:
         - port: 9092
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
       ports: [{port: 53, protocol: UDP}, {port: 53}]
@@ -46,7 +45,8 @@ spec:
     matchLabels: {app.kubernetes.io/instance: application}
   template:
     metadata:
-      labels: {app.kubernetes.io/instance: application}
+      labels:
+        app.kubernetes.io/instance: application
     spec:
       automountServiceAccountToken: false
       # The application's own time, then the sidecar's drain.
@@ -61,12 +61,12 @@ spec:
             - {name: tidegate-admin, containerPort: 9464}
           # With Kubernetes' default of one second, a busy node would restart the sidecar.
           startupProbe:
-            httpGet: {path: /readyz, port: tidegate-admin}
+            httpGet: {path: /livez, port: tidegate-admin}
             timeoutSeconds: 5
             periodSeconds: 1
             failureThreshold: 120
           readinessProbe:
-            httpGet: {path: /readyz, port: tidegate-admin}
+            httpGet: {path: /livez, port: tidegate-admin}
             timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: tidegate-admin}

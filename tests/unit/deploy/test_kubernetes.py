@@ -87,8 +87,45 @@ def test_another_chart_includes_only_the_sidecar(tmp_path: Path) -> None:
     assert found["Pod"]["spec"]["volumes"][0]["configMap"]["name"] == found["ConfigMap"]["metadata"]["name"]
 
 
+def test_by_default_the_pod_starts_and_serves_without_kafka():
+    (sidecar,) = pod(manifests())["initContainers"]
+    assert {sidecar[name]["httpGet"]["path"] for name in ("startupProbe", "readinessProbe")} == {"/livez"}
+
+
+def test_secrets_and_environment_reach_only_the_sidecar():
+    values = (
+        'env=[{"name":"AWS_REGION","value":"eu-west-1"}],envFrom=[{"secretRef":{"name":"login"}}],'
+        'serviceAccount={"create":true,"annotations":{"role":"orders"}},podLabels={"identity":"true"},podMonitor=false'
+    )
+    found = manifests(helm("template", "orders", "chart", "-f", "strimzi.yaml", "--set-json", values))
+    (sidecar,) = pod(found)["initContainers"]
+    assert sidecar["env"] == [{"name": "AWS_REGION", "value": "eu-west-1"}]
+    assert sidecar["envFrom"] == [{"secretRef": {"name": "login"}}]
+    assert pod(found)["containers"] == pod(manifests())["containers"]
+    account = {"name": pod(found)["serviceAccountName"], "annotations": {"role": "orders"}}
+    assert found["ServiceAccount"]["metadata"] == account
+    assert found["Deployment"]["spec"]["template"]["metadata"]["labels"]["identity"] == "true"
+    for manifest in found.values():
+        pytest.importorskip("kubernetes_validate").validate(manifest, VERSIONS[-1], strict=True)
+
+
+@pytest.mark.parametrize(("servers", "ports"), [('"a:9093, SSL://b:9093,c,"', [9093, 9092, 9096]), ("null", [9096])])
+def test_network_policy_can_be_narrowed(servers, ports):
+    policy = 'networkPolicy={"kafkaNamespace":"kafka","kafkaCidrs":["192.0.2.0/24"],"kafkaPorts":[9096]}'
+    found = manifests(
+        helm("template", "a", "chart", "--set-json", f"{policy},config.cluster.bootstrap_servers={servers}")
+    )
+    assert found["NetworkPolicy"]["spec"]["egress"][0] == {
+        "ports": [{"port": port} for port in ports],
+        "to": [
+            {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kafka"}}},
+            {"ipBlock": {"cidr": "192.0.2.0/24"}},
+        ],
+    }
+
+
 def test_pod_probes_the_admin_listener() -> None:
-    found = manifests()
+    found = manifests(helm("template", "orders", "chart", "--set", "requireKafka=true"))
     config = configured(found)
     (sidecar,), (application,) = pod(found)["initContainers"], pod(found)["containers"]
     probes = {name: sidecar[name]["httpGet"] for name in ("startupProbe", "readinessProbe", "livenessProbe")}
@@ -130,9 +167,7 @@ def test_network_policy_allows_brokers_and_metrics() -> None:
     (metrics,), (brokers, _) = policy["ingress"], policy["egress"]
     assert metrics["ports"] == [{"port": config.admin.bind.port}]
     (bootstrap,) = config.cluster.bootstrap_servers
-    assert brokers["ports"] == [{"port": bootstrap.port}]
-    (namespace,) = brokers["to"]
-    assert namespace["namespaceSelector"]["matchLabels"]["kubernetes.io/metadata.name"] == bootstrap.host.split(".")[1]
+    assert brokers == {"ports": [{"port": bootstrap.port}]}, "brokers may be outside Kubernetes"
 
 
 def test_termination_grace_period_covers_the_drain() -> None:

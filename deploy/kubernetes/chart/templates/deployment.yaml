@@ -9,9 +9,13 @@ spec:
     matchLabels: {{ include "tidegate.labels" . }}
   template:
     metadata:
-      labels: {{ include "tidegate.labels" . }}
+      labels:
+        {{- merge (include "tidegate.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
     spec:
-      automountServiceAccountToken: false
+      {{- if or .Values.serviceAccount.name .Values.serviceAccount.create }}
+      serviceAccountName: {{ .Values.serviceAccount.name | default .Release.Name }}
+      {{- end }}
+      automountServiceAccountToken: {{ .Values.serviceAccount.automountToken }}
       # The application's own time, then the sidecar's drain.
       terminationGracePeriodSeconds: {{ add 35 (div .Values.config.limits.drain_timeout_ms 1000) }}
       initContainers:

@@ -15,11 +15,17 @@ spec:
     {{- toYaml . | nindent 4 }}
     {{- end }}
   egress:
-    - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ .kafkaNamespace }}}}}]
-      ports:
-        {{- range $server := $.Values.config.cluster.bootstrap_servers }}
-        - port: {{ $server | splitList ":" | last }}
+    - ports:
+        {{- include "tidegate.kafkaPorts" $ | trim | nindent 8 }}
+      {{- if or .kafkaNamespace .kafkaCidrs }}
+      to:
+        {{- with .kafkaNamespace }}
+        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ . }}}}
         {{- end }}
+        {{- range .kafkaCidrs }}
+        - ipBlock: {cidr: {{ quote . }}}
+        {{- end }}
+      {{- end }}
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
       ports: [{port: 53, protocol: UDP}, {port: 53}]
     {{- with .egress }}

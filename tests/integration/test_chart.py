@@ -1,0 +1,44 @@
+"""The sidecar serves a secured cluster with the arguments and files that the chart gives its container."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.integration.test_tls import round_trip
+from tests.support.kafka.ports import HOST, free_ports
+from tests.unit.deploy.test_kubernetes import FOLDER, helm, manifests, pod
+
+
+@pytest.mark.kafka
+def test_values_for_strimzi_serve_a_cluster_with_mutual_tls(kafka, tmp_path, topic_name):
+    user = kafka.authority.sign("tidegate")
+    secrets = {
+        "my-cluster-cluster-ca-cert": {"ca.crt": kafka.authority.ca_file},
+        "orders": {"user.crt": user.cert_file, "user.key": user.key_file},
+    }
+    port, admin, *nodes = free_ports(5)
+    here = (
+        f"config.cluster.bootstrap_servers={{{kafka.tls_bootstrap}}},config.admin.bind={HOST}:{admin},"
+        f"config.listeners[0].bind={HOST}:{port},config.listeners[0].node_ports={nodes[0]}-{nodes[-1]}"
+    )
+    rendered = helm("template", "orders", "chart", "-f", str(FOLDER / "strimzi.yaml"), "--set", here)
+    (mount,) = pod(manifests(rendered))["initContainers"][0]["volumeMounts"]
+    found = manifests(rendered.replace(mount["mountPath"], str(tmp_path)))
+    (container,), (volume,) = pod(found)["initContainers"], pod(found)["volumes"]
+    assert volume["name"] == mount["name"]
+    configuration, *mounted = volume["projected"]["sources"]
+    assert configuration["configMap"]["name"] == found["ConfigMap"]["metadata"]["name"]
+    for name, text in found["ConfigMap"]["data"].items():
+        (tmp_path / name).write_text(text)
+    for secret in (source["secret"] for source in mounted):
+        for item in secret["items"]:
+            (tmp_path / item["path"]).symlink_to(secrets[secret["name"]][item["key"]])
+
+    command = [sys.executable, "-m", "tidegate", *container["args"]]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as sidecar:
+        try:
+            assert any(line.startswith("tidegate ready") for line in sidecar.stderr)
+            round_trip(f"{HOST}:{port}", {}, topic_name)
+        finally:
+            sidecar.kill()
