@@ -30,6 +30,8 @@ _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("listeners", 0, "advertised_host"): "--listen",
     ("listeners", 0, "node_ports"): "--node-ports",
     ("admin", "bind"): "--admin",
+    ("consistency", "level"): "--level",
+    ("consistency", "write_barrier"): "--write-barrier",
 }
 
 
@@ -123,6 +125,8 @@ def from_arguments(
     node_ports: str | None = None,
     admin: str | None = None,
     command_config: str | Path | None = None,
+    level: str | None = None,
+    write_barrier: str | None = None,
 ) -> SidecarConfig:
     """Return the configuration for the options of `tidegate run --bootstrap ...`; None selects the default.
 
@@ -132,6 +136,8 @@ def from_arguments(
         node_ports: `FIRST-LAST`.
         admin: `HOST:PORT`.
         command_config: a file as `load_security` reads it.
+        level: `consistency.level`.
+        write_barrier: `consistency.write_barrier`.
 
     Raises:
         ConfigError: with all faults; those of arguments have the name of their option, such as `--listen`.
@@ -150,6 +156,8 @@ def from_arguments(
     tree: dict[str, Any] = {"cluster": cluster, "listeners": [listener]}
     if admin is not None:
         tree["admin"] = {"bind": admin}
+    consistency = {"level": level, "write_barrier": write_barrier}
+    tree["consistency"] = {key: value for key, value in consistency.items() if value is not None}
     config, violations = validate(SidecarConfig, tree)
     faults = [*(_option_fault(at, reason) for at, reason in violations), *faults]
     if faults or config is None:

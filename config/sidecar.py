@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Annotated, Literal, TypeAlias
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, model_validator
 
 from tidegate.config import rules
 from tidegate.config.cipher_suites import CipherSuite
@@ -168,10 +168,17 @@ class Consistency(Section):
     """After `wait_timeout_ms`: an error, the response of the most recent broker or of any, or a closed connection."""
     stall_limit_ms: Annotated[int, Whole(1, 300_000)] | None = 100
     """Maximum time that other requests, such as produce and fetch, wait behind a held one; null for no limit."""
-    write_barrier: WriteBarrier = "none"
-    """The response to a metadata write waits until all brokers show it (`visible`) or it is in effect (`effective`)."""
+    write_barrier: WriteBarrier = "effective"
+    """Metadata writes wait until brokers show them, or act on them; the default at level `eventual` is `none`."""
     expose_state: Flag = False
     """Whether ConsistencyState stays in responses to clients."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _eventual_holds_nothing(cls, keys: object) -> object:
+        if isinstance(keys, dict) and keys.get("level") == "eventual":
+            return {"write_barrier": "none", **keys}
+        return keys
 
 
 class Limits(Section):

@@ -42,6 +42,9 @@ class Factory:
         security: how a sidecar of the factory's own logs in to the brokers: the section `cluster.security` in
             docs/configuration.md, with `password`, `token` and `key_password` in the place of files. The clients log in
             themselves, with their own options.
+        level: `consistency.level` of a sidecar of the factory's own; by default `session`.
+        write_barrier: its `consistency.write_barrier`; by default `effective`: when a call that changes metadata
+            returns, the change can be used.
 
     Attributes:
         bootstrap: the address for clients that it does not make, such as a `SerializingProducer`: their
@@ -61,14 +64,25 @@ class Factory:
         sidecar: str | None = None,
         sidecar_token: str | None = None,
         security: Mapping[str, Any] | None = None,
+        level: Literal["session", "linearizable"] | None = None,
+        write_barrier: Literal["none", "visible", "effective"] | None = None,
     ) -> None:
         if (bootstrap is None) == (sidecar is None):
             raise ValueError("pass either bootstrap, the brokers, or sidecar, the admin address of a sidecar")
+        arguments: dict[str, str | None] = {"level": level, "write_barrier": write_barrier}
+        consistency = {key: value for key, value in arguments.items() if value is not None}
+        if consistency and (sidecar is not None or not store.gates):
+            raise ValueError(
+                f"{next(iter(consistency))} is for a sidecar that the factory starts: "
+                "a running one has its own configuration, and an empty store has no sidecar"
+            )
+        if consistency.get("level") == "eventual":
+            raise ValueError("at level eventual, clients ignore their store: pass ConsistencyContextStore.empty()")
         with ExitStack() as resources:
             if bootstrap is not None:
                 self.bootstrap = bootstrap if isinstance(bootstrap, str) else ",".join(bootstrap)
                 if store.gates:
-                    child = ChildSidecar(self.bootstrap, security)
+                    child = ChildSidecar(self.bootstrap, security, consistency)
                     resources.callback(child.close)
                     self.bootstrap, sidecar = child.bootstrap, child.admin
             if sidecar is not None:

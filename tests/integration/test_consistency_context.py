@@ -22,7 +22,10 @@ def test_only_with_the_context_another_application_is_never_stale(
     kafka: KafkaCluster, sidecar: SidecarProcess, topic_name: str, library: Library
 ) -> None:
     store = ConsistencyContextStore()
-    with Reader(f"http://{sidecar.admin}", library) as reader, Factory(store, kafka.bootstrap) as factory:
+    with (
+        Reader(f"http://{sidecar.admin}", library) as reader,
+        Factory(store, kafka.bootstrap, write_barrier="none") as factory,
+    ):
         kafka.lag_everywhere(None)
         create_topic(factory, library, topic_name)
         text = str(store.read())

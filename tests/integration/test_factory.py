@@ -53,7 +53,7 @@ def cluster(running: BackendThread) -> BackendThread:
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_what_one_client_creates_the_next_one_sees(cluster: BackendThread, library: Library) -> None:
     store = ConsistencyContextStore()
-    with Factory(store, cluster.bootstrap) as factory:
+    with Factory(store, cluster.bootstrap, write_barrier="none") as factory:
         before = store.read()
         assert before is not None
         create_topic(factory, library, f"of-{library}")
@@ -64,9 +64,40 @@ def test_what_one_client_creates_the_next_one_sees(cluster: BackendThread, libra
     assert store.read() >= after  # type: ignore[operator]  # it is not taken back
 
 
+def test_by_default_a_change_has_reached_the_brokers_when_the_call_returns(cluster):
+    with Factory(ConsistencyContextStore(), cluster.bootstrap) as factory:
+        create_topic(factory, "confluent-kafka", "everywhere")
+        cluster.lag(FOR_EVER_MS)
+    with Factory(ConsistencyContextStore.empty(), cluster.bootstrap) as direct:
+        assert "everywhere" in topics(direct, "confluent-kafka")
+
+
+def test_level_linearizable_sees_what_others_have_written(cluster):
+    with (
+        Factory(ConsistencyContextStore(), cluster.bootstrap, level="linearizable") as factory,
+        Factory(ConsistencyContextStore.empty(), cluster.bootstrap) as direct,
+    ):
+        topics(factory, "confluent-kafka")
+        create_topic(direct, "confluent-kafka", "outside")
+        assert "outside" in topics(factory, "confluent-kafka")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"bootstrap": "127.0.0.1:9", "write_barrier": "all"}, "write_barrier: must be none, visible or effective"),
+        ({"bootstrap": "127.0.0.1:9", "level": "eventual"}, "clients ignore their store"),
+        ({"sidecar": "127.0.0.1:9", "level": "session"}, "level is for a sidecar that the factory starts"),
+    ],
+)
+def test_level_and_barrier_that_cannot_apply_are_refused(arguments, message):
+    with pytest.raises(ValueError, match=message):
+        Factory(ConsistencyContextStore(), **arguments)
+
+
 def test_factories_with_two_sidecars_are_level_once_their_store_is_read(cluster: BackendThread) -> None:
     store = ConsistencyContextStore()
-    with Factory(store, cluster.bootstrap) as one, Factory(store, [cluster.bootstrap]) as other:
+    with Factory(store, cluster.bootstrap, write_barrier="none") as one, Factory(store, [cluster.bootstrap]) as other:
         create_topic(one, "confluent-kafka", "level")
         store.read()
         assert "level" in topics(other, "confluent-kafka")
@@ -106,7 +137,10 @@ def test_a_store_of_another_cluster_is_refused(cluster: BackendThread) -> None:
 
 def test_another_process_sees_what_it_is_told(cluster: BackendThread) -> None:
     store = ConsistencyContextStore()
-    with Reader(cluster.bootstrap, "confluent-kafka") as reader, Factory(store, cluster.bootstrap) as factory:
+    with (
+        Reader(cluster.bootstrap, "confluent-kafka") as reader,
+        Factory(store, cluster.bootstrap, write_barrier="none") as factory,
+    ):
         # The first read of a session waits for all that was committed before.
         topics(factory, "confluent-kafka")
         cluster.lag(FOR_EVER_MS)

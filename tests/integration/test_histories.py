@@ -20,7 +20,7 @@ from tests.support.histories.faults import FAULTS
 from tests.support.histories.judge import Guarantee, Operation, stale_reads
 from tests.support.histories.run import Report, run_history
 from tests.support.kafka import KafkaCluster
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.support.steady_work import GO, build_others
 
 pytestmark = pytest.mark.kafka
@@ -39,9 +39,9 @@ READS: Final = 1_000_000 if os.environ.get("TIDEGATE_NIGHTLY") else 1
 @pytest.fixture
 def groups(kafka: KafkaCluster) -> Iterator[list[Group]]:
     """Two clients past the sidecar, and three through a sidecar of each level, otherwise with its defaults."""
-    levels = {"consistency": {"level": "linearizable"}}
+    levels = {"consistency": {**NO_BARRIER, "level": "linearizable"}}
     with (
-        SidecarProcess(kafka.bootstrap, patient=False) as session,
+        SidecarProcess(kafka.bootstrap, patient=False, settings={"consistency": NO_BARRIER}) as session,
         SidecarProcess(kafka.bootstrap, patient=False, settings=levels) as linearizable,
     ):
         yield [

@@ -29,6 +29,8 @@ NODE_PORTS: Final = 8
 """The number of node ports: more than any cluster of the tests has brokers."""
 PATIENT: Final[Mapping[str, Any]] = {"wait_timeout_ms": 20_000}
 """Reads wait long, so that tests of other things do not fail on a busy machine."""
+NO_BARRIER: Final[Mapping[str, Any]] = {"write_barrier": "none"}
+"""Behind a write barrier every broker has the write, so a test of routing or holding could not fail."""
 
 _READY: Final = re.compile(
     r"^tidegate ready: bootstrap (?P<bootstrap>\S+), nodes (?P<nodes>[^,]*), admin (?P<admin>\S+)$"
@@ -67,7 +69,7 @@ class SidecarProcess:
                 `{"consistency": {"level": "eventual"}}` changes one key, a list replaces the whole list.
             listener: keys of its only listener besides name and ports.
             wait: return only when it is ready.
-            patient: use `PATIENT` where `settings` has no value; otherwise the defaults of the product.
+            patient: use `PATIENT` and `NO_BARRIER` where `settings` has no value; otherwise the product's defaults.
             python_options: of the interpreter.
 
         Raises:
@@ -87,7 +89,7 @@ class SidecarProcess:
                 }
             ],
             "admin": {"bind": str(self.admin)},
-            "consistency": PATIENT if patient else {},
+            "consistency": {**PATIENT, **NO_BARRIER} if patient else {},
         }
         self._scratch = tempfile.TemporaryDirectory(prefix="tidegate-sidecar-")
         file = Path(self._scratch.name) / "sidecar.yaml"

@@ -32,6 +32,7 @@ class ChildSidecar:
         bootstrap: the brokers, `HOST:PORT`, separated by commas.
         security: how the sidecar logs in to them: the section `cluster.security` of its configuration, where
             `password`, `token` and `key_password` can take the place of the files with these secrets.
+        consistency: the section `consistency` of its configuration.
 
     Attributes:
         bootstrap: the address for clients.
@@ -42,9 +43,12 @@ class ChildSidecar:
         ConnectionError: no broker responds, or none as it should.
     """
 
-    def __init__(self, bootstrap: str, security: Mapping[str, Any] | None = None) -> None:
+    def __init__(
+        self, bootstrap: str, security: Mapping[str, Any] | None = None, consistency: Mapping[str, Any] | None = None
+    ) -> None:
         cluster = {"bootstrap_servers": bootstrap, "security": dict(security or {})}
-        self._settings = {"parent": os.getpid(), "cluster": cluster, "timeout_s": START_TIMEOUT_S, "first_port": None}
+        sections = {"cluster": cluster, "consistency": dict(consistency or {})}
+        self._settings = {"parent": os.getpid(), "sections": sections, "timeout_s": START_TIMEOUT_S, "first_port": None}
         self._closed = threading.Event()
         self._changing = threading.Lock()
         self._process = self._spawn()

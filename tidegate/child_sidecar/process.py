@@ -38,8 +38,8 @@ def main() -> None:
     threading.Thread(target=_end_with, args=(settings["parent"],), daemon=True).start()
     logs.configure("warning", "text", sys.stderr)
     try:
-        _keep_in_memory(settings["cluster"]["security"])
-        uvloop.run(_run(settings["cluster"], settings["timeout_s"], settings["first_port"]))
+        _keep_in_memory(settings["sections"]["cluster"]["security"])
+        uvloop.run(_run(settings["sections"], settings["timeout_s"], settings["first_port"]))
     except ConfigError as error:
         _report(error=str(error), is_invalid=True)
 
@@ -68,11 +68,11 @@ def _keep_in_memory(settings: dict[str, Any]) -> None:
                 raise ConfigError([Fault(name=key, reason=f"needs Linux with {MEMORY}; use {key}_file")]) from error
 
 
-async def _run(cluster: dict[str, Any], timeout_s: float, first_port: int | None) -> None:
+async def _run(sections: dict[str, Any], timeout_s: float, first_port: int | None) -> None:
     for _ in range(TRIES):
         ports = free_ports(PORTS) if first_port is None else range(first_port, first_port + PORTS)
         try:
-            await _serve(_config(cluster, ports), timeout_s)
+            await _serve(_config(sections, ports), timeout_s)
         except StartError as error:
             # Another process took a port between the check and its use.
             fault = str(error)
@@ -95,10 +95,10 @@ async def _serve(config: SidecarConfig, timeout_s: float) -> None:
     await running
 
 
-def _config(cluster: dict[str, Any], ports: range) -> SidecarConfig:
+def _config(sections: dict[str, Any], ports: range) -> SidecarConfig:
     bootstrap, admin, *nodes = ports
     listener = {"bind": f"{LOOPBACK}:{bootstrap}", "node_ports": f"{nodes[0]}-{nodes[-1]}"}
-    tree: dict[str, Any] = {"cluster": cluster, "listeners": [listener], "admin": {"bind": f"{LOOPBACK}:{admin}"}}
+    tree: dict[str, Any] = {**sections, "listeners": [listener], "admin": {"bind": f"{LOOPBACK}:{admin}"}}
     config, violations = validate(SidecarConfig, tree)
     if config is None:
         raise ConfigError([Fault(name=dotted(at), reason=reason) for at, reason in violations])

@@ -16,6 +16,12 @@ from tidegate.config.load import from_arguments, load_sidecar
 @click.option("--listen", metavar="HOST:PORT", help="Address for clients.  [default: 127.0.0.1:19092]")
 @click.option("--node-ports", metavar="FIRST-LAST", help="One port for each broker.  [default: 19101-19199]")
 @click.option("--admin", metavar="HOST:PORT", help="Address for metrics and health.  [default: 127.0.0.1:9464]")
+@click.option("--level", metavar="LEVEL", help="Of reads: eventual, session or linearizable.  [default: session]")
+@click.option(
+    "--write-barrier",
+    metavar="BARRIER",
+    help="What metadata writes wait for: none, visible or effective.  [default: effective; none at level eventual]",
+)
 @command_config_option
 @click.pass_context
 def run(
@@ -25,6 +31,8 @@ def run(
     listen: str | None,
     node_ports: str | None,
     admin: str | None,
+    level: str | None,
+    write_barrier: str | None,
     command_config: str | None,
 ) -> None:
     """Run the sidecar in front of a Kafka cluster.
@@ -44,6 +52,8 @@ def run(
         "--listen": listen,
         "--node-ports": node_ports,
         "--admin": admin,
+        "--level": level,
+        "--write-barrier": write_barrier,
         "--command-config": command_config,
     }
     if config_file is not None:
@@ -52,7 +62,13 @@ def run(
         config = load_sidecar(config_file)
     elif bootstrap is not None:
         config = from_arguments(
-            bootstrap=bootstrap, listen=listen, node_ports=node_ports, admin=admin, command_config=command_config
+            bootstrap=bootstrap,
+            listen=listen,
+            node_ports=node_ports,
+            admin=admin,
+            command_config=command_config,
+            level=level,
+            write_barrier=write_barrier,
         )
     else:
         raise click.UsageError("specify the cluster: --config FILE or --bootstrap HOST:PORT")

@@ -39,11 +39,13 @@ def test_config_file_excludes_options(arguments: tuple[str, ...], message: str) 
 
 
 def test_errors_of_options_name_the_option() -> None:
-    result = run("--bootstrap", "kafka", "--node-ports", "9")
+    result = run("--bootstrap", "kafka", "--node-ports", "9", "--level", "all", "--write-barrier", "all")
     assert (result.exit_code, result.stdout) == (2, "")
     assert result.stderr.splitlines() == [
         "--bootstrap: must be HOST:PORT",
         "--node-ports: must be FIRST-LAST, for example 19101-19199",
+        "--level: must be eventual, session or linearizable",
+        "--write-barrier: must be none, visible or effective",
     ]
 
 

@@ -42,6 +42,7 @@ def test_only_reloadable_keys_are_applied() -> None:
         "cluster.bootstrap_servers",
         "consistency.level",
         "consistency.stall_limit_ms",
+        "consistency.write_barrier",
         "limits.connections",
         "logging.level",
         "admin.token_file",

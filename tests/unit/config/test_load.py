@@ -382,6 +382,23 @@ admin: {{bind: "127.0.0.1:9465"}}
     assert from_arguments(bootstrap="kafka:9092") == parse(CLUSTER)
 
 
+@pytest.mark.parametrize(
+    ("keys", "barrier"),
+    [
+        ({}, "effective"),
+        ({"level": "linearizable"}, "effective"),
+        ({"write_barrier": "none"}, "none"),
+        ({"write_barrier": "visible"}, "visible"),
+        ({"level": "eventual"}, "none"),
+        ({"level": "eventual", "write_barrier": "effective"}, "effective"),
+    ],
+)
+def test_write_barrier_follows_the_level_unless_it_is_set(keys, barrier):
+    config = parse(f"{CLUSTER}\nconsistency: {keys}")
+    assert config.consistency.write_barrier == barrier
+    assert from_arguments(bootstrap="kafka:9092", **keys) == config
+
+
 def test_clients_connect_to_the_bound_host_by_default() -> None:
     (listener,) = from_arguments(bootstrap="kafka:9092", listen="10.0.0.5:29092").listeners
     assert listener.advertised == HostPort("10.0.0.5", 29092)

@@ -146,7 +146,7 @@ class Harness:
         config = SidecarConfig.model_validate(
             {
                 "cluster": {"bootstrap_servers": ["broker-1:9092"]},
-                "consistency": {"wait_timeout_ms": WAIT_TIMEOUT_MS, "stall_limit_ms": None},
+                "consistency": {"wait_timeout_ms": WAIT_TIMEOUT_MS, "stall_limit_ms": None, "write_barrier": "none"},
             }
         )
         settings = DriverSettings(limits=limits, scope=scope, connect_timeout_ms=1000, expose_state=expose_state)
