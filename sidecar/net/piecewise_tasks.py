@@ -1,16 +1,27 @@
 """Runs long tasks in pieces, at most one piece per iteration of the event loop, so that other traffic is not delayed.
 
-RewrittenResponse a response of several megabytes takes far longer than a produce request may wait. The generators in
+Reading a response of several megabytes takes far longer than a produce request may wait. The generators in
 `codec.pausing` mark where a task can pause.
 """
 
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from typing import TypeVar
 
 from tidegate.codec.pausing import Pausing
+from tidegate.codec.returned import Returned
 
+T = TypeVar("T")
 _DONE = object()
+
+
+async def in_pieces(work: Pausing[T]) -> T:
+    """Returns the result of long work to a coroutine; the event loop runs at each pause."""
+    pieces = Returned(work)
+    for _ in pieces:
+        await asyncio.sleep(0)
+    return pieces.value
 
 
 class PiecewiseTasks:

@@ -29,7 +29,9 @@ from tidegate.codec.headers import (
     put_request_correlation_id,
     response_body_offset,
 )
-from tidegate.codec.registry import known_versions
+from tidegate.codec.pausing import PAUSE_BYTES
+from tidegate.codec.piecewise import read_piecewise
+from tidegate.codec.registry import known_versions, response_table
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.core.messages.versions import ApiVersions, read_api_versions
 from tidegate.sidecar.core.sessions.apis import api_name
@@ -37,6 +39,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, BrokerUnavai
 from tidegate.sidecar.net.brokers.host_addresses import open_connection
 from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls, resolved_address_of, tls_arguments
 from tidegate.sidecar.net.credentials.sasl import Login, LoginFailed, login
+from tidegate.sidecar.net.piecewise_tasks import in_pieces
 
 log = logging.getLogger("tidegate.connection")
 
@@ -179,6 +182,9 @@ class BrokerConnection(asyncio.Protocol):
     ) -> dict[str, Any]:
         """Sends a request and returns the decoded response; the caller sets the timeout.
 
+        Args:
+            bytes_max: for a response that may be long while clients are served; it is decoded in pieces.
+
         Raises:
             BrokerUnavailable: the connection was closed, or the response is malformed.
             LongResponse: the response has more than ``bytes_max``.
@@ -187,7 +193,10 @@ class BrokerConnection(asyncio.Protocol):
         if bytes_max is not None and len(payload) > bytes_max:
             raise LongResponse
         try:
-            return decode_response(api_key, api_version, payload, response_body_offset(payload, api_key, api_version))
+            start = response_body_offset(payload, api_key, api_version)
+            if len(payload) <= PAUSE_BYTES or bytes_max is None:
+                return decode_response(api_key, api_version, payload, start)
+            return (await in_pieces(read_piecewise(payload, start, response_table(api_key), api_version)))[0]
         except CodecError as error:
             raise self._malformed_response(error) from error
 

@@ -280,6 +280,17 @@ class Link:
             del self._last_used_s[identity]
             channel.close()
 
+    def channel(self, identity: Identity) -> BrokerConnection:
+        """Returns an identity's channel, for a request of the sidecar's own.
+
+        Raises:
+            BrokerUnavailable: it is not open.
+        """
+        if identity not in self._channels:
+            raise BrokerUnavailable("closed", "it is not connected")
+        self._last_used_s[identity] = asyncio.get_running_loop().time()
+        return self._channels[identity]
+
     def relay(self, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
         """Sends a routed read on an identity's channel."""
         if (channel := self._channels.get(identity)) is not None:

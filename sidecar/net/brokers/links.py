@@ -4,18 +4,17 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
-from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Seq
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
-from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.discovery import describe
 from tidegate.sidecar.net.brokers.link import Link
 from tidegate.sidecar.net.credentials.access import Access, Endpoint
 from tidegate.sidecar.net.driver import Driver
 
-_ANSWER_BYTES_MAX: Final = 16_384
-"""The longest response that `Links.call` decodes, which takes a few milliseconds: all clients wait meanwhile."""
+_ANSWER_BYTES_MAX: Final = 262_144
+"""The longest response that `Links.call` decodes: the Metadata of some thousand partitions."""
 
 
 class Links:
@@ -70,27 +69,32 @@ class Links:
 
     async def describe_cluster(self, node_id: NodeId) -> ClusterDescribed:
         """See `discovery.describe`."""
-        return await describe(self._probe_connection(node_id))
+        return await describe(self._link(node_id).probe_connection)
 
-    async def call(self, node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:
+    async def call(
+        self, node_id: NodeId, api_key: int, body: Mapping[str, Any], identity: Identity = OWN
+    ) -> dict[str, Any]:
         """Sends a request of the sidecar's own that a broker responds to at once, and returns the decoded response.
 
+        Args:
+            identity: who asks; that of a client uses its channel for routed reads.
+
         Raises:
-            BrokerUnavailable: the probe connection is not open or breaks, or supports none of our versions.
+            BrokerUnavailable: the connection is not open or breaks, or supports none of our versions.
             LongResponse: the response has more than `_ANSWER_BYTES_MAX`.
         """
-        return await self._probe_connection(node_id).call_newest(api_key, body, _ANSWER_BYTES_MAX)
+        link = self._link(node_id)
+        connection = link.probe_connection if identity == OWN else link.channel(identity)
+        return await connection.call_newest(api_key, body, _ANSWER_BYTES_MAX)
 
-    def _probe_connection(self, node_id: NodeId) -> BrokerConnection:
+    def _link(self, node_id: NodeId) -> Link:
         if (link := self._links.get(node_id)) is None:
             raise BrokerUnavailable("closed", "it is not known")
-        return link.probe_connection
+        return link
 
     async def known_credential(self, node_id: NodeId, mechanism: str, username: str) -> tuple[bytes, int] | None:
         """See `Link.known_credential`."""
-        if (link := self._links.get(node_id)) is None:
-            raise BrokerUnavailable("closed", "it is not known")
-        return await link.known_credential(mechanism, username)
+        return await self._link(node_id).known_credential(mechanism, username)
 
     def prove_effect(self, exchange: Exchange) -> None:
         """Reports `EffectProven` once brokers act upon a held write."""

@@ -208,7 +208,7 @@ async def test_broker_that_does_not_respond_is_asked_again(monkeypatch: pytest.M
 
 
 async def test_many_partitions_are_not_read_again_and_again(cluster: FakeCluster) -> None:
-    shows_topic(cluster, 1000)
+    shows_topic(cluster, 15_000)
     broker = cluster.brokers[1]
 
     def asked() -> int:
