@@ -3,7 +3,7 @@
 Only host and port change, never node ids. A port always means the same node, which ApiVersions v5 checks.
 """
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -17,14 +17,18 @@ class PortsExhausted(Exception):
 class NodePorts:
     """The node ports of one listener.
 
-    Node id n takes the first port + n - 1 if that is in range and unassigned, else the next unassigned one; ids in
-    ascending order. A node that leaves the cluster keeps its port for its return until no other port is left.
+    Node id n takes the first port + n - 1, modulo the length of the range. So its port does not depend on which other
+    nodes are there, and clients find it at the same one after a restart. If that is assigned, it takes a `spare` one. A
+    node that leaves the cluster keeps its port for its return until no other port is left.
 
     Args:
         first, last: the range, inclusive.
         advertised_host: the host that clients connect to.
         advertised_first: the first port that clients connect to, if ports are mapped; None: the same.
         remembered: assignments of an earlier run; those outside the range are ignored.
+
+    Attributes:
+        unbound: by node id, why its port could not be bound. It is not advertised: another cluster may be behind it.
     """
 
     def __init__(
@@ -37,6 +41,7 @@ class NodePorts:
         remembered: Mapping[NodeId, int] | None = None,
     ) -> None:
         self.advertised_host = advertised_host
+        self.unbound: dict[NodeId, str] = {}
         self._range = range(first, last + 1)
         self._shift = 0 if advertised_first is None else advertised_first - first
         self._ports = {node_id: port for node_id, port in (remembered or {}).items() if port in self._range}
@@ -55,6 +60,15 @@ class NodePorts:
             given[node_id] = self._ports[node_id] = self._free(node_id, present)
         return given
 
+    def spare(self) -> Iterator[int]:
+        """Yields the unassigned ports from the end of the range, where few nodes have their own."""
+        assigned = set(self._ports.values())
+        return (port for port in reversed(self._range) if port not in assigned)
+
+    def move(self, node_id: NodeId, port: int) -> None:
+        """Assigns a `spare` port to a node in the place of its present one."""
+        self._ports[node_id] = port
+
     def port(self, node_id: NodeId) -> int | None:
         """Returns the port that the sidecar listens on for this node; None if it has none."""
         return self._ports.get(node_id)
@@ -62,7 +76,7 @@ class NodePorts:
     def advertised(self, node_id: NodeId) -> tuple[str, int] | None:
         """Returns the host and port that clients connect to for this node; None if it has no port."""
         port = self._ports.get(node_id)
-        return None if port is None else (self.advertised_host, port + self._shift)
+        return None if port is None or node_id in self.unbound else (self.advertised_host, port + self._shift)
 
     @property
     def assigned(self) -> Mapping[NodeId, int]:
@@ -70,13 +84,11 @@ class NodePorts:
         return self._ports
 
     def _free(self, node_id: NodeId, present: Container[int]) -> int:
-        taken = set(self._ports.values())
-        preferred = self._range.start + node_id - 1
-        if preferred in self._range and preferred not in taken:
-            return preferred
-        for port in self._range:
-            if port not in taken:
-                return port
+        own = self._range[(node_id - 1) % len(self._range)]
+        if own not in self._ports.values():
+            return own
+        if (port := next(self.spare(), None)) is not None:
+            return port
         for assigned in self._ports:
             if assigned not in present:
                 return self._ports.pop(assigned)

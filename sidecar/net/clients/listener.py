@@ -1,12 +1,16 @@
 """A configured listener: a bootstrap port, and a port for each broker.
 
-A port is bound before any response to a client contains it.
+A port is bound before any response to a client contains it. If another process has the port of a broker at the start,
+that is a mistake in the configuration, and `sidecar.app` ends. Later, clients depend on the sidecar, so the broker gets
+another port.
 """
 
 import asyncio
 import logging
 import socket
 from collections.abc import Callable
+from contextlib import suppress
+from itertools import islice
 from typing import Final
 
 from tidegate.config.tls import TlsContext
@@ -24,6 +28,7 @@ from tidegate.sidecar.net.driver import Driver
 log = logging.getLogger("tidegate.listener")
 
 _BACKLOG = 1024
+_SPARE_PORTS_TRIED_MAX: Final = 100
 CLOSING_S: Final = 10.0
 """The time within which clients are closed whose certificates have to be verified again."""
 
@@ -70,7 +75,8 @@ class Listener:
         self._driver = driver
         self._on_assigned = on_assigned
         self._sockets: dict[NodeId | None, socket.socket] = {}
-        self.unbound: dict[NodeId, str] = {}
+        self._has_started = False
+        self.unbound = ports.unbound
         self.without_port: set[NodeId] = set()
         self.lends_identity = lends_identity
         self.allowed_clients = allowed_clients
@@ -110,17 +116,31 @@ class Listener:
         if fresh:
             self._close_reused()
             self._on_assigned()
-            self._driver.responses.ports_changed()
         port = self.ports.port(node_id)
         assert port is not None, "it was assigned above, or before"
         try:
             self._bind(node_id, port)
         except BindError as error:
-            text = f"listener {self.name}: broker {node_id} cannot be served: {error}"
-            self._driver.log_throttle.log(log, logging.ERROR, text)
-            self.unbound[node_id] = str(error)
-        else:
-            self.unbound.pop(node_id, None)
+            if not (self._has_started and self._bind_spare(node_id, error)):
+                text = f"listener {self.name}: broker {node_id} cannot be served: {error}"
+                self._driver.log_throttle.log(log, logging.ERROR, text)
+                self.unbound[node_id] = str(error)
+                self._driver.responses.ports_changed()
+                return
+        self.unbound.pop(node_id, None)
+        self._driver.responses.ports_changed()
+
+    def _bind_spare(self, node_id: NodeId, why: BindError) -> bool:
+        """Moves a broker to a port that can be bound; returns whether there is one."""
+        for port in islice(self.ports.spare(), _SPARE_PORTS_TRIED_MAX):
+            with suppress(BindError):
+                self._bind(node_id, port)
+                self.ports.move(node_id, port)
+                self._on_assigned()
+                text = "listener %s: broker %d has port %d instead: %s; give each sidecar its own node_ports"
+                log.warning(text, self.name, node_id, port, why)
+                return True
+        return False
 
     def reconfigure(self, context: TlsContext | None, allowed_clients: tuple[str, ...]) -> None:
         """Replaces the settings for new connections, and closes those whose certificate may not be accepted any more.
@@ -134,7 +154,11 @@ class Listener:
             asyncio.get_running_loop().call_later(number / len(refused) * CLOSING_S, client.drain, "tls")
 
     def retry(self) -> None:
-        """Serves the brokers again that have no port, or whose port was taken, unless they have left."""
+        """Serves the brokers again that have no port, or whose port was taken, unless they have left.
+
+        Called regularly once the start has succeeded.
+        """
+        self._has_started = True
         present = self._driver.core.cluster.addresses
         for node_id in [*self.unbound, *self.without_port]:
             if node_id in present:

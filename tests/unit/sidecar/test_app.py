@@ -111,10 +111,10 @@ async def test_a_taken_node_port_is_a_start_error() -> None:
 
 
 @pytest.mark.row("2.3")
-async def test_a_taken_node_port_makes_the_sidecar_unready() -> None:
+async def test_a_range_of_taken_ports_makes_the_sidecar_unready() -> None:
     async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()
-        with occupied(sidecar.first_port + 1):
+        with occupied(sidecar.first_port + 1), occupied(sidecar.first_port + 2), occupied(sidecar.first_port + 3):
             cluster.brokers[2] = FakeBroker(cluster, 2)
             await cluster.brokers[2].start()
             sidecar.app.discovery.refresh()

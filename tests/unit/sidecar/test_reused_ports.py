@@ -1,17 +1,19 @@
-"""Node ports of brokers that have left, when the range is full."""
+"""Node ports when brokers come and go: a port that clients are given leads to the broker that they are told."""
 
 import asyncio
 
 import pytest
 from kio.schema.metadata.v12 import MetadataResponse
 
+from tests.support.address import Address
 from tests.support.fake_broker import FakeBroker, FakeCluster
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.running import ALL_TOPICS
+from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.values import PortRange
 from tidegate.sidecar.core.cluster.ids import NodeId
 
 
@@ -65,3 +67,54 @@ async def test_a_broker_is_in_repeated_responses_once_it_has_a_port(monkeypatch:
             retry()
             later = await client.ask(ALL_TOPICS, MetadataResponse)
             assert {broker.node_id for broker in later.brokers} == {1, 3, 4, 5}
+
+
+async def metadata(address):
+    async with await RawConnection.open(address) as client:
+        return await client.ask(ALL_TOPICS, MetadataResponse)
+
+
+async def advertised(bootstrap):
+    return {broker.node_id: Address(broker.host, broker.port) for broker in (await metadata(bootstrap)).brokers}
+
+
+async def clusters_reached(bootstrap):
+    """Returns the id of the cluster that a client finds at the address of each broker."""
+    return {node_id: (await metadata(at)).cluster_id for node_id, at in (await advertised(bootstrap)).items()}
+
+
+@pytest.mark.parametrize(("taken", "served"), [(1, {1, 2}), (3, {1})], ids=["another is free", "none is free"])
+async def test_a_port_that_the_sidecar_of_another_cluster_has_is_not_advertised(taken, served):
+    async with (
+        FakeCluster(1, cluster_id="ours") as ours,
+        FakeCluster(taken, cluster_id="theirs") as theirs,
+        running(settings(ours.brokers[1].address)) as sidecar,
+    ):
+        await sidecar.ready()
+        config = settings(theirs.brokers[1].address)
+        overlapping = PortRange(sidecar.first_port + 1, sidecar.first_port + taken)
+        listener = config.listeners[0].model_copy(update={"node_ports": overlapping})
+        async with running(config.model_copy(update={"listeners": (listener,)})) as other:
+            await other.ready()
+            ours.brokers[2] = FakeBroker(ours, 2)
+            await ours.brokers[2].start()
+            directly = await clusters_reached(ours.brokers[1].address)
+            assert directly == {1: "ours", 2: "ours"}
+            assert await clusters_reached(sidecar.bootstrap) == dict.fromkeys(served, "ours")
+        await until(lambda: sidecar.app.readiness().ready)
+        assert await clusters_reached(sidecar.bootstrap) == directly
+
+
+async def test_brokers_keep_their_ports_after_a_restart_while_broker_0_is_away():
+    cluster = FakeCluster(2)
+    cluster.brokers[0] = FakeBroker(cluster, 0)
+    async with cluster:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            before = await advertised(sidecar.bootstrap)
+        away = cluster.brokers.pop(0)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            cluster.brokers[0] = away
+            assert await advertised(sidecar.bootstrap) == before

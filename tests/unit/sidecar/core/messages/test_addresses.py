@@ -40,18 +40,25 @@ def broker(node_id: int) -> dict[str, Any]:
 
 
 @pytest.mark.row("2.2")
-def test_nodes_take_their_own_port_or_the_next_free() -> None:
+def test_nodes_take_their_own_port_or_a_spare_one() -> None:
     assert dict(ports(1, 2, 4).assigned) == {1: 19101, 2: 19102, 4: 19104}
-    assert dict(ports(1001, 7, 2).assigned) == {2: 19102, 7: 19101, 1001: 19103}
+    assert dict(ports(1001, 7, 2).assigned) == {2: 19102, 7: 19103, 1001: 19101}
+    assert dict(ports(1, 5).assigned) == {1: 19101, 5: 19104}
     assert dict(ports(1001, 7, 2).assigned) == dict(ports(2, 7, 1001).assigned)
+
+
+@pytest.mark.parametrize("node_ids", [(0, 1, 2), (1001, 1002, 1003), (100, 200, 300)])
+def test_the_port_of_a_node_does_not_depend_on_the_others(node_ids):
+    together = ports(*node_ids, last=19199)
+    assert [ports(node_id, last=19199).port(node_id) for node_id in node_ids] == list(map(together.port, node_ids))
 
 
 @pytest.mark.row("2.2")
 def test_nodes_keep_their_ports_until_no_other_is_left() -> None:
     found = ports(1, 2, remembered={NodeId(9): 19101, NodeId(8): 18000})
-    assert dict(found.assigned) == {9: 19101, 1: 19102, 2: 19103}
+    assert dict(found.assigned) == {9: 19101, 1: 19104, 2: 19102}
     assert found.assign(map(NodeId, (1, 2, 9)), present=()) == {}
-    assert found.assign([NodeId(5)], present=()) == {5: 19104}
+    assert found.assign([NodeId(5)], present=()) == {5: 19103}
     with pytest.raises(PortsExhausted):
         found.assign([NodeId(6)], present=(9, 1, 2, 5, 6))
     assert found.port(NodeId(6)) is None
