@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from typing import NamedTuple, final
 
 from tidegate.codec.errors import Truncated
-from tidegate.codec.pausing import Pace, Pausing
+from tidegate.codec.pausing import PAUSE_BYTES, Pausing
 from tidegate.codec.primitives import read_unsigned_varint
 from tidegate.codec.schema import Array, Field, Struct
-from tidegate.codec.skipping import Kind, Program, skip, skip_program
+from tidegate.codec.skipper import Program, Skipper
+from tidegate.codec.skipping import feed_rest, skip_program
 
 
 @final
@@ -67,34 +68,34 @@ def offsets(buffer: bytes, offset: int, elements: Elements) -> Iterator[int]:
         CodecError: While iterating: the struct is malformed.
     """
     before, element, flexible, name = elements
-    ignored: set[int] = set()
-    offset = skip(buffer, offset, before, ignored, name)
+    skipper = Skipper(name)
+    skipper.start(before)
+    offset = feed_rest(skipper, buffer, offset, name)
     count, offset = read_count(buffer, offset, flexible, name)
     yield offset
     for _ in range(count):
-        offset = skip(buffer, offset, element, ignored, name)
+        skipper.start(element)
+        offset = feed_rest(skipper, buffer, offset, name)
         yield offset
 
 
 def skip_with_pauses(buffer: bytes, offset: int, program: Program, error_codes: set[int], field: str) -> Pausing[int]:
-    """Like `codec.skipping.skip`, with pauses between the elements of arrays.
+    """Like `codec.skipping.skip`, with pauses.
 
     Raises:
         CodecError: The struct is malformed.
     """
-    pace = Pace(offset)
-    for step in program.steps:
-        if step.inner is None or step.kind not in (Kind.ARRAY, Kind.COMPACT_ARRAY):
-            offset = skip(buffer, offset, Program((step,), None), error_codes, field)
-            continue
-        before = Program((step._replace(kind=Kind.NOTHING, inner=None),), None)
-        offset = skip(buffer, offset, before, error_codes, field)
-        count, offset = read_count(buffer, offset, step.kind is Kind.COMPACT_ARRAY, field)
-        for _ in range(count):
-            offset = skip(buffer, offset, step.inner, error_codes, field)
-            if pace.is_due(offset):
-                yield
-    return offset
+    skipper = Skipper(field)
+    skipper.start(program)
+    while len(buffer) - offset > PAUSE_BYTES:
+        if (end := skipper.feed(buffer, offset, offset + PAUSE_BYTES)) >= 0:
+            break
+        offset += PAUSE_BYTES
+        yield
+    else:
+        end = feed_rest(skipper, buffer, offset, field)
+    error_codes |= skipper.error_codes
+    return end
 
 
 def read_count(buffer: bytes, offset: int, flexible: bool, name: str) -> tuple[int, int]:

@@ -1,69 +1,39 @@
-"""Compiles a table into a short program that finds the end of a value without decoding it.
+"""Makes the programs of `codec.skipper` from the message tables, and runs them over whole buffers."""
 
-A program is the sequence of steps for one struct: skip some bytes of fixed size, then a length-prefixed value, an array
-or tagged fields. The interpreter here runs it over a whole buffer and collects error codes; `codec.chunked_walk` runs
-the same programs over chunks. The cost depends on the number of elements, never on the number of bytes: a megabyte of
-records is one addition.
-
-Used by `codec.walk` and `codec.splice`. The skipper accepts everything that `codec.decoding` accepts and more, since it
-does not look into strings and tagged fields.
-"""
-
-import enum
+import re
 import struct
-from typing import Final, NamedTuple, final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
-from tidegate.codec.bulk_skip import BulkSkip, bulk_skip, bulk_skip_fixed, bulk_skip_lists
 from tidegate.codec.errors import Truncated
 from tidegate.codec.layout import SIZE
-from tidegate.codec.primitives import read_unsigned_varint
-from tidegate.codec.schema import Array, Field, Scalar, Struct
-from tidegate.codec.tags import skip_tag_section
+from tidegate.codec.schema import Array, Field, Scalar, Struct, Type
+from tidegate.codec.skipper import (
+    ARRAY,
+    COMPACT,
+    COMPILED,
+    END,
+    ERROR_CODE,
+    INT16,
+    INT32,
+    PRESENCE,
+    REPEAT,
+    SIZED,
+    VARINT,
+    Bulk,
+    Program,
+    Skipper,
+)
 
+__all__ = ["Program", "feed_rest", "skip", "skip_program"]
 
-@final
-class Kind(enum.Enum):
-    """What a step skips after its bytes of fixed size."""
-
-    NOTHING = "nothing"
-    COMPACT_BYTES = "compact bytes"
-    SHORT_BYTES = "bytes with an int16 length"
-    LONG_BYTES = "bytes with an int32 length"
-    COMPACT_ARRAY = "compact array"
-    ARRAY = "array with an int32 count"
-    TAGS = "tagged fields"
-    NULLABLE_STRUCT = "struct behind a byte that is negative for null"
-
-
-@final
-class Step(NamedTuple):
-    """One step. A plain tuple, because the interpreter unpacks several per partition.
-
-    Attributes:
-        passed: Number of bytes of fixed size to skip first.
-        error_at: Offset of an error code in them, or -1.
-        kind: What to skip after them.
-        inner: The program of an array's element or of the struct.
-    """
-
-    passed: int
-    error_at: int
-    kind: Kind
-    inner: "Program | None" = None
-
-
-@final
-class Program(NamedTuple):
-    """The steps that skip one struct, and the bulk skip for many of them, if there is one."""
-
-    steps: tuple[Step, ...]
-    bulk: BulkSkip | None
+_WATCHED: Final = frozenset({"error_code", "acknowledge_error_code"})
 
 
 def skip_program(
     fields: tuple[Field, ...], version: int, flexible: bool, *, tags: bool, watch: bool = False
 ) -> Program:
-    """Compile the untagged fields of a struct.
+    """The program that skips the untagged fields of a struct; to be cached by the caller.
 
     Args:
         fields: The fields, in wire order.
@@ -72,13 +42,48 @@ def skip_program(
         tags: Whether to skip the struct's tagged section too.
         watch: Whether to collect error codes among these fields; those of array elements are always collected.
     """
-    steps: list[Step] = []
-    for field in Struct(fields).untagged(version):
-        steps += _field_steps(field, version, flexible, watch)
-    if tags and flexible:
-        steps.append(Step(0, -1, Kind.TAGS))
-    fused = _fused(steps)
-    return Program(fused, _bulk_skip(fused))
+    long_length = COMPACT if flexible else INT32
+    records: list[Program] = []
+
+    # Each puts steps before the program `then`, and returns the first of them.
+    def before_struct(of: Struct, then: Program, tags: bool = True, watch: bool = True) -> Program:
+        if tags and flexible:
+            repeat = _step(REPEAT, then)
+            tag = _step(SIZED, _step(SIZED, repeat, VARINT, unit=1), VARINT, unit=0)
+            then = _loop(VARINT, tag, repeat)
+        for field in reversed(list(of.untagged(version))):
+            if watch and field.name in _WATCHED:
+                then = _step(ERROR_CODE, then, INT16)
+            else:
+                then = before(field.type, then, field.nullable_in(version), watch)
+        return then
+
+    def before(of: Type, then: Program, nullable: bool = False, watch: bool = True) -> Program:
+        match of:
+            case Array():
+                repeat = _step(REPEAT, then)
+                first = before(of.element, repeat)
+                if first is repeat:
+                    # Elements of which nothing is read would let an inflated count loop for minutes.
+                    return _step(SIZED, then, long_length, unit=repeat.fixed_bytes)
+                if not COMPILED:
+                    _add_bulk(list(_element_steps(first)), records)
+                return _loop(long_length, first, repeat)
+            case Struct() if nullable:
+                repeat = _step(REPEAT, then)
+                return _loop(PRESENCE, before_struct(of, repeat, watch=watch), repeat)
+            case Struct():
+                return before_struct(of, then, watch=watch)
+            case Scalar.STRING:
+                return _step(SIZED, then, COMPACT if flexible else INT16, unit=1)
+            case Scalar.BYTES | Scalar.RECORDS:
+                records.append(_step(SIZED, then, long_length, unit=1))
+                return records[-1]
+            case _:
+                then.fixed_bytes += SIZE[of]
+                return then
+
+    return before_struct(Struct(fields), Program(END), tags, watch)
 
 
 def skip(buffer: bytes, offset: int, program: Program, error_codes: set[int], field: str) -> int:
@@ -87,162 +92,109 @@ def skip(buffer: bytes, offset: int, program: Program, error_codes: set[int], fi
     Raises:
         CodecError: The struct is malformed; `field` names in the error what was skipped.
     """
-    try:
-        offset = _run(buffer, offset, 1, program, error_codes, field)
-    except (IndexError, struct.error):
-        raise Truncated(len(buffer), field, "the bytes end within it") from None
-    if offset > len(buffer):
-        raise Truncated(len(buffer), field, f"{offset - len(buffer)} more bytes announced")
-    return offset
+    skipper = Skipper(field)
+    skipper.start(program)
+    end = feed_rest(skipper, buffer, offset, field)
+    error_codes |= skipper.error_codes
+    return end
 
 
-_NOTHING: Final = Kind.NOTHING
-_COMPACT_BYTES: Final = Kind.COMPACT_BYTES
-_LONG_BYTES: Final = Kind.LONG_BYTES
-_SHORT_BYTES: Final = Kind.SHORT_BYTES
-_COMPACT_ARRAY: Final = Kind.COMPACT_ARRAY
-_ARRAY: Final = Kind.ARRAY
-_TAGS: Final = Kind.TAGS
-_NONE: Final = Program((), None)
-_int16 = struct.Struct(">h").unpack_from
-_int32 = struct.Struct(">i").unpack_from
+def feed_rest(skipper: Skipper, buffer: bytes, offset: int, field: str) -> int:
+    """The offset after the struct, which must end in this buffer."""
+    end = skipper.feed(buffer, offset, len(buffer))
+    if end < 0:
+        raise Truncated(len(buffer), field, "the bytes end within it")
+    return end
 
 
-def _run(buffer: bytes, offset: int, count: int, program: Program, error_codes: set[int], field: str) -> int:
-    """Skip `count` structs.
-
-    Checks no more than necessary: reading beyond the end raises IndexError or struct.error, skipping beyond it shows in
-    the result. An inflated count ends at the end of the buffer, since every struct is read at least once; those of a
-    fixed size are not, but always skipped in bulk.
-    """
-    steps, bulk = program
-    while count > 0:
-        if bulk is not None:
-            offset, count = bulk.skip(buffer, offset, count, bulk)
-            if not count:
-                break
-        count -= 1
-        for passed, error_at, kind, inner in steps:
-            if error_at >= 0:
-                at = offset + error_at
-                if buffer[at + 1] or buffer[at]:
-                    error_codes.add(_int16(buffer, at)[0])
-            offset += passed
-            if kind is _TAGS:
-                offset = skip_tag_section(buffer, offset, field) if buffer[offset] else offset + 1
-            elif kind is _COMPACT_BYTES:
-                length = buffer[offset]
-                if length < 0x80:
-                    offset += length or 1
-                else:
-                    length, offset = read_unsigned_varint(buffer, offset, field)
-                    offset += length and length - 1
-            elif kind is _COMPACT_ARRAY:
-                elements = buffer[offset]
-                if elements < 0x80:
-                    offset += 1
-                else:
-                    elements, offset = read_unsigned_varint(buffer, offset, field)
-                if elements > 1:
-                    offset = _run(buffer, offset, elements - 1, inner or _NONE, error_codes, field)
-            elif kind is _LONG_BYTES:
-                length = _int32(buffer, offset)[0]
-                offset += 4 if length < 0 else 4 + length
-            elif kind is _ARRAY:
-                elements = _int32(buffer, offset)[0]
-                offset += 4
-                if elements > 0:
-                    offset = _run(buffer, offset, elements, inner or _NONE, error_codes, field)
-            elif kind is _SHORT_BYTES:
-                length = _int16(buffer, offset)[0]
-                offset += 2 if length < 0 else 2 + length
-            elif kind is not _NOTHING:
-                is_null = buffer[offset] > 0x7F
-                offset = offset + 1 if is_null else _run(buffer, offset + 1, 1, inner or _NONE, error_codes, field)
-    return offset
+def _step(action: int, then: Program, encoding: int = 0, *, unit: int = 0) -> Program:
+    step = Program(action, encoding, unit)
+    step.next = then
+    return step
 
 
-_WATCHED: Final = frozenset({"error_code", "acknowledge_error_code"})
+def _loop(encoding: int, first: Program, repeat: Program) -> Program:
+    count = _step(ARRAY, repeat.next, encoding)
+    count.element = repeat.element = first
+    return count
 
 
-def _field_steps(field: Field, version: int, flexible: bool, watch: bool) -> tuple[Step, ...]:
-    match field.type:
-        case Array():
-            return (_array_step(field.type.element, version, flexible),)
-        case Struct():
-            inner = skip_program(field.type.fields, version, flexible, tags=True, watch=watch)
-            return (Step(0, -1, Kind.NULLABLE_STRUCT, inner),) if field.nullable_in(version) else inner.steps
-        case _:
-            return (_scalar_step(field.type, flexible, watch and field.name in _WATCHED),)
+# Without a compiler, a step takes as long as a regular expression needs for a whole partition. So there, partitions
+# that look as nearly all do are matched instead: no error, message or tagged field, and a few replicas at most.
+
+_EMPTY: Final = {
+    VARINT: rb"\0",
+    COMPACT: rb"[\0\x01]",
+    INT16: rb"(?:\xff\xff|\0\0)",
+    INT32: rb"(?:\0\0\0\0|\xff...)",
+    PRESENCE: rb"\xff",
+}
+_REPLICAS: Final = (3, 2, 1, 4, 5)
+_int32: Final = struct.Struct(">i").unpack_from
 
 
-def _array_step(element: Scalar | Struct, version: int, flexible: bool) -> Step:
-    if isinstance(element, Struct):
-        inner = skip_program(element.fields, version, flexible, tags=True, watch=True)
-    else:
-        steps = (_scalar_step(element, flexible, False),)
-        inner = Program(steps, _bulk_skip(steps))
-    kind = Kind.COMPACT_ARRAY if flexible else Kind.ARRAY
-    return Step(0, -1, kind, inner)
+def _element_steps(step: Program) -> Iterator[Program]:
+    while step.action != REPEAT:
+        yield step
+        step = step.next
+    yield step
 
 
-def _scalar_step(of: Scalar, flexible: bool, watch: bool) -> Step:
-    if of in SIZE:
-        return Step(SIZE[of], 0 if watch else -1, Kind.NOTHING)
-    if flexible:
-        return Step(0, -1, Kind.COMPACT_BYTES)
-    return Step(0, -1, Kind.SHORT_BYTES if of is Scalar.STRING else Kind.LONG_BYTES)
+def _add_bulk(steps: list[Program], records: list[Program]) -> None:
+    """If these are the steps of a partition, let one of them advance to the same place in later partitions."""
+    if all(step.action != ERROR_CODE for step in steps):
+        return
+    # No pattern can skip as many bytes as a length says, so it runs from the end of the records to the next length.
+    index = next((index for index, step in enumerate(steps) if step in records), len(steps) - 1)
+    step = steps[index]
+    pattern = _usual((*steps[index + 1 :], *steps[:index])) + b"." * step.fixed_bytes
+    step.bulk = _bulk(step, re.compile(pattern, re.DOTALL))
 
 
-_SKIPPED_IN_BULK: Final = frozenset(
-    {(Kind.COMPACT_ARRAY, Kind.COMPACT_BYTES, Kind.TAGS), (Kind.ARRAY, Kind.LONG_BYTES)},
-)
-
-
-def _bulk_skip(steps: tuple[Step, ...]) -> BulkSkip | None:
-    """The bulk skip of an array's elements: fixed bytes, or an error code with one array and bytes, or with lists."""
-    if len(steps) == 1 and steps[0].kind is Kind.NOTHING and steps[0].error_at < 0:
-        return bulk_skip_fixed(steps[0].passed)
-    kinds = tuple(step.kind for step in steps)
-    if kinds not in _SKIPPED_IN_BULK:
-        return _bulk_skip_lists(steps)
-    array, content, *tags = steps
-    if array.error_at < 0 or content.error_at >= 0 or any(step.passed for step in tags):
-        return None
-    compact = content.kind is Kind.COMPACT_BYTES
-    length_at = array.passed + (1 if compact else 4) + content.passed
-    return bulk_skip(array.error_at, array.passed, length_at, compact=compact)
-
-
-def _bulk_skip_lists(steps: tuple[Step, ...]) -> BulkSkip | None:
-    compact = bool(steps) and steps[-1].kind is Kind.TAGS
-    lists = steps[:-1] if compact else steps
-    if (
-        not lists
-        or lists[0].error_at < 0
-        or any(step.error_at >= 0 for step in lists[1:])
-        or steps[-1].passed * compact
-    ):
-        return None
-    parts = []
-    for step in lists:
-        if step.kind not in (Kind.ARRAY, Kind.COMPACT_ARRAY) or step.inner is None or len(step.inner.steps) != 1:
-            return None
-        number = step.inner.steps[0]
-        if number.kind is not Kind.NOTHING or number.error_at >= 0:
-            return None
-        parts.append((step.passed, number.passed))
-    return bulk_skip_lists(lists[0].error_at, parts, compact=compact)
-
-
-def _fused(steps: list[Step]) -> tuple[Step, ...]:
-    """Merge runs of fixed bytes into the step that follows them; a step can have one error code at most."""
-    fused: list[Step] = []
+def _usual(steps: Iterable[Program]) -> bytes:
+    pattern = b""
     for step in steps:
-        last = fused[-1] if fused else None
-        if last is None or last.kind is not Kind.NOTHING or (last.error_at >= 0 and step.error_at >= 0):
-            fused.append(step)
-            continue
-        error_at = last.passed + step.error_at if step.error_at >= 0 else last.error_at
-        fused[-1] = step._replace(passed=last.passed + step.passed, error_at=error_at)
-    return tuple(fused)
+        pattern += b"." * step.fixed_bytes
+        if step.action == ERROR_CODE:
+            pattern += rb"\0\0"
+        elif step.unit == SIZE[Scalar.INT32]:
+            counts = {n: bytes((n + 1,)) if step.encoding == COMPACT else n.to_bytes(4) for n in _REPLICAS}
+            lists = (re.escape(count) + b"." * n * step.unit for n, count in counts.items())
+            pattern += b"(?:%b|%b)" % (b"|".join(lists), _EMPTY[step.encoding])
+        elif step.action != REPEAT:
+            pattern += _EMPTY[step.encoding]
+    return pattern
+
+
+def _bulk(step: Program, usual: re.Pattern[bytes]) -> Bulk:
+    match = usual.match
+
+    def without_records(data: bytes, at: int, end: int, left: int) -> tuple[int, int]:
+        while left and (found := match(data, at, end)):
+            at = found.end()
+            left -= 1
+        return at, left
+
+    def with_records(data: bytes, at: int, end: int, left: int) -> tuple[int, int]:
+        last = end - 4
+        while left and at <= last:
+            # The constants take off the varint's high bits and its 1, and add its own size.
+            if not compact:
+                length = _int32(data, at)[0]
+                after = at + 4 + length if length > 0 else at + 4
+            elif (low := data[at]) < 0x80:
+                after = at + (low or 1)
+            elif 0 < (high := data[at + 1]) < 0x80:
+                after = at + (low - 0x7F + high * 0x80)
+            elif high and 0 < (higher := data[at + 2]) < 0x80:
+                after = at + (low - 0x407E + high * 0x80 + higher * 0x4000)
+            else:
+                break
+            if not (found := match(data, after, end)):
+                break
+            at = found.end()
+            left -= 1
+        return at, left
+
+    compact = step.encoding == COMPACT
+    return without_records if step.action == REPEAT else with_records

@@ -22,10 +22,9 @@ from tidegate.codec.encoding import Encode, field_encoder
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.errors import CodecError
 from tidegate.codec.registry import response_table
-from tidegate.codec.schema import Field, Message
-from tidegate.codec.skipping import Kind, Program, Step, skip, skip_program
+from tidegate.codec.schema import INT32, Field, Message, field, struct
+from tidegate.codec.skipping import Program, skip, skip_program
 from tidegate.codec.tags import read_tag_section, with_tag
-from tidegate.codec.usual_response import UsualResponse, is_usual, usual_response
 
 LEADER_CHANGE_ERRORS: Final = frozenset(
     {
@@ -44,6 +43,7 @@ LEADER_CHANGE_ERRORS: Final = frozenset(
 """After these a client requests metadata, which must not be older than that of the broker that returned the error."""
 
 _NODE_ENDPOINTS: Final = "node_endpoints"
+_HEADER: Final = struct("header", field("correlation_id", INT32))
 WALKED: Final = frozenset({ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE})
 """The APIs whose responses can be walked."""
 
@@ -97,8 +97,6 @@ def has_no_errors_or_endpoints(payload: bytes, api_key: int, api_version: int) -
         CodecError: The response is malformed, or the version is unknown.
     """
     plan = plan_of(api_key, api_version)
-    if plan.usual is not None and is_usual(payload, plan.usual, plan.name):
-        return True
     error_codes: set[int] = set()
     end = skip(payload, 0, plan.header_and_before, error_codes, plan.name)
     return not error_codes and payload[end:] == plan.empty_tail
@@ -170,7 +168,6 @@ class Plan:
         decode: Decodes them.
         encode: Encodes them.
         empty_tail: The tail of a response that has neither endpoints nor tagged fields.
-        usual: Recognises the usual response; None in versions that are not flexible.
     """
 
     api_key: int
@@ -184,7 +181,6 @@ class Plan:
     decode: Decode
     encode: Encode
     empty_tail: bytes
-    usual: UsualResponse | None
 
 
 @cache
@@ -203,14 +199,13 @@ def plan_of(api_key: int, api_version: int) -> Plan:
     place: Literal["tag", "array", "nowhere"] = "array" if endpoints.tag is None else "tag"
     fields = tuple(field for field in table.body.fields if field is not endpoints)
     before = skip_program(fields, api_version, flexible, tags=False)
-    header = Step(4, -1, Kind.TAGS if flexible else Kind.NOTHING)
     encode = field_encoder(endpoints, api_version, flexible, "")
     empty_tail = bytearray()
     if place == "array" and api_version in endpoints.versions:
         encode([], empty_tail)
     if flexible:
         empty_tail += b"\0"
-    header_and_before = Program((header, *before.steps), None)
+    header_and_before = skip_program((_HEADER, *fields), api_version, flexible, tags=False)
     return Plan(
         api_key=api_key,
         api_version=api_version,
@@ -223,7 +218,6 @@ def plan_of(api_key: int, api_version: int) -> Plan:
         decode=field_decoder(endpoints, api_version, flexible, ""),
         encode=encode,
         empty_tail=bytes(empty_tail),
-        usual=usual_response(header_and_before, bytes(empty_tail)),
     )
 
 

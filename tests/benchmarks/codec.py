@@ -23,7 +23,6 @@ from kio.serial import entity_reader
 from tests.support.construct_codec import parse
 from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.chunked_walk import ChunkedWalk
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.frames import SIZE_BYTES, frame, frame_buffer
 from tidegate.codec.headers import (
@@ -39,8 +38,9 @@ from tidegate.codec.headers import (
     stamp_request,
 )
 from tidegate.codec.registry import response_table
+from tidegate.codec.skipper import Skipper
 from tidegate.codec.splice import replace_brokers
-from tidegate.codec.walk import node_endpoints
+from tidegate.codec.walk import node_endpoints, plan_of
 
 ROUNDS = 300
 ROUND_S = 0.001
@@ -146,9 +146,10 @@ def fetch_calls(version: int) -> Calls:
     chunks = [payload[at : at + CHUNK_BYTES] for at in range(0, len(payload), CHUNK_BYTES)]
 
     def in_chunks() -> None:
-        walk = ChunkedWalk(ApiKey.FETCH, version)
+        skipper = Skipper()
+        skipper.start(plan_of(ApiKey.FETCH, version).header_and_before)
         for chunk in chunks:
-            walk.feed(chunk)
+            skipper.feed(chunk, 0, len(chunk))
 
     return {
         "walk": lambda: node_endpoints(payload, ApiKey.FETCH, version, start),

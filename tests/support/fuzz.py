@@ -16,7 +16,6 @@ from tests.support.message_values import every_record, every_table
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.batches import encode_batch, encode_control_batch, read_batch, read_batch_header, read_batches
 from tidegate.codec.checksum import crc32c
-from tidegate.codec.chunked_walk import ChunkedWalk
 from tidegate.codec.compiled import decoder, encoder
 from tidegate.codec.control_records import CONTROL_TABLES, ControlRecord, ControlType, control_type_of
 from tidegate.codec.errors import CodecError
@@ -34,8 +33,9 @@ from tidegate.codec.metadata_records import decode_metadata_record, encode_metad
 from tidegate.codec.pausing import finish
 from tidegate.codec.records import LogRecord
 from tidegate.codec.schema import Array, Field, Record, Scalar, Struct, Table
+from tidegate.codec.skipper import Skipper
 from tidegate.codec.splice import replace_brokers, replace_coordinators
-from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
+from tidegate.codec.walk import WALKED, node_endpoints, plan_of, replace_node_endpoints, walk_tail
 from tidegate.sidecar.core.messages.versions import narrow_api_versions, read_api_versions
 
 _EDGES: Final = """
@@ -180,11 +180,13 @@ def _walk(key: int, version: int, data: bytes) -> None:
 
 
 def _chunks(key: int, version: int, data: bytes) -> None:
-    walk, tail = ChunkedWalk(key, version), b""
+    skipper = Skipper()
+    skipper.start(plan_of(key, version).header_and_before)
     for start in range(0, len(data), 7):
-        chunk = data[start : start + 7]
-        tail += chunk[walk.feed(chunk) :]
-    walk.finish(tail)
+        if (end := skipper.feed(data, start, min(start + 7, len(data)))) >= 0:
+            walk_tail(data[end:], key, version, frozenset(skipper.error_codes))
+            return
+    raise CodecError(len(data), "response", "the bytes end within it")
 
 
 def _headers() -> Iterator[Target]:

@@ -4,7 +4,8 @@ import pytest
 
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.schema import INT16, INT32, RECORDS, STRING, Field, array, field, struct
-from tidegate.codec.skipping import Kind, skip, skip_program
+from tidegate.codec.skipper import ARRAY, ERROR_CODE, SIZED
+from tidegate.codec.skipping import skip, skip_program
 
 NOTED = array("partitions", field("index", INT32), field("error_code", INT16))
 PLAIN = array("replicas", INT32)
@@ -49,10 +50,8 @@ def test_null_arrays_and_structs() -> None:
 def test_fixed_size_fields_are_skipped_in_one_step() -> None:
     partition = (field("index", INT32), field("error_code", INT16), field("epoch", INT32), field("name", STRING))
     program = skip_program(partition, 0, True, tags=True, watch=True)
-    assert [(step.passed, step.error_at, step.kind) for step in program.steps] == [
-        (10, 4, Kind.COMPACT_BYTES),
-        (0, -1, Kind.TAGS),
-    ]
+    steps = (program, program.next, program.next.next)
+    assert [(step.fixed_bytes, step.action) for step in steps] == [(4, ERROR_CODE), (4, SIZED), (0, ARRAY)]
 
 
 def test_endless_varint_is_refused() -> None:
