@@ -1,15 +1,15 @@
 """The backend's read-only HTTP endpoints: metrics, liveness and readiness."""
 
+import json
 import os
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Final, final
-
-from aiohttp import web
 
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.listener.listener import BindError
+from tidegate.http_server import HttpServer, Request, Response
 
-SHUTDOWN_TIMEOUT_S: Final = 1.0
 _METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
@@ -27,11 +27,8 @@ class Admin:
         self._port = port
         self._metrics = metrics
         self._reasons = reasons
-        application = web.Application()
-        application.router.add_get("/metrics", self._get_metrics)
-        application.router.add_get("/livez", self._get_livez)
-        application.router.add_get("/readyz", self._get_readyz)
-        self._runner = web.AppRunner(application, access_log=None, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
+        self._routes = {"/metrics": self._get_metrics, "/livez": self._get_livez, "/readyz": self._get_readyz}
+        self._server = HttpServer(self._respond)
 
     async def start(self) -> None:
         """Start to listen.
@@ -39,9 +36,8 @@ class Admin:
         Raises:
             BindError: The address cannot be bound.
         """
-        await self._runner.setup()
         try:
-            await web.TCPSite(self._runner, self._host, self._port).start()
+            await self._server.start(self._host, self._port)
         except OSError as error:
             # asyncio's own text repeats the address.
             reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
@@ -49,14 +45,31 @@ class Admin:
 
     async def close(self) -> None:
         """Close the listener and its connections."""
-        await self._runner.cleanup()
+        await self._server.close()
 
-    async def _get_metrics(self, request: web.Request) -> web.Response:
-        return web.Response(body=self._metrics(), headers={"Content-Type": _METRICS_TYPE})
+    def _respond(self, request: Request) -> Response:
+        if request.path not in self._routes:
+            return _refusal(HTTPStatus.NOT_FOUND, {})
+        if request.method not in ("GET", "HEAD"):
+            return _refusal(HTTPStatus.METHOD_NOT_ALLOWED, {"Allow": "GET,HEAD"})
+        return self._routes[request.path]()
 
-    async def _get_livez(self, request: web.Request) -> web.Response:
-        return web.json_response({"status": "live"})
+    def _get_metrics(self) -> Response:
+        return Response(status=HTTPStatus.OK, content_type=_METRICS_TYPE, body=self._metrics())
 
-    async def _get_readyz(self, request: web.Request) -> web.Response:
+    def _get_livez(self) -> Response:
+        return _json(HTTPStatus.OK, {"status": "live"})
+
+    def _get_readyz(self) -> Response:
         reasons = self._reasons()
-        return web.json_response({"ready": not reasons, "reasons": reasons}, status=503 if reasons else 200)
+        status = HTTPStatus.SERVICE_UNAVAILABLE if reasons else HTTPStatus.OK
+        return _json(status, {"ready": not reasons, "reasons": reasons})
+
+
+def _json(status: HTTPStatus, value: object) -> Response:
+    return Response(status=status, content_type="application/json; charset=utf-8", body=json.dumps(value).encode())
+
+
+def _refusal(status: HTTPStatus, headers: dict[str, str]) -> Response:
+    body = f"{status.value}: {status.phrase}".encode()
+    return Response(status=status, content_type="text/plain; charset=utf-8", body=body, headers=headers)

@@ -11,10 +11,7 @@ from tidegate.cli.exit_codes import USAGE
 
 def require_backend_packages(ctx: click.Context) -> None:
     """End the command with one line that says what to install, if a package is missing."""
-    missing = [
-        package for package, module in (("aiohttp", "aiohttp"), ("rpds-py", "rpds")) if find_spec(module) is None
-    ]
-    if missing:
-        reason = f"this command needs {' and '.join(missing)}; install with: pip install {' '.join(missing)}"
+    if find_spec("rpds") is None:
+        reason = "this command needs rpds-py; install with: pip install rpds-py"
         click.echo(f"tidegate {ctx.info_name}: {reason}", err=True)
         ctx.exit(USAGE)

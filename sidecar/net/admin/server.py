@@ -20,8 +20,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from tidegate.config.values import HostPort
+from tidegate.http_server import HttpServer, Request, Response
 from tidegate.sidecar.net.admin import page
-from tidegate.sidecar.net.admin.http import HttpServer, Request, Response
 from tidegate.sidecar.net.admin.reports import Readiness
 
 _OPEN: Final = frozenset({"/", "/livez", "/readyz"})

@@ -150,6 +150,10 @@ async def test_admin_listener_serves_health_and_metrics() -> None:
                 async with session.get(path) as response:
                     return response.status, await response.text()
 
+            assert await get("/other") == (404, "404: Not Found")
+            async with session.post("/livez") as refused, session.head("/readyz?verbose") as head:
+                assert (refused.status, refused.headers["Allow"]) == (405, "GET,HEAD")
+                assert (head.status, head.content_type, await head.read()) == (200, "application/json", b"")
             assert await get("/livez") == (200, '{"status": "live"}')
             assert await get("/readyz") == (200, '{"ready": true, "reasons": []}')
             status, text = await get("/metrics")

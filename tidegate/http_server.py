@@ -1,6 +1,6 @@
-"""A minimal HTTP server for the admin listener: one request per connection, with limits on size and time.
+"""A minimal HTTP server for the admin listeners: one request per connection, with limits on size and time.
 
-h11 does the parsing; `sidecar.net.admin.server` handles the paths.
+h11 does the parsing; `sidecar.net.admin.server` and `backend.net.admin` handle the paths.
 """
 
 import asyncio

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.waiting import PATIENCE_S
-from tidegate.sidecar.net.admin import http
-from tidegate.sidecar.net.admin.http import HEAD_BYTES_MAX, HttpServer, Request, Response
+from tidegate import http_server
+from tidegate.http_server import HEAD_BYTES_MAX, HttpServer, Request, Response
 
 GET = b"GET /a?b=c HTTP/1.1\r\nHost: x\r\nAuthorization:  Bearer \xff \r\n\r\n"
 
@@ -107,12 +107,12 @@ async def test_a_head_without_end_is_not_waited_for(address: Address) -> None:
 
 
 async def test_a_silent_client_is_closed(address: Address, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "EXCHANGE_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(http_server, "EXCHANGE_TIMEOUT_S", 0.01)
     await _is_refused(address)
 
 
 async def test_idle_connections_do_not_keep_others_out(address: Address, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "CONNECTIONS_MAX", 2)
+    monkeypatch.setattr(http_server, "CONNECTIONS_MAX", 2)
     async with asyncio.timeout(PATIENCE_S):
         idle = [await address.open() for _ in range(5)]
         assert (await address.ask(GET))[0] == b"HTTP/1.1 200 OK"
@@ -141,7 +141,7 @@ async def _is_refused(address: Address) -> None:
 def test_responses_in_flight_are_sent_when_the_listener_closes(
     loop_factory: Callable[[], asyncio.AbstractEventLoop], takes: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(http, "CLOSE_TIMEOUT_S", PATIENCE_S if takes else 0.01)
+    monkeypatch.setattr(http_server, "CLOSE_TIMEOUT_S", PATIENCE_S if takes else 0.01)
     body = bytes(32_000_000)
 
     async def scene() -> None:
@@ -195,7 +195,7 @@ def response_to(chunks: list[bytes]) -> bytes:
     """Returns the response of a connection to these chunks, without a socket."""
 
     async def scene() -> bytes:
-        connection, sink = http.Connection(HttpServer(echo)), Sink()
+        connection, sink = http_server.Connection(HttpServer(echo)), Sink()
         connection.connection_made(sink)  # type: ignore[arg-type]  # all of a transport that is used
         for chunk in chunks:
             connection.data_received(chunk)
