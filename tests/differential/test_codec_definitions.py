@@ -19,6 +19,7 @@ from tidegate.codec.registry import (
     response_table,
 )
 from tidegate.codec.schema import Message
+from tidegate.sidecar.core.sessions.apis import TRAITS
 
 pytestmark = pytest.mark.kafka
 
@@ -67,6 +68,14 @@ def test_only_newer_versions_have_an_unknown_header(kafka_jars: Locate) -> None:
     assert newest.keys() == set(ApiKey)
     for key, last in newest.items():
         assert (request_header_version(key, last) < 3, request_header_version(key, last + 1)) == (True, 3), key
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_every_api_is_classified(version: str, kafka_jars: Locate) -> None:
+    requests = [found for found in definitions(kafka_jars(version), version) if found["type"] == "request"]
+    assert len(requests) > 80
+    unclassified = [found["name"] for found in requests if found["apiKey"] not in TRAITS]
+    assert not unclassified, "do they read, write or reveal metadata? Say so in sidecar/core/sessions/apis.py"
 
 
 def test_request_and_response_have_the_same_versions() -> None:

@@ -96,7 +96,8 @@ def narrowed(schema: Any) -> tuple[tuple[str, st.SearchStrategy[Any]], ...]:
 
 def our_names(kios: str) -> tuple[str, ...]:
     """Our possible names of a kio field: kio omits the unit of durations and timestamps, and renames `id` to `id_`."""
-    return kios, f"{kios}_ms", kios.removesuffix("_")
+    # Kafka 4.4 has renamed a field of StreamsGroupHeartbeat v0, and given its name to one of v1.
+    return kios, f"{kios}_ms", f"{kios}_legacy", kios.removesuffix("_")
 
 
 def paired(ours: Collection[str], kios: Any) -> dict[str, str]:

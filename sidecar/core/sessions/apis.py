@@ -1,6 +1,6 @@
-"""The table of APIs: which requests read metadata, which write it, which must go to the client's own broker.
+"""The table of all APIs: which read, write or reveal metadata, and which must go to the client's own broker.
 
-Requests of all other APIs are forwarded unchanged. The reasons: docs/design/consistency.md, "Promises" and "Routing".
+An API that is newer than the table is `PLAIN`. The reasons: docs/design/consistency.md, "Promises" and "Routing".
 """
 
 from dataclasses import dataclass
@@ -28,7 +28,7 @@ class SessionEffect(Enum):
     BROKER = "broker"
     """At least what the responding broker had."""
     HEAD = "head"
-    """At least the head of the log: the controller produced the response."""
+    """At least the head of the log: the response may show more than its broker has."""
     HEAD_EFFECTIVE = "head_effective"
     """The same, and effective on the broker: ACLs, SCRAM credentials, delegation tokens."""
 
@@ -57,6 +57,8 @@ def api_name(api_key: int) -> str:
 
 
 PLAIN: Final = Traits(kind=Kind.PLAIN, session_effect=SessionEffect.NONE)
+_REVEALS: Final = Traits(kind=Kind.PLAIN, session_effect=SessionEffect.BROKER)
+_REVEALS_HEAD: Final = Traits(kind=Kind.PLAIN, session_effect=SessionEffect.HEAD)
 _READ: Final = Traits(kind=Kind.READ, session_effect=SessionEffect.BROKER)
 _WRITE: Final = Traits(kind=Kind.WRITE, session_effect=SessionEffect.HEAD)
 _ACCESS: Final = Traits(kind=Kind.WRITE, session_effect=SessionEffect.HEAD_EFFECTIVE)
@@ -96,11 +98,80 @@ TRAITS: Final[dict[int, Traits]] = {
     # Authentication, also again on an open connection: in the middle of it a broker accepts no other request
     ApiKey.SASL_HANDSHAKE: Traits(kind=Kind.WRITE, session_effect=SessionEffect.NONE),
     ApiKey.SASL_AUTHENTICATE: Traits(kind=Kind.WRITE, session_effect=SessionEffect.NONE),
-    # Forwarded. It may create the internal topic, but the response does not wait for that
-    ApiKey.FIND_COORDINATOR: Traits(kind=Kind.PLAIN, session_effect=SessionEffect.BROKER),
-    # Forwarded, but the controller responds, which may be ahead of every broker
-    ApiKey.LIST_PARTITION_REASSIGNMENTS: Traits(kind=Kind.PLAIN, session_effect=SessionEffect.HEAD),
-    ApiKey.DESCRIBE_QUORUM: Traits(kind=Kind.PLAIN, session_effect=SessionEffect.HEAD),
+    # Reveals a leader of an internal topic. It may create that topic, but the response does not wait for that
+    ApiKey.FIND_COORDINATOR: _REVEALS,
+    # Reveal topics and partitions in the coordinator's image; heartbeats only with an assignment
+    ApiKey.CONSUMER_GROUP_HEARTBEAT: _REVEALS,
+    ApiKey.SHARE_GROUP_HEARTBEAT: _REVEALS,
+    ApiKey.STREAMS_GROUP_HEARTBEAT: _REVEALS,
+    ApiKey.CONSUMER_GROUP_DESCRIBE: _REVEALS,
+    ApiKey.SHARE_GROUP_DESCRIBE: _REVEALS,
+    ApiKey.STREAMS_GROUP_DESCRIBE: _REVEALS,
+    ApiKey.OFFSET_FETCH: _REVEALS,
+    ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: _REVEALS,
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: _REVEALS,
+    ApiKey.DELETE_SHARE_GROUP_OFFSETS: _REVEALS,
+    ApiKey.DESCRIBE_TRANSACTIONS: _REVEALS,
+    # Reveal an assignment that the leader of a classic group has made from the Metadata of any broker
+    ApiKey.SYNC_GROUP: _REVEALS_HEAD,
+    ApiKey.DESCRIBE_GROUPS: _REVEALS_HEAD,
+    # The controller responds, which may be ahead of every broker
+    ApiKey.LIST_PARTITION_REASSIGNMENTS: _REVEALS_HEAD,
+    ApiKey.DESCRIBE_QUORUM: _REVEALS_HEAD,
+    # Reveal metadata only if a partition has a new leader, for which their responses are searched
+    ApiKey.PRODUCE: PLAIN,
+    ApiKey.FETCH: PLAIN,
+    ApiKey.SHARE_FETCH: PLAIN,
+    ApiKey.SHARE_ACKNOWLEDGE: PLAIN,
+    # Has the finalized features, which no gated read shows; and anybody may send it, before any login
+    ApiKey.API_VERSIONS: PLAIN,
+    # Use metadata: the response names no topic, partition or broker that the request did not name
+    ApiKey.LIST_OFFSETS: PLAIN,
+    ApiKey.OFFSET_COMMIT: PLAIN,
+    ApiKey.DELETE_RECORDS: PLAIN,
+    ApiKey.OFFSET_FOR_LEADER_EPOCH: PLAIN,
+    ApiKey.ADD_PARTITIONS_TO_TXN: PLAIN,
+    ApiKey.WRITE_TXN_MARKERS: PLAIN,
+    ApiKey.TXN_OFFSET_COMMIT: PLAIN,
+    ApiKey.ALTER_REPLICA_LOG_DIRS: PLAIN,
+    ApiKey.OFFSET_DELETE: PLAIN,
+    ApiKey.DESCRIBE_PRODUCERS: PLAIN,
+    # The state of groups, transactions and clients, which is not in the metadata log
+    ApiKey.JOIN_GROUP: PLAIN,
+    ApiKey.HEARTBEAT: PLAIN,
+    ApiKey.LEAVE_GROUP: PLAIN,
+    ApiKey.LIST_GROUPS: PLAIN,
+    ApiKey.DELETE_GROUPS: PLAIN,
+    ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: PLAIN,
+    ApiKey.INIT_PRODUCER_ID: PLAIN,
+    ApiKey.ADD_OFFSETS_TO_TXN: PLAIN,
+    ApiKey.END_TXN: PLAIN,
+    ApiKey.LIST_TRANSACTIONS: PLAIN,
+    ApiKey.PUSH_TELEMETRY: PLAIN,
+    # Derived from the configs of client metrics, but only the client library sees it
+    ApiKey.GET_TELEMETRY_SUBSCRIPTIONS: PLAIN,
+    # Sent by brokers and controllers to each other, never by clients
+    ApiKey.LEADER_AND_ISR: PLAIN,
+    ApiKey.STOP_REPLICA: PLAIN,
+    ApiKey.UPDATE_METADATA: PLAIN,
+    ApiKey.CONTROLLED_SHUTDOWN: PLAIN,
+    ApiKey.VOTE: PLAIN,
+    ApiKey.BEGIN_QUORUM_EPOCH: PLAIN,
+    ApiKey.END_QUORUM_EPOCH: PLAIN,
+    ApiKey.ALTER_PARTITION: PLAIN,
+    ApiKey.ENVELOPE: PLAIN,
+    ApiKey.FETCH_SNAPSHOT: PLAIN,
+    ApiKey.BROKER_REGISTRATION: PLAIN,
+    ApiKey.BROKER_HEARTBEAT: PLAIN,
+    ApiKey.ALLOCATE_PRODUCER_IDS: PLAIN,
+    ApiKey.CONTROLLER_REGISTRATION: PLAIN,
+    ApiKey.ASSIGN_REPLICAS_TO_DIRS: PLAIN,
+    ApiKey.UPDATE_RAFT_VOTER: PLAIN,
+    ApiKey.INITIALIZE_SHARE_GROUP_STATE: PLAIN,
+    ApiKey.READ_SHARE_GROUP_STATE: PLAIN,
+    ApiKey.WRITE_SHARE_GROUP_STATE: PLAIN,
+    ApiKey.DELETE_SHARE_GROUP_STATE: PLAIN,
+    ApiKey.READ_SHARE_GROUP_STATE_SUMMARY: PLAIN,
 }
 
 BROKER_STATE: Final = frozenset(

@@ -20,6 +20,7 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection, rejecti
 from tidegate.sidecar.core.exchanges.events import ChannelThrottled, LeaderChanged, ResponseBlocked, ResponseReceived
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted
+from tidegate.sidecar.core.messages.assignments import reveals_metadata
 from tidegate.sidecar.core.messages.requests import read_only_version
 from tidegate.sidecar.core.messages.response_cache import ResponseCache
 from tidegate.sidecar.core.messages.responses import (
@@ -33,7 +34,7 @@ from tidegate.sidecar.core.messages.responses import (
 )
 from tidegate.sidecar.core.messages.streamed_response import StreamedResponse
 from tidegate.sidecar.core.messages.versions import READ_HERE
-from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
+from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.net.admin.log_throttle import host_of
 from tidegate.sidecar.net.admin.timings import note_queued
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
@@ -146,7 +147,7 @@ class Responses:
         connection.upstream_reported(reading.position)
         if api_key in LOGIN_KEYS:
             driver.identities.response_received(connection, request, payload)
-        if exchange.kind is Kind.PLAIN and request.session_effect is SessionEffect.NONE and not reading.leader_changed:
+        if exchange.kind is Kind.PLAIN and not (reading.leader_changed or reveals_metadata(request, payload)):
             client.respond_plain(exchange, reading.payload)
             client.deliver()
             if exchange.response is not None:
