@@ -81,6 +81,7 @@ _PROVEN: Final = frozenset({"forward", "route"})
 _WHY_GIVEN_UP: Final = {
     "late": "not caught up within consistency.wait_timeout_ms",
     "stalled": "not caught up yet, but the response could wait no longer (consistency.stall_limit_ms)",
+    "timeout": "not caught up yet, but the timeout in the client's request was about to expire",
 }
 
 

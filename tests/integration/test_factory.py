@@ -229,8 +229,8 @@ def test_a_sidecar_starts_while_a_forked_process_has_its_pipe() -> None:
     with child:
         assert child.stdin is not None
         assert child.stdout is not None
-        order = {"parent": os.getpid(), "cluster": {"bootstrap_servers": "nowhere", "security": {}}, "timeout_s": 1}
-        order["first_port"] = None
+        sections = {"cluster": {"bootstrap_servers": "nowhere", "security": {}}}
+        order = {"parent": os.getpid(), "sections": sections, "timeout_s": 1, "first_port": None}
         child.stdin.write(json.dumps(order).encode() + b"\n")
         child.stdin.flush()
         assert b"must be HOST:PORT" in child.stdout.readline()

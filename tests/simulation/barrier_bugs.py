@@ -30,6 +30,11 @@ def _stalls(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WriteBarrier, "response_waits", lambda self, connection: None)
 
 
+@bug("own", "a write is held until its client times out", Kind.LAG, "held_writes_end_in_time")
+def _times_out(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(WriteBarrier, "_watch_timeout", lambda self, exchange: None)
+
+
 @bug(
     "own",
     "a held response to a write is lost with its broker",

@@ -39,12 +39,14 @@ def live_brokers_have_the_write(driver: "Driver", exchange: Exchange, given_up: 
 
 
 def held_writes_end_in_time(driver: "Driver", _event: Event) -> None:
-    """A response is held for ``wait_timeout_ms`` at most, and data waits behind it for ``stall_limit_ms`` at most."""
+    """No response is held beyond ``wait_timeout_ms`` or its request's timeout, nor data beyond ``stall_limit_ms``."""
     scenario, now_ms = driver.world.scenario, driver.clock.now_ms
     before, now = driver.before.behind_write, driver.before.behind_write = driver.before.behind_write, {}
     for exchange, write in driver.core.gate.barrier.writes.items():
         if now_ms > write.since_ms + scenario.wait_timeout_ms + ROUNDING_MS:
             raise Violation("held_writes_end_in_time", f"{note_of(exchange)} is held since {write.since_ms}")
+        if 0 < exchange.request.timeout_ms < now_ms - note_of(exchange).arrived_ms:
+            raise Violation("held_writes_end_in_time", f"{note_of(exchange)} is held beyond its timeout")
         exchanges = exchange.connection.exchanges
         behind = exchanges[exchanges.index(exchange) :]
         limit_ms = scenario.stall_limit_ms

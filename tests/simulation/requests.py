@@ -216,6 +216,8 @@ def request_of(note: Note) -> NotedRequest:
         payload=b"" if traits.kind is Kind.PLAIN else b"request" * (1 + note.number % 3),
         state=note.token,
     )
+    if planned.api_key is ApiKey.CREATE_TOPICS and note.number % 4 == 3:
+        request.timeout_ms = 300
     request.note = note
     return request
 

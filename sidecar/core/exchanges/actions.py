@@ -60,12 +60,14 @@ class Released:
     """For metrics: a hold has ended.
 
     ``outcome``: proven, client_left; of reads also stalled, freshest, stale, error, close; of writes given_up.
+    ``late_ms``: of a write that a probe found missing at a broker, how long it was held until all showed it; else 0.
     """
 
     exchange: Exchange
     why: str
     outcome: str
     held_ms: float
+    late_ms: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +97,7 @@ class TokenAnswered:
 
 @dataclass(frozen=True, slots=True)
 class GaveUp:
-    """For log and metrics: the response to a write did not wait for these brokers. ``cause``: late, stalled."""
+    """For log and metrics: the response to a write did not wait for these brokers; see `write_barrier.Cause`."""
 
     exchange: Exchange
     node_ids: tuple[NodeId, ...]

@@ -32,6 +32,8 @@ class Request:
         payload: the frame without its size, with any correlation id; empty for a plain request.
         state: the ConsistencyState that the client itself has put into the header.
         client_id: of a gated request, for reports; its beginning if it is long.
+        timeout_ms: the timeout in a write; 0 or less: it says nothing of how long its client waits.
+        validate_only: a write that is only checked.
     """
 
     __slots__ = (
@@ -47,7 +49,9 @@ class Request:
         "response_is_opaque",
         "session_effect",
         "state",
+        "timeout_ms",
         "topics_end",
+        "validate_only",
     )
 
     def __init__(
@@ -80,6 +84,8 @@ class Request:
         self.payload = payload
         self.state = state
         self.client_id = client_id
+        self.timeout_ms = 0
+        self.validate_only = False
 
 
 class Exchange:

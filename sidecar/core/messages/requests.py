@@ -1,7 +1,7 @@
 """Reads gated requests.
 
-The header is enough for writes. Reads are parsed, to find out whether they may create topics or name a broker. Besides,
-they may share a connection with other clients' reads, which a malformed request would close for all.
+Reads are parsed, to find out whether they may create topics or name a broker. Besides, they may share a connection with
+other clients' reads, which a malformed request would close for all. A write that cannot be read is left to its broker.
 """
 
 from contextlib import suppress
@@ -52,10 +52,10 @@ def read_request(payload: bytes) -> Pausing[Request]:
     if traits.kind is Kind.READ:
         yield from _read_body(request)
         request.state = request_state(payload)
-    elif api_key in _ALTER_CONFIGS:
+    elif traits.session_effect is SessionEffect.HEAD:
+        # Logins and changes of access have neither a timeout nor validate_only.
         with suppress(CodecError):
-            if (yield from _alters_brokers(payload)):
-                request.session_effect = SessionEffect.HEAD_EFFECTIVE
+            yield from _read_write(request)
     return request
 
 
@@ -88,15 +88,18 @@ def _read_body(request: Request) -> Pausing[None]:
     request.mixed = len(shows_effective) > 1
 
 
-def _alters_brokers(payload: bytes) -> Pausing[bool]:
-    """Returns whether an AlterConfigs request changes brokers: topics show these defaults once they are effective."""
-    api_key, api_version, _ = peek_request(payload)
-    types: set[int] = set()
-    table = request_table(api_key)
-    yield from read_piecewise(
-        payload, request_body_offset(payload), table, api_version, lambda resource: types.add(resource["resource_type"])
-    )
-    return not types.isdisjoint(BROKER_RESOURCES)
+def _read_write(request: Request) -> Pausing[None]:
+    """Sets the attributes that depend on the body of a metadata write."""
+
+    def see(element: Any) -> None:
+        if request.api_key in _ALTER_CONFIGS and element["resource_type"] in BROKER_RESOURCES:
+            # Topics show the defaults of brokers once these are effective.
+            request.session_effect = SessionEffect.HEAD_EFFECTIVE
+
+    payload, table = request.payload, request_table(request.api_key)
+    body, _ = yield from read_piecewise(payload, request_body_offset(payload), table, request.api_version, see)
+    request.timeout_ms = body.get("timeout_ms", 0)
+    request.validate_only = body.get("validate_only", False)
 
 
 def request_body(request: Request) -> dict[str, Any]:

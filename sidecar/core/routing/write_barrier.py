@@ -9,31 +9,35 @@ half a second on an idle cluster. Some writes are proven earlier: a broker refus
 as it shows the deletion, and whether it serves a topic, enforces an ACL or knows a credential can be asked
 (`sidecar.net.brokers.effects`).
 
-A broker that is later than ``wait_timeout_ms`` is given up. If it has shown nothing new in all that time, it is stopped
-or cut off, and is not waited for again before it moves: it delays one write, not every one. `sidecar.core.routing.gate`
-says what happens on the connections.
+No write may fail because it is held. A broker that is later than ``wait_timeout_ms`` is given up (`late_brokers`), a
+response leaves before the timeout in its request, and that to a write which changed nothing is not held at all.
+`sidecar.core.routing.gate` says what happens on the connections.
 
 Thousands of writes may be held, and every event asks whether one may leave. So the answer does not cost more with their
 number: a later write requires no less of the brokers than an earlier one, and is late no sooner. Hence the first ones
-tell, and the others are not looked at.
+tell, and the others are not looked at. Only the requests' own timeouts are in no order, and need a heap.
 """
 
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum
+from heapq import heappop, heappush
 from itertools import islice
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Broker, Head, View
+from tidegate.sidecar.core.cluster.view import Broker, Head
 from tidegate.sidecar.core.exchanges.actions import Deliver, GaveUp, ProveEffect, Released
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import blocking_exchanges
 from tidegate.sidecar.core.exchanges.turn import Turn
+from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
+from tidegate.sidecar.core.routing.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
+from tidegate.sidecar.core.routing.write_series import WriteSeries
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -56,6 +60,9 @@ _ASKED_MAX: Final = 8
 
 Where many more are held, the next record soon proves them.
 """
+_TIMEOUT_MARGIN: Final = 0.1
+_TIMEOUT_MARGIN_MS_MIN: Final = 100
+"""A response leaves this much before the timeout of its request: the client's clock started before it arrived here."""
 
 
 class Cause(Enum):
@@ -65,6 +72,8 @@ class Cause(Enum):
     """The broker did not catch up within ``wait_timeout_ms``."""
     STALLED = "stalled"
     """The response could wait no longer: others of its connection waited behind it, or the connection ended."""
+    TIMEOUT = "timeout"
+    """The timeout in its request, or in one behind it, was about to expire."""
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
@@ -74,19 +83,21 @@ class HeldWrite:
     Attributes:
         payload: the response.
         bound: what every live broker has to satisfy.
-        view: the positions of the brokers when the response arrived.
+        received: the event with which the response arrived.
         since_ms: when the response arrived.
         deadline_ms: when brokers that are behind are late.
         proof_asked: whether it has effect was asked of brokers.
+        late_ms: see `Released`.
     """
 
     exchange: Exchange
     payload: bytes
     bound: Bound
-    view: View
+    received: Seq
     since_ms: float
     deadline_ms: float
     proof_asked: bool = False
+    late_ms: float = 0.0
 
     @property
     def size(self) -> int:
@@ -95,33 +106,39 @@ class HeldWrite:
 
 
 class WriteBarrier:
-    """The held writes, and the brokers that were given up.
+    """The held writes.
 
     Attributes:
         settings: the current settings.
         writes: the held writes by exchange, the oldest first.
+        late: the brokers that were given up.
     """
 
     def __init__(self, settings: GateSettings, cluster: Cluster, turn: Turn) -> None:
         self.settings = settings
         self.writes: dict[Exchange, HeldWrite] = {}
+        self.late = LateBrokers(settings.wait_timeout_ms, turn)
         self._waited_for_since_ms: dict[Exchange, float] = {}
         self._highest = Bound()
         self._bytes = 0
-        self._stuck: dict[NodeId, Offset] = {}
+        self._timeouts: list[tuple[float, Seq, ClientConnection]] = []
+        self._series = WriteSeries(turn)
+        self._not_shown: dict[Exchange, HeldWrite] = {}
+        self._found_behind = NEVER
         self._cluster = cluster
         self._turn = turn
 
     def reconfigure(self, settings: GateSettings) -> None:
         """Changes the settings. No held write may require more, or wait longer, than a later one."""
         self.settings = settings
+        self.late.wait_timeout_ms = settings.wait_timeout_ms
         for write in self.writes.values():
             write.deadline_ms = min(write.deadline_ms, write.since_ms + settings.wait_timeout_ms)
             if settings.write_barrier is not Barrier.EFFECTIVE:
                 write.bound.effective, write.bound.head_effective = UNKNOWN_OFFSET, NEVER
 
     def must_hold(self, exchange: Exchange) -> bool:
-        """Returns whether a new response must wait; SASL authentication is ordered like a write, but is none."""
+        """Returns whether a new response goes to `add`; SASL authentication is ordered like a write, but is none."""
         return (
             exchange.kind is Kind.WRITE
             and exchange.request.session_effect is not SessionEffect.NONE
@@ -129,13 +146,19 @@ class WriteBarrier:
         )
 
     def add(self, exchange: Exchange, payload: bytes) -> None:
-        """Holds a response that has just arrived."""
+        """Holds a response that has just arrived, unless its write has changed nothing."""
         settings, now_ms = self.settings, self._turn.now_ms
-        write = self.writes[exchange] = HeldWrite(
+        # Also a response that is not held waits for those ahead of it.
+        self._watch_timeout(exchange)
+        if write_outcome(exchange.request, payload) is WriteOutcome.NOTHING:
+            exchange.connection.add_response(exchange, payload)
+            self._turn.add(Deliver(exchange.connection))
+            return
+        write = self.writes[exchange] = self._not_shown[exchange] = HeldWrite(
             exchange=exchange,
             payload=payload,
             bound=self._present_head(exchange),
-            view=self._cluster.view,
+            received=self._turn.seq,
             since_ms=now_ms,
             deadline_ms=now_ms + settings.wait_timeout_ms,
         )
@@ -143,6 +166,16 @@ class WriteBarrier:
         if len(self.writes) > settings.held_requests_max or self._bytes > settings.held_bytes_max:
             self._release(write, Cause.STALLED)
             self._turn.add(Deliver(exchange.connection))
+
+    def _watch_timeout(self, exchange: Exchange) -> None:
+        timeout_ms, now_ms = exchange.request.timeout_ms, self._turn.now_ms
+        if timeout_ms <= 0:
+            return
+        leave_ms = exchange.arrived_ms + timeout_ms - max(timeout_ms * _TIMEOUT_MARGIN, _TIMEOUT_MARGIN_MS_MIN)
+        if self._series.runs_out_of_time(exchange):
+            leave_ms = now_ms
+        if leave_ms < now_ms + self.settings.wait_timeout_ms:
+            heappush(self._timeouts, (leave_ms, exchange.arrived, exchange.connection))
 
     def _present_head(self, exchange: Exchange) -> Bound:
         shown_is_enough = exchange.request.api_key in _EFFECTIVE_IF_SHOWN
@@ -155,6 +188,7 @@ class WriteBarrier:
 
     def resolve_head(self, head: Head) -> None:
         """See `Bound.resolve_head`."""
+        self.late.head_confirmed(head.offset)
         for write in reversed(self.writes.values()):
             if not write.bound.head_promised:
                 return
@@ -163,20 +197,19 @@ class WriteBarrier:
             self._highest.effective = max(self._highest.effective, write.bound.effective)
 
     def broker_changed(self, broker: Broker) -> None:
-        """A broker that was stuck is waited for again once it has moved."""
-        if broker.visible > self._stuck.get(broker.node_id, broker.visible):
-            del self._stuck[broker.node_id]
+        """A broker was probed, or may have restarted."""
+        self.late.broker_changed(broker)
 
     def broker_gone(self, node_id: NodeId) -> None:
         """A broker left or changed its address, so the connections of its clients are closed."""
-        self._stuck.pop(node_id, None)
+        self.late.forget(node_id)
         for connection in dict.fromkeys(write.exchange.connection for write in self.writes.values()):
             if connection.node_id == node_id:
                 self.release_all(connection)
 
     def reset_bounds(self) -> None:
         """The log is another one, whose head the brokers have to reach."""
-        self._stuck.clear()
+        self.late.reset()
         self._highest = Bound()
         for exchange, write in self.writes.items():
             write.bound = self._present_head(exchange)
@@ -206,7 +239,7 @@ class WriteBarrier:
         return [broker for broker in self._cluster.view.brokers.values() if broker.positions]
 
     def _awaited(self) -> list[Broker]:
-        return [broker for broker in self._brokers() if broker.node_id not in self._stuck]
+        return [broker for broker in self._brokers() if broker.node_id not in self.late]
 
     @property
     def awaited(self) -> list[NodeId]:
@@ -230,8 +263,10 @@ class WriteBarrier:
     def _due(self) -> list[tuple[HeldWrite, Cause]]:
         """Returns writes to release; the brokers that are given up for them may have delayed others, too."""
         if not self.writes:
+            self._timeouts.clear()
             return []
         now_ms, slowest = self._turn.now_ms, self._slowest()
+        self._measure_lateness()
         due = []
         waiting: list[ClientConnection] = []
         for write in self.writes.values():
@@ -245,6 +280,9 @@ class WriteBarrier:
                 waiting.append(connection)
                 if len(waiting) == _ASKED_MAX:
                     break
+        while not due and self._timeouts and self._timeouts[0][0] <= now_ms:
+            _, arrived, connection = heappop(self._timeouts)
+            due = [(write, Cause.TIMEOUT) for write in self._of(connection) if write.exchange.arrived <= arrived]
         if due:
             return due
         for exchange, since_ms in self._waited_for_since_ms.items():
@@ -256,6 +294,19 @@ class WriteBarrier:
                 if _shows(slowest, write.bound):
                     self._prove_effect(write)
         return due
+
+    def _measure_lateness(self) -> None:
+        """Sets ``late_ms`` of the writes that all brokers show by now."""
+        while (write := next(iter(self._not_shown.values()), None)) and not write.bound.head_promised:
+            if probes := [broker.probe_sent for broker in self._awaited() if not _shows(broker, write.bound)]:
+                # A probe that missed the oldest write has missed all that arrived before it was sent.
+                self._found_behind = max(self._found_behind, *probes)
+                return
+            self._end_lateness(write)
+
+    def _end_lateness(self, write: HeldWrite) -> None:
+        if self._not_shown.pop(write.exchange, None) and write.received < self._found_behind:
+            write.late_ms = self._turn.now_ms - write.since_ms
 
     def _slowest(self) -> Broker | None:
         """Returns one broker in the place of all that are waited for, with the lowest positions; None: there are none.
@@ -296,10 +347,12 @@ class WriteBarrier:
         """
         exchange, turn, behind = write.exchange, self._turn, self._behind(write.bound)
         if cause is Cause.LATE:
-            self._stuck |= {broker.node_id: broker.visible for broker in behind if _is_stuck(broker, write)}
-        late = tuple(b.node_id for b in behind if cause is Cause.LATE or b.node_id in self._stuck)
-        stalled = tuple(b.node_id for b in behind if b.node_id not in late)
-        for node_ids, why in ((late, Cause.LATE), (stalled, Cause.STALLED)):
+            for broker in behind:
+                if _is_to_blame(broker, write.bound):
+                    self.late.give_up(broker.node_id)
+        late = tuple(b.node_id for b in behind if cause is Cause.LATE or b.node_id in self.late)
+        others = tuple(b.node_id for b in behind if b.node_id not in late)
+        for node_ids, why in ((late, Cause.LATE), (others, cause)):
             if node_ids:
                 turn.add(GaveUp(exchange, node_ids, why.value))
         self._remove(write, GIVEN_UP if behind else "proven")
@@ -309,9 +362,13 @@ class WriteBarrier:
         del self.writes[write.exchange]
         self._waited_for_since_ms.pop(write.exchange, None)
         self._bytes -= write.size
-        self._turn.add(
-            Released(write.exchange, WaitReason.WRITE_BARRIER.value, outcome, self._turn.now_ms - write.since_ms)
-        )
+        self._end_lateness(write)
+        if outcome != "proven":
+            # Else clients that never wait for the whole timeout would wait for a dead broker every time.
+            self.late.give_up_overdue(b for b in self._awaited() if not b.up or b.probe_sent > write.received)
+        held_ms = self._turn.now_ms - write.since_ms
+        self._turn.add(Released(write.exchange, WaitReason.WRITE_BARRIER.value, outcome, held_ms, write.late_ms))
+        self._series.released(write.exchange, write.since_ms)
 
     # Connections
 
@@ -350,16 +407,16 @@ class WriteBarrier:
     def wakeup_ms(self) -> float:
         """Returns when `release_due` next has a response that waited long enough."""
         oldest = next(iter(self.writes.values()), None)
-        return float("inf") if oldest is None else min(oldest.deadline_ms, self._stall_ends_ms())
+        if oldest is None:
+            return float("inf")
+        timeout_ms = self._timeouts[0][0] if self._timeouts else float("inf")
+        return min(oldest.deadline_ms, self._stall_ends_ms(), timeout_ms)
 
 
-def _is_stuck(broker: Broker, write: HeldWrite) -> bool:
-    """Returns whether a late broker has shown nothing new since the response arrived, and should have."""
-    before = write.view.brokers.get(broker.node_id)
-    if before is None or broker.visible > before.visible:
-        return False
+def _is_to_blame(broker: Broker, bound: Bound) -> bool:
+    """Returns whether it is a broker's own fault that it does not satisfy the bound."""
     # While the head is unknown, live brokers are not to blame; nor while no record proves the effect of what they show.
-    return not broker.up or (not write.bound.head_promised and broker.visible < write.bound.visible)
+    return not broker.up or (not bound.head_promised and broker.visible < bound.visible)
 
 
 def _shows(broker: Broker, bound: Bound) -> bool:

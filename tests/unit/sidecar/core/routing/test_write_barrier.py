@@ -123,18 +123,6 @@ def test_late_broker_is_given_up() -> None:
     assert talk.wait(3000) == ["CreateTopics gives up 2: late", *GIVEN_UP]
 
 
-def test_slow_broker_is_waited_for_every_time() -> None:
-    talk = conversation()
-    client = written(talk, at=12)
-    talk.shows(1, 12)
-    talk.shows(2, 11)
-    assert talk.wait(3000) == ["CreateTopics gives up 2: late", *GIVEN_UP]
-    writes(talk, client)
-    talk.head(quorum(13))
-    assert talk.shows(1, 13) == []
-    assert talk.shows(2, 13) == PROVEN
-
-
 def test_stuck_broker_delays_a_single_write() -> None:
     talk = conversation()
     client = written(talk)
@@ -146,7 +134,7 @@ def test_stuck_broker_delays_a_single_write() -> None:
     talk.shows(2, 11)
     writes(talk, client)
     talk.head(quorum(13))
-    assert talk.shows(1, 13) == [], "it has moved since, so it is waited for again"
+    assert talk.shows(1, 13) == [], "it has caught up since, so it is waited for again"
     assert talk.shows(2, 13) == PROVEN
 
 

@@ -1,0 +1,77 @@
+"""Metadata writes that one client sends in a row: their waits add up, which no single one of them shows.
+
+Clients are told apart by their client id, because they spread their writes over connections.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.turn import Turn
+
+GAP_MS: Final = 5000
+"""A longer time between two writes ends a series; a script needs seconds to start one of Kafka's tools."""
+HINT_AFTER_MS: Final = 10_000
+CLIENTS_MAX: Final = 1000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Series:
+    """How long the writes have waited in all; and of the latest its arrival, its timeout and the end of its wait."""
+
+    waited_ms: float
+    arrived_ms: float
+    timeout_ms: int
+    released_ms: float
+
+
+class WriteSeries:
+    """The series of the clients that wrote last."""
+
+    def __init__(self, turn: Turn) -> None:
+        self._series: dict[str, _Series] = {}
+        self._has_hinted = False
+        self._turn = turn
+
+    def released(self, exchange: Exchange, since_ms: float) -> None:
+        """Adds a wait that ends now; time in which several writes waited counts once."""
+        request, now_ms = exchange.request, self._turn.now_ms
+        waited_ms = now_ms - since_ms
+        if (before := self._continued_by(exchange)) is not None:
+            waited_ms = before.waited_ms + now_ms - max(since_ms, before.released_ms)
+            if waited_ms >= HINT_AFTER_MS and since_ms >= before.released_ms:
+                self._hint(request.client_id)
+        self._series.pop(request.client_id, None)
+        self._series[request.client_id] = _Series(
+            waited_ms=waited_ms, arrived_ms=exchange.arrived_ms, timeout_ms=request.timeout_ms, released_ms=now_ms
+        )
+        if len(self._series) > CLIENTS_MAX:
+            del self._series[next(iter(self._series))]
+
+    def runs_out_of_time(self, exchange: Exchange) -> bool:
+        """Returns whether writes share one deadline, and have waited for longer than is left until it.
+
+        Java's admin client queues its calls and sends one at a time, each with the time that is left. Any number may
+        be queued behind this one, and they would expire there.
+        """
+        before, timeout_ms = self._continued_by(exchange), exchange.request.timeout_ms
+        if before is None or not 0 < timeout_ms <= before.waited_ms:
+            return False
+        passed_ms = exchange.arrived_ms - before.arrived_ms
+        return abs(before.timeout_ms - passed_ms - timeout_ms) < passed_ms / 2
+
+    def _continued_by(self, exchange: Exchange) -> _Series | None:
+        series = self._series.get(exchange.request.client_id)
+        return series if series is not None and exchange.arrived_ms <= series.released_ms + GAP_MS else None
+
+    def _hint(self, client_id: str) -> None:
+        if not self._has_hinted:
+            self._has_hinted = True
+            text = (
+                f"metadata writes in a row of client {client_id!r} have waited {HINT_AFTER_MS // 1000} s for brokers. "
+                "Bulk provisioning is faster with many changes in one request, which share one wait; "
+                "or with consistency.write_barrier: none, and one `tidegate wait` at the end"
+            )
+            # The sidecar of a factory logs nothing below a warning.
+            self._turn.add(LogMessage("warning", text))

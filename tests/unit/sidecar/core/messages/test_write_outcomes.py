@@ -1,0 +1,69 @@
+"""What the sidecar reads in a metadata write and in its response."""
+
+import pytest
+
+from tidegate.codec import encode_request, encode_response
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
+from tidegate.codec.pausing import finish
+from tidegate.codec.registry import known_versions, request_table
+from tidegate.sidecar.core.messages.requests import read_request
+from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
+from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, SessionEffect
+
+CHANGED, ALREADY_SO, NOTHING = WriteOutcome
+WRITES = [key for key, of in TRAITS.items() if of.kind is Kind.WRITE and of.session_effect is not SessionEffect.NONE]
+
+
+def request(api_key, **body):
+    version = max(known_versions(api_key))
+    header = RequestHeader(api_key=api_key, api_version=version, correlation_id=1, client_id="client")
+    return finish(read_request(encode_request_header(header) + encode_request(api_key, version, body)))
+
+
+def outcome(sent, body):
+    header = encode_response_header(ResponseHeader(correlation_id=1), sent.api_key, sent.api_version)
+    return write_outcome(sent, header + encode_response(sent.api_key, sent.api_version, body))
+
+
+def items(*errors):
+    return [{"error_code": ErrorCode[name]} for name in errors]
+
+
+@pytest.mark.parametrize(
+    ("api", "body", "expected"),
+    [
+        ("CREATE_TOPICS", {"topics": items("NONE")}, CHANGED),
+        ("CREATE_TOPICS", {"topics": items("TOPIC_AUTHORIZATION_FAILED", "INVALID_PARTITIONS")}, NOTHING),
+        ("CREATE_TOPICS", {"topics": items("TOPIC_AUTHORIZATION_FAILED", "NONE")}, CHANGED),
+        ("CREATE_TOPICS", {"topics": items("POLICY_VIOLATION", "TOPIC_ALREADY_EXISTS")}, ALREADY_SO),
+        ("CREATE_TOPICS", {"topics": items("REQUEST_TIMED_OUT")}, CHANGED),
+        ("CREATE_TOPICS", {"topics": items("NOT_CONTROLLER")}, CHANGED),
+        ("CREATE_TOPICS", {"topics": items("POLICY_VIOLATION") * 1000}, CHANGED),
+        ("CREATE_PARTITIONS", {"results": items("INVALID_PARTITIONS")}, ALREADY_SO),
+        ("CREATE_PARTITIONS", {"results": items("UNKNOWN_TOPIC_OR_PARTITION")}, NOTHING),
+        ("DELETE_TOPICS", {"responses": items("UNKNOWN_TOPIC_OR_PARTITION")}, ALREADY_SO),
+        ("CREATE_ACLS", {"results": items("CLUSTER_AUTHORIZATION_FAILED")}, NOTHING),
+        ("DELETE_ACLS", {"filter_results": items("NONE", "INVALID_REQUEST")}, CHANGED),
+        ("ELECT_LEADERS", {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED}, NOTHING),
+        ("ALTER_PARTITION_REASSIGNMENTS", {"responses": [{"partitions": items("INVALID_REQUEST")}]}, NOTHING),
+    ],
+)
+def test_outcome_by_error_codes(api, body, expected):
+    assert outcome(request(ApiKey[api]), body) is expected
+
+
+@pytest.mark.parametrize("api_key", WRITES, ids=lambda key: key.name)
+def test_timeout_and_validate_only_are_read_wherever_an_api_has_them(api_key):
+    fields = {field.name for field in request_table(api_key).body.fields}
+    body = {name: value for name, value in {"timeout_ms": 1234, "validate_only": True}.items() if name in fields}
+    sent = request(api_key, **body)
+    assert sent.timeout_ms == body.get("timeout_ms", 0)
+    assert outcome(sent, {}) is (NOTHING if "validate_only" in body else CHANGED)
+
+
+def test_write_that_only_its_broker_can_read_counts_as_a_change():
+    whole = request(ApiKey.CREATE_TOPICS, validate_only=True).payload
+    for payload in (whole[:-3], whole[:2] + b"\0\x63" + whole[4:]):
+        assert write_outcome(finish(read_request(payload)), bytes(6)) is CHANGED

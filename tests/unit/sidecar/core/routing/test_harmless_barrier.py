@@ -1,0 +1,163 @@
+"""The write barrier makes no write fail, holds none without need, and says what it costs."""
+
+import pytest
+
+from tests.unit.sidecar.core.conversation import quorum
+from tests.unit.sidecar.core.routing.test_gate import CREATE
+from tests.unit.sidecar.core.routing.test_write_barrier import GIVEN_UP, PROVEN, conversation, writes, written
+from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.exchanges.actions import Released
+from tidegate.sidecar.core.routing.settings import Barrier
+
+TIMED_OUT = ["CreateTopics gives up 1, 2: timeout", *GIVEN_UP]
+
+
+def creates(talk, client, *, after_ms=0, **facts):
+    """A client sends a request with these facts, and its broker responds after this time."""
+    talk.request(client, CREATE)
+    for name, value in facts.items():
+        setattr(talk.last[-1].request, name, value)
+    talk.wait(after_ms)
+    return talk.respond(talk.last[-1])
+
+
+def recorded(talk, kind):
+    """Returns a list that gets the core's actions of this kind."""
+    found, handle = [], talk.core.handle
+
+    def record(event, now_ms):
+        actions = handle(event, now_ms)
+        found.extend(action for action in actions if isinstance(action, kind))
+        return actions
+
+    talk.core.handle = record
+    return found
+
+
+def all_show(talk, offset, *, after_ms):
+    talk.head(quorum(offset))
+    return talk.wait(after_ms) + talk.shows(1, offset) + talk.shows(2, offset)
+
+
+@pytest.mark.parametrize(("timeout_ms", "leaves_ms"), [(500, 400), (3000, 2700)])
+def test_response_leaves_before_the_timeout_in_its_request(timeout_ms, leaves_ms):
+    talk = conversation()
+    assert creates(talk, talk.client(1), timeout_ms=timeout_ms, after_ms=300) == []
+    assert talk.wait(leaves_ms - 301) == []
+    assert talk.core.wakeup_ms() <= talk.now_ms + 1
+    assert talk.wait(1) == TIMED_OUT
+
+
+def test_response_that_has_used_up_its_time_leaves_at_once():
+    talk = conversation()
+    assert creates(talk, talk.client(1), timeout_ms=1000, after_ms=950) == TIMED_OUT
+
+
+@pytest.mark.parametrize("timeout_ms", [-1, 0, 30_000])
+def test_missing_or_long_timeout_leaves_the_whole_wait(timeout_ms):
+    talk = conversation()
+    assert creates(talk, talk.client(1), timeout_ms=timeout_ms) + talk.wait(2999) == []
+
+
+@pytest.mark.parametrize("validate_only", [False, True])
+def test_timeout_ends_the_waits_ahead_of_it_and_no_others(validate_only):
+    talk = conversation()
+    for _ in range(20):
+        writes(talk, talk.client(2))
+    client = talk.client(1)
+    writes(talk, client)
+    creates(talk, client, timeout_ms=1000, validate_only=validate_only)
+    writes(talk, client)
+    talk.wait(900)
+    assert talk.delivered(client) == ["CreateTopics"] * 2
+    assert len(talk.core.gate.barrier.writes) == 21
+
+
+def test_write_that_changed_nothing_is_not_held():
+    talk = conversation()
+    assert creates(talk, talk.client(1), validate_only=True) == ["deliver"]
+
+
+def test_broker_that_is_always_late_delays_one_write_until_it_has_caught_up():
+    talk = conversation()
+    client = written(talk, at=20)
+    talk.shows(1, 20)
+    talk.shows(2, 11)
+    assert talk.wait(3000) == ["CreateTopics gives up 2: late", *GIVEN_UP]
+    for offset in range(21, 40):
+        talk.wait(1000)
+        writes(talk, client)
+        talk.head(quorum(offset))
+        talk.shows(2, offset - 4)
+        assert talk.shows(1, offset) == ["CreateTopics gives up 2: late", *GIVEN_UP]
+    writes(talk, client)
+    talk.head(quorum(40))
+    assert talk.shows(2, 38) + talk.shows(1, 40) == [], "a second late is not too late"
+    assert talk.shows(2, 40) == PROVEN
+
+
+@pytest.mark.parametrize("leaves", [False, True])
+def test_impatient_clients_do_not_wait_for_a_stopped_broker_for_ever(leaves):
+    talk = conversation()
+    waited = []
+    for offset in range(11, 16):
+        client = talk.client(1)
+        creates(talk, client, timeout_ms=0 if leaves else 2000)
+        talk.head(quorum(offset))
+        talk.shows(2, 10)
+        waited.append(talk.shows(1, offset) == [])
+        talk.wait(1800)
+        talk.close(client)
+    assert waited == [True, True, False, False, False]
+
+
+@pytest.mark.parametrize("shared", [True, False])
+def test_writes_with_one_deadline_leave_half_of_it_to_those_that_are_queued(shared):
+    talk = conversation()
+    client, deadline_ms = talk.client(1), talk.now_ms + 20_000
+    held = 0
+    for offset in range(11, 41):
+        timeout_ms = int(deadline_ms - talk.now_ms) if shared else 5000
+        if creates(talk, client, timeout_ms=timeout_ms, after_ms=40) == []:
+            assert all_show(talk, offset, after_ms=1000) == PROVEN
+            held += 1
+    assert held == (10 if shared else 30)
+
+
+def hints_after(rounds, *, at_once=1, pause_ms=0, name=lambda number: "terraform"):
+    talk = conversation()
+    messages = recorded(talk, LogMessage)
+    for number in range(rounds):
+        for _ in range(at_once):
+            creates(talk, talk.client(1), client_id=name(number))
+        all_show(talk, 11 + number, after_ms=1000)
+        for _ in range(pause_ms // 1000):
+            talk.wait(1000)
+            talk.shows(1, 11 + number)
+            talk.shows(2, 11 + number)
+    return [each.message for each in messages if "Bulk" in each.message]
+
+
+def test_log_says_once_how_bulk_provisioning_goes_faster():
+    assert hints_after(9) == []
+    (hint,) = hints_after(10)
+    assert all(words in hint for words in ("'terraform'", "one request", "write_barrier: none", "tidegate wait"))
+    assert hints_after(30) == [hint]
+
+
+def test_only_waits_in_a_row_of_one_client_add_up():
+    assert hints_after(3, at_once=10) == hints_after(12, pause_ms=6000) == hints_after(12, name=str) == []
+
+
+@pytest.mark.parametrize("found_behind", [True, False])
+def test_only_the_wait_for_a_broker_that_lacks_the_write_counts_as_late(found_behind):
+    talk = conversation(Barrier.EFFECTIVE, brokers=1)
+    released = recorded(talk, Released)
+    written(talk)
+    if found_behind:
+        talk.shows(1, 10)
+    talk.wait(400)
+    talk.probed(1, 11)
+    talk.wait(500)
+    talk.probed(1, 12)
+    assert [(round(each.held_ms, -2), round(each.late_ms, -2)) for each in released] == [(900, 400 * found_behind)]
