@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
 from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library, Role, create_client
+from tidegate.flushing import close_producers
 from tidegate.sidecar_admin import SidecarAdmin
 from tidegate.store import ConsistencyContextStore
 
@@ -156,7 +157,8 @@ class Factory:
     def close(self) -> None:
         """Close the clients, keep in the store what they have seen, and end the factory's own sidecar.
 
-        Producers are flushed. Clients of aiokafka have to be closed before, because that takes their event loop.
+        Producers are flushed; Ctrl-C ends that, and the log says what stayed undelivered. Clients of aiokafka have to
+        be closed before, because that takes their event loop.
 
         Raises:
             TimeoutError, ConnectionError, ValueError: as `ConsistencyContextStore.read`. All is closed nevertheless.
@@ -183,10 +185,16 @@ class Factory:
         self._is_closed = True
         # A forked process must not touch its parent's sidecar and clients, whose sockets it shares.
         closing = self._resources if os.getpid() == self._pid else ExitStack()
+        producers = []
         for key in list(self._clients):
             # Another thread may have closed its client just now.
             if key[0] == os.getpid() and (client := self._clients.pop(key, None)) is not None:
-                closing.push(client)
+                if hasattr(client, "flush"):
+                    producers.append(client)
+                else:
+                    closing.push(client)
+        # Producers first: a consumer that closes commits offsets of records whose results they may still hold.
+        closing.callback(close_producers, producers, interrupted=isinstance(error, KeyboardInterrupt))
         # Clients are told of an exception: a consumer may then leave the offset of its last record uncommitted.
         closing.__exit__(kind, error, trace)
 

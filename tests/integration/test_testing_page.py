@@ -5,7 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.recipes import ROOT, blocks
+from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 
 def test_the_race_is_lost_every_time(tmp_path: Path) -> None:
@@ -27,3 +30,8 @@ def test_the_race_is_lost_every_time(tmp_path: Path) -> None:
         "PASSED test_orders.py::test_passes_through_a_sidecar",
     ], result.stdout
     assert "KeyError: 'orders'" in result.stdout
+
+
+def test_an_unknown_broker_cannot_lag():
+    with EmbeddedKafka() as cluster, pytest.raises(ValueError, match="no broker 0, only 1, 2, 3"):
+        cluster.lag(500, broker=0)

@@ -7,9 +7,10 @@
 time. `sidecar_for` starts a sidecar before any cluster, which ends the race. docs/testing.md has an example.
 """
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
@@ -18,16 +19,21 @@ from tidegate.child_sidecar import ChildSidecar
 if TYPE_CHECKING:
     from tidegate.testing.embedded_kafka import EmbeddedKafka
 
+NO_RECORDS: Final = "lagging_kafka keeps no records, so producers wait in vain: use sidecar_for with a real cluster"
+
 
 @pytest.fixture
 def lagging_kafka() -> "Iterator[EmbeddedKafka]":
     """A Kafka cluster with three brokers, at `lagging_kafka.bootstrap`: with topics, configs and ACLs, but no records.
 
     After `lagging_kafka.lag(500)` every broker shows each change half a second late.
+    To produce and consume, use `sidecar_for` with a real cluster.
     """
     from tidegate.testing.embedded_kafka import EmbeddedKafka
 
     with EmbeddedKafka() as cluster:
+        # pytest shows this with a test that fails or times out.
+        sys.stderr.write(f"{NO_RECORDS}\n")
         yield cluster
 
 

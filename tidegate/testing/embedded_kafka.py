@@ -37,7 +37,13 @@ class EmbeddedKafka:
         self.bootstrap = self._backend.bootstrap_servers
 
     def lag(self, delay_ms: int, *, broker: int | None = None) -> None:
-        """Make a broker show each change this much later; None: all brokers."""
+        """Make a broker show each change this much later; None: all brokers.
+
+        Raises:
+            ValueError: there is no such broker.
+        """
+        if broker is not None and broker not in self._backend.brokers:
+            raise ValueError(f"there is no broker {broker!r}, only {', '.join(map(str, self._backend.brokers))}")
 
         async def delay() -> None:
             for node_id, each in self._backend.brokers.items():
