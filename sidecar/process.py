@@ -66,7 +66,7 @@ def run(config: SidecarConfig, source: Path | None = None) -> int:
     try:
         uvloop.run(serve(config, lambda line: _print_ready(line, config), source))
     except (StartError, ConfigError) as error:
-        _print(f"tidegate: {error}", logging.ERROR, config)
+        print_line(f"tidegate: {error}", logging.ERROR, config)
         return CANNOT_START
     return DONE
 
@@ -75,10 +75,10 @@ def _print_ready(line: str, config: SidecarConfig) -> None:
     # Now, so that the first scrape delays no client.
     import_module("tidegate.sidecar.net.admin.metrics")
     memory.release_startup_memory()
-    _print(line, logging.INFO, config)
+    print_line(line, logging.INFO, config)
 
 
-def _print(line: str, level: int, config: SidecarConfig) -> None:
+def print_line(line: str, level: int, config: SidecarConfig) -> None:
     """Prints a line whatever `logging.level` is: as it is, or as a JSON object like all others."""
     if config.logging.format == "json":
         log.handle(log.makeRecord(log.name, level, "", 0, line, (), None))

@@ -1,6 +1,5 @@
 """The process of a child sidecar: takes its settings from standard input, and reports one line on standard output."""
 
-import asyncio
 import json
 import os
 import signal
@@ -12,19 +11,15 @@ from typing import Any, Final
 
 import uvloop
 
+from tidegate.child_sidecar.starting import Addresses, start
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.validation import validate
-from tidegate.free_ports import LOOPBACK, free_ports
 from tidegate.sidecar import logs
-from tidegate.sidecar.app import App, StartError
+from tidegate.sidecar.app import StartError
 
-PORTS: Final = 101
-"""For clients, for the admin listener, and for as many brokers as by default."""
 CHECK_INTERVAL_S: Final = 0.25
 """How often it checks whether the parent has ended."""
-READY_INTERVAL_S: Final = 0.01
-TRIES: Final = 5
 MEMORY: Final = "/dev/shm"  # noqa: S108 - its files have no name
 """Not every Python has `os.memfd_create`."""
 
@@ -69,36 +64,18 @@ def _keep_in_memory(settings: dict[str, Any]) -> None:
 
 
 async def _run(sections: dict[str, Any], timeout_s: float, first_port: int | None) -> None:
-    for _ in range(TRIES):
-        ports = free_ports(PORTS) if first_port is None else range(first_port, first_port + PORTS)
-        try:
-            await _serve(_config(sections, ports), timeout_s)
-        except StartError as error:
-            # Another process took a port between the check and its use.
-            fault = str(error)
-    _report(error=fault, is_invalid=False)
-
-
-async def _serve(config: SidecarConfig, timeout_s: float) -> None:
-    """Runs a sidecar for ever, and reports whether it is ready in time."""
-    app = App(config, lambda _line: None)
-    running = asyncio.create_task(app.run())
-    deadline_s = time.monotonic() + timeout_s
-    while not (running.done() or app.readiness().ready or time.monotonic() > deadline_s):  # noqa: ASYNC110 - App is slower
-        await asyncio.sleep(READY_INTERVAL_S)
-    if not running.done():
-        found = app.readiness()
-        if found.ready:
-            _report(bootstrap=str(config.listeners[0].bind), admin=str(config.admin.bind))
-        else:
-            _report(error="; ".join(found.reasons), is_invalid=False)
+    try:
+        app, running = await start(lambda free: _config(sections, free), timeout_s, first_port)
+    except (StartError, ConnectionError) as error:
+        _report(error=str(error), is_invalid=False)
+        return
+    _report(bootstrap=str(app.config.listeners[0].bind), admin=str(app.config.admin.bind))
     await running
 
 
-def _config(sections: dict[str, Any], ports: range) -> SidecarConfig:
-    bootstrap, admin, *nodes = ports
-    listener = {"bind": f"{LOOPBACK}:{bootstrap}", "node_ports": f"{nodes[0]}-{nodes[-1]}"}
-    tree: dict[str, Any] = {**sections, "listeners": [listener], "admin": {"bind": f"{LOOPBACK}:{admin}"}}
+def _config(sections: dict[str, Any], free: Addresses) -> SidecarConfig:
+    listener = {"bind": str(free.bind), "node_ports": str(free.node_ports)}
+    tree: dict[str, Any] = {**sections, "listeners": [listener], "admin": {"bind": str(free.admin)}}
     config, violations = validate(SidecarConfig, tree)
     if config is None:
         raise ConfigError([Fault(name=dotted(at), reason=reason) for at, reason in violations])

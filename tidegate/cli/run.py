@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import click
 
 from tidegate.cli.cluster_options import command_config_option
 from tidegate.config.load import from_arguments, load_sidecar
+from tidegate.config.sidecar import SidecarConfig
 
 
 @click.command()
@@ -23,6 +25,7 @@ from tidegate.config.load import from_arguments, load_sidecar
     help="What metadata writes wait for: none, visible or effective.  [default: effective; none at level eventual]",
 )
 @command_config_option
+@click.argument("command", nargs=-1, metavar="[-- COMMAND...]")
 @click.pass_context
 def run(
     ctx: click.Context,
@@ -34,6 +37,7 @@ def run(
     level: str | None,
     write_barrier: str | None,
     command_config: str | None,
+    command: tuple[str, ...],
 ) -> None:
     """Run the sidecar in front of a Kafka cluster.
 
@@ -43,9 +47,13 @@ def run(
     SIGTERM or SIGINT stops it once its clients have disconnected, with exit code 0; a second signal
     stops it at once. It reloads its configuration on SIGHUP and when the file changes.
 
+    With a COMMAND, the sidecar takes free ports and lives as long as the command, whose exit code
+    is returned. Its address is in KAFKA_BOOTSTRAP_SERVERS, and replaces {bootstrap} in arguments.
+
     \b
     Example:
       tidegate run --bootstrap 127.0.0.1:9092
+      tidegate run --bootstrap 127.0.0.1:9092 -- ./provision-topics.sh
     """
     options = {
         "--bootstrap": bootstrap,
@@ -59,19 +67,35 @@ def run(
     if config_file is not None:
         if given := [option for option, value in options.items() if value is not None]:
             raise click.UsageError(f"{given[0]} cannot be combined with --config: set it in the file")
-        config = load_sidecar(config_file)
-    elif bootstrap is not None:
-        config = from_arguments(
-            bootstrap=bootstrap,
-            listen=listen,
-            node_ports=node_ports,
-            admin=admin,
-            command_config=command_config,
-            level=level,
-            write_barrier=write_barrier,
-        )
-    else:
+    elif bootstrap is None:
         raise click.UsageError("specify the cluster: --config FILE or --bootstrap HOST:PORT")
+    from_options = partial(
+        from_arguments,
+        bootstrap=bootstrap or "",
+        command_config=command_config,
+        level=level,
+        write_barrier=write_barrier,
+    )
+
+    if command:
+        from tidegate.child_sidecar.starting import Addresses, with_addresses
+        from tidegate.cli.run_command import run_command
+
+        def configure(free: Addresses) -> SidecarConfig:
+            if config_file is not None:
+                return with_addresses(load_sidecar(config_file), free)
+            return from_options(
+                listen=listen or str(free.bind),
+                node_ports=node_ports or str(free.node_ports),
+                admin=admin or str(free.admin),
+            )
+
+        ctx.exit(run_command(command, configure))
+
+    if config_file is not None:
+        config = load_sidecar(config_file)
+    else:
+        config = from_options(listen=listen, node_ports=node_ports, admin=admin)
 
     from tidegate.sidecar import process
 
