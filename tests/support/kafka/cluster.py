@@ -115,16 +115,29 @@ class KafkaCluster:
     def _start_all(self) -> None:
         self._java = Java(self.version, self._folder)
         archive_classes(self._java)
-        links = [
+        self._relay = Relay(self._links(), self._folder / "relay.log")
+        for node_id in self.node_ids:
+            self._properties_file(node_id).write_text(render(self._properties(node_id)))
+        self._start_formatted()
+
+    def _links(self) -> list[Link]:
+        return [
             Link(controller_id=node_id, listen_port=self._layout.relays[node_id].port, target_port=address.port)
             for node_id, address in self.controllers.items()
         ]
-        self._relay = Relay(links, self._folder / "relay.log")
-        for node_id in self.node_ids:
-            properties = node_properties(self._layout, node_id, self._data_dir(node_id))
-            properties |= self._overrides | self._node_overrides.get(node_id, {})
-            self._properties_file(node_id).write_text(render(properties))
-        self._start_formatted()
+
+    def _properties(self, node_id: int) -> dict[str, Value]:
+        properties = node_properties(self._layout, node_id, self._data_dir(node_id))
+        version = tuple(map(int, self.version.split(".")))
+        if version < (3, 6):
+            del properties["delegation.token.secret.key"]
+        if node_id in self.controllers and version < (3, 9):
+            # Older controllers refuse it; nodes find them by `controller.quorum.voters` alone.
+            del properties["advertised.listeners"]
+        return properties | self._overrides | self._node_overrides.get(node_id, {})
+
+    def _main_class(self, node_id: int) -> str:
+        return "kafka.Kafka"
 
     def _start_formatted(self) -> None:
         for node_id in self.node_ids:
@@ -233,7 +246,7 @@ class KafkaCluster:
         assert node_id not in self._nodes, f"node {node_id} runs already"
         with self._log_file(node_id).open("a") as log:
             process = self._java.start(
-                "kafka.Kafka", str(self._properties_file(node_id)), stdout=log, stderr=subprocess.STDOUT
+                self._main_class(node_id), str(self._properties_file(node_id)), stdout=log, stderr=subprocess.STDOUT
             )
         self._nodes[node_id] = process
 
@@ -308,13 +321,8 @@ class KafkaCluster:
         Raises:
             KafkaHarnessError: if a node has ended, or not all are ready after `timeout_s`.
         """
-        running = set(self._running_brokers())
-        self.wait_until(
-            lambda: all(self._knows(broker_id, running) for broker_id in sorted(running)),
-            f"the brokers {sorted(running)} do not all know just each other",
-            timeout_s,
-        )
-        addresses = [self.brokers[broker_id] for broker_id in running]
+        self._wait_acquainted(timeout_s)
+        addresses = [self.brokers[broker_id] for broker_id in self._running_brokers()]
         self.wait_until(lambda: _agree(addresses), "the brokers do not agree on the active controller", timeout_s)
         self.wait_caught_up(timeout_s=timeout_s)
 
@@ -400,6 +408,14 @@ class KafkaCluster:
     def _delay(self, node_id: int, delay_ms: float | None, *, feed_only: bool) -> None:
         pairs = [(node_id, controller_id) for controller_id in self.controllers]
         self._running_relay.delay(pairs, delay_ms, feed_only=feed_only)
+
+    def _wait_acquainted(self, timeout_s: float) -> None:
+        running = set(self._running_brokers())
+        self.wait_until(
+            lambda: all(self._knows(broker_id, running) for broker_id in sorted(running)),
+            f"the brokers {sorted(running)} do not all know just each other",
+            timeout_s,
+        )
 
     def _wait_level(self) -> None:
         """Returns when all controllers have a record written after the call, and all replicas are in sync."""
