@@ -88,7 +88,7 @@ def wait(
             missing = error.missing if isinstance(error, NotCaughtUp) else lines
             click.echo(json.dumps({"caught_up": False, "missing": missing}))
         ctx.exit(NO if isinstance(error, NotCaughtUp) else UNREACHABLE)
-    click.echo(json.dumps(_as_object(caught_up)) if as_json else _as_line(caught_up))
+    click.echo(json.dumps(_as_object(caught_up)) if as_json else _as_line(caught_up, topics))
     for clause in caught_up.unproven:
         click.echo(f"tidegate wait: not proven: {clause}", err=True)
     ctx.exit(DONE)
@@ -104,8 +104,10 @@ def _as_object(caught_up: CaughtUp) -> dict[str, Any]:
     }
 
 
-def _as_line(caught_up: CaughtUp) -> str:
+def _as_line(caught_up: CaughtUp, topics: tuple[str, ...]) -> str:
     brokers = ", ".join(map(str, caught_up.brokers))
-    return (
-        f"caught up in {caught_up.waited_ms} ms: brokers {brokers} are at metadata offset {caught_up.offset} or later"
-    )
+    if caught_up.offset >= 0:
+        state = f"are at metadata offset {caught_up.offset} or later"
+    else:
+        state = f"show {', '.join(topics)}" if topics else "respond"
+    return f"caught up in {caught_up.waited_ms} ms: brokers {brokers} {state}"

@@ -3,6 +3,8 @@
 A broker shows all that was committed at that moment once its position has reached the head. It acts upon it once a
 later position was seen: a broker applies ACLs, credentials and quotas before it takes the next records. Snapshots in,
 what is missing out; `sidecar.net.brokers.waiter` takes the snapshots.
+
+Brokers that report no position only have to respond. They can still be asked for topics (`topic_checks`).
 """
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
@@ -12,6 +14,10 @@ from tidegate.sidecar.core.cluster.view import Head
 NO_HEAD = (
     "that the brokers have everything that was committed: DescribeQuorum is refused, so only what some broker already "
     "had was checked; grant Describe on the cluster to this principal"
+)
+NO_POSITIONS = (
+    "that the brokers have everything that was committed: not all report a metadata position, so only the topics that "
+    "were named (--topic) were checked there"
 )
 
 
@@ -23,7 +29,7 @@ class CatchingUp:
 
     Attributes:
         head: of the first snapshot that has one, to be used in later ones; None before.
-        target: the offset that all brokers have to reach; -1 until it is known.
+        target: the offset that all brokers have to reach; -1 until it is known, or without positions.
         unproven: what cannot be proven with the privileges of the principal.
     """
 
@@ -36,31 +42,35 @@ class CatchingUp:
 
     def missing(self, survey: Survey) -> list[str]:
         """Returns what is missing in this snapshot, one clause for each broker; empty if all have caught up."""
-        if self.target == UNKNOWN_OFFSET and (reason := self._find_target(survey)):
+        if self.head is None and (reason := self._find_target(survey)):
             return [reason]
         missing = []
         for broker in survey.brokers:
             name = f"broker {broker.node_id}"
-            if broker.offset is None:
+            if not broker.answered:
                 missing.append(f"{name}: {broker.reason}")
+            elif broker.offset is None:
+                self.unproven = (NO_POSITIONS,)
             elif broker.offset < self.target:
                 missing.append(f"{name} shows metadata offset {broker.offset}, not yet {self.target}")
             elif broker.offset == self._reached.setdefault(broker.node_id, broker.offset) and self._effective:
                 missing.append(f"{name} shows metadata offset {broker.offset}, which may not be in effect yet")
-        if not missing and survey.listed_at < self.target:
+        if not missing and survey.listed_at < self.target and NO_POSITIONS not in self.unproven:
             # A broker that has just joined may be missing from an older list.
             return ["the list of brokers may be out of date"]
         return missing
 
     def _find_target(self, survey: Survey) -> str | None:
         """Takes the target from the first snapshot that has one; returns why this one has none."""
-        if isinstance(survey.head, Head):
+        offsets = [broker.offset for broker in survey.brokers if broker.offset is not None]
+        has_no_positions = survey.answered and not offsets
+        if isinstance(survey.head, Head) and not has_no_positions:
             self.head, self.target = survey.head, survey.head.offset
             return None
-        if not survey.head.refused:
+        if isinstance(survey.head, NoHead) and not (survey.head.refused or has_no_positions):
             return f"the head is unknown: {survey.head.reason}"
-        offsets = [broker.offset for broker in survey.brokers if broker.offset is not None]
-        if len(offsets) < len(survey.brokers):
-            return next(f"broker {broker.node_id}: {broker.reason}" for broker in survey.brokers if broker.reason)
-        self.head, self.target, self.unproven = survey.head, max(offsets), (NO_HEAD,)
+        for broker in survey.brokers:
+            if not broker.answered:
+                return f"broker {broker.node_id}: {broker.reason}"
+        self.head, self.target, self.unproven = survey.head, max(offsets, default=UNKNOWN_OFFSET), (NO_HEAD,)
         return None

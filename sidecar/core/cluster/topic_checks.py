@@ -69,6 +69,22 @@ def without_leaders(node_id: NodeId, response: Body) -> Iterator[str]:
                 yield f"broker {node_id} shows no leader for partition {partition['partition_index']} of topic {name}"
 
 
+def disagreements(responses: Mapping[NodeId, Body]) -> Iterator[str]:
+    """Yields the topics whose id or number of partitions differs between the Metadata responses of brokers.
+
+    Without positions, nothing else shows that a broker still has a former state of a topic.
+    """
+    first: dict[str, tuple[NodeId, bytes | None, int]] = {}
+    for node_id, response in responses.items():
+        for topic in response["topics"]:
+            name, topic_id, count = topic["name"], topic.get("topic_id"), len(topic["partitions"])
+            other, other_id, other_count = first.setdefault(name, (node_id, topic_id, count))
+            if topic_id and other_id and topic_id != other_id:
+                yield f"brokers {other} and {node_id} show different ids of topic {name}"
+            elif count != other_count:
+                yield f"broker {other} shows {other_count} partitions of topic {name}, broker {node_id} shows {count}"
+
+
 def offset_requests(found: Iterable[Partition]) -> dict[NodeId, dict[str, Any]]:
     """Returns a ListOffsets request for each leader."""
     leaders: dict[NodeId, dict[str, list[dict[str, Any]]]] = {}

@@ -48,7 +48,7 @@ async def find_served(
     for node_id, response in shown.items():
         missing += topic_checks.without_leaders(node_id, response)
         found = topic_checks.partitions(response)
-    if missing:
+    if missing := missing or list(topic_checks.disagreements(shown)):
         return [], missing
     offsets, missing = await ask(call, ApiKey.LIST_OFFSETS, topic_checks.offset_requests(found))
     for node_id, response in offsets.items():

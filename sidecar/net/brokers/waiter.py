@@ -22,6 +22,11 @@ PAUSE_S: Final = 0.01
 RECONNECT_PAUSE_S: Final = 0.25
 """After no broker has described the cluster: each attempt is a connection, and perhaps a line in somebody's log."""
 _CLAUSES_MAX: Final = 10
+_OPTIONAL: Final[Mapping[int, str]] = {
+    ApiKey.LIST_OFFSETS: "serves its partitions",
+    ApiKey.DESCRIBE_CONFIGS: "requires no more replicas than are in sync",
+}
+"""The APIs that a broker need not offer, and what they prove."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,7 +34,7 @@ class CaughtUp:
     """All live brokers have caught up.
 
     Attributes:
-        offset: that of the metadata log which all of them have reached.
+        offset: that of the metadata log which all of them have reached; -1 if they report no positions.
         brokers: their node ids.
         waited_ms: how long that took.
         unproven: what could not be proven with the privileges of the principal, one clause each.
@@ -133,8 +138,8 @@ class _Waiter:
         try:
             return await self._surveyor.call(node_id, api_key, body)
         except BrokerUnavailable as error:
-            if api_key != ApiKey.LIST_OFFSETS or error.cause != "versions":
+            if error.cause != "versions" or api_key not in _OPTIONAL:
                 raise
-            # A broker for metadata only, such as Tidegate's own, never will.
-            self.unproven.append(f"that broker {node_id} serves its partitions: {error}")
-            return {"topics": []}
+            # A broker for metadata only, such as Tidegate's own, never will; nor a service without configs.
+            self.unproven.append(f"that broker {node_id} {_OPTIONAL[api_key]}: {error}")
+            return {"topics": [], "results": []}

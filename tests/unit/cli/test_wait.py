@@ -202,3 +202,37 @@ async def test_one_name_is_no_list_of_topics() -> None:
 async def test_library_waits_for_no_impossible_topic(name: str) -> None:
     with pytest.raises(ValueError, match="cannot be the name of a topic"):
         await library.wait_async("kafka:9092", topics=["orders", name], timeout_s=0.01)
+
+
+def without_positions(cluster):
+    """As in ZooKeeper mode."""
+    for broker in cluster.brokers.values():
+        del broker.versions[ApiKey.DESCRIBE_QUORUM]
+
+
+@pytest.mark.parametrize(("options", "state"), [(("--topic", "orders", "--effective"), "show orders"), ((), "respond")])
+async def test_without_positions_only_topics_are_proven(cluster, options, state):
+    without_positions(cluster)
+    add_topic(cluster)
+    result = await wait(cluster, *options)
+    assert result.exit_code == 0
+    assert result.stdout.endswith(f" ms: brokers 1, 2 {state}\n")
+    assert "not all report a metadata position" in result.stderr
+
+
+@pytest.mark.usefixtures("pauses")
+@pytest.mark.parametrize(
+    ("former", "missing"),
+    [
+        ({"error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}, "broker 2 shows no topic orders"),
+        ({"topic_id": b"1" * 16}, "brokers 1 and 2 show different ids of topic orders"),
+        ({"partitions": []}, "broker 1 shows 1 partitions of topic orders, broker 2 shows 0"),
+    ],
+)
+async def test_without_positions_every_broker_must_show_the_same_topic(cluster, former, missing):
+    without_positions(cluster)
+    add_topic(cluster)
+    shown = cluster.brokers[1].handlers[ApiKey.METADATA](None)
+    cluster.brokers[2].handlers[ApiKey.METADATA] = lambda request: shown | {"topics": [shown["topics"][0] | former]}
+    result = await wait(cluster, "--topic", "orders", "--json")
+    assert (result.exit_code, json.loads(result.stdout)["missing"]) == (1, [missing])
