@@ -119,6 +119,8 @@ class App:
         self.driver.core.reconfigure(
             gate_settings(config), sessions_max=limits.sessions, session_idle_ms=limits.session_idle_ms
         )
+        # The timer is still set for the former limits.
+        self.driver.handle(Tick())
         self._access.replace(security.access)
         self.discovery.use(config.cluster.bootstrap_servers)
         self._links.hosts = self._advertised_hosts(config)

@@ -30,18 +30,23 @@ class Stalls:
         self._stalls: dict[ClientConnection, _Stall] = {}
 
     def limit(self, limit_ms: int | None) -> None:
-        """Changes the limit."""
+        """Changes the limit, also for the responses that wait already."""
         self._limit_ms = limit_ms
+        for stall in self._stalls.values():
+            stall.next_check_ms = self._first_check_ms(stall.since_ms)
+
+    def _first_check_ms(self, since_ms: float) -> float:
+        return float("inf") if self._limit_ms is None else since_ms + self._limit_ms / 2
 
     def begin(self, connection: ClientConnection, now_ms: float) -> None:
         """A read delays a response or a write. Ignored for connections of admin clients, which carry no data.
 
-        A stall that has begun already keeps its time.
+        A stall that has begun already keeps its time. It is also recorded without a limit: a reload may set one.
         """
-        if self._limit_ms is None or not connection.carries_data:
+        if not connection.carries_data:
             return
         if connection not in self._stalls:
-            self._stalls[connection] = _Stall(now_ms, now_ms + self._limit_ms / 2)
+            self._stalls[connection] = _Stall(now_ms, self._first_check_ms(now_ms))
         self.check(connection, now_ms)
 
     def check(self, connection: ClientConnection, now_ms: float, *, at_once: bool = False) -> bool:
@@ -52,7 +57,7 @@ class Stalls:
         Args:
             at_once: the read that delays them need not wait up to the limit.
         """
-        if connection not in self._stalls or not (at_once or self.is_over(connection, now_ms)):
+        if connection not in self or not (at_once or self.is_over(connection, now_ms)):
             return False
         self._stalls[connection].next_check_ms = now_ms
         return True
@@ -62,7 +67,7 @@ class Stalls:
         self._stalls.pop(connection, None)
 
     def __contains__(self, connection: ClientConnection) -> bool:
-        return connection in self._stalls
+        return self._limit_ms is not None and connection in self._stalls
 
     def is_over(self, connection: ClientConnection, now_ms: float) -> bool:
         """Returns whether the responses of this connection have waited up to the limit."""

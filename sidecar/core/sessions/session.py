@@ -66,6 +66,7 @@ class Sessions:
     def limit(self, sessions_max: int, idle_ms: int) -> None:
         """Changes the limits."""
         self._sessions_max, self._idle_ms = sessions_max, idle_ms
+        self._evict()
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -83,8 +84,7 @@ class Sessions:
         if session is None:
             session = self._sessions[name] = Session(name)
             self.require_head(session, seq, WaitReason.NEW_SESSION)
-            while len(self._sessions) > self._sessions_max:
-                self._forget(next(iter(self)))
+            self._evict()
         self.seen(session, now_ms)
         return session
 
@@ -161,6 +161,10 @@ class Sessions:
     def awaits_head(self) -> bool:
         """Whether any session has an unresolved promise on the head."""
         return bool(self._awaiting_head)
+
+    def _evict(self) -> None:
+        while len(self._sessions) > self._sessions_max:
+            self._forget(next(iter(self)))
 
     def _forget(self, session: Session) -> None:
         if not self.is_current(session):
