@@ -46,6 +46,7 @@ class Document:
         lines: the line of every key and list entry, counted from 1.
         faults: in document order.
         faulty: the paths of faulty values; () if the whole document is unusable.
+        unbraced: the values that begin with `$NAME`, which is text, each with that name.
     """
 
     name: str
@@ -53,6 +54,7 @@ class Document:
     lines: Mapping[KeyPath, int]
     faults: tuple[Fault, ...]
     faulty: frozenset[KeyPath]
+    unbraced: Mapping[KeyPath, str] = field(default_factory=dict)
 
     def line(self, path: KeyPath) -> int:
         """Return the line of a key, or of the nearest existing section around it."""
@@ -67,6 +69,14 @@ class Document:
     def fault(self, path: KeyPath, reason: str) -> Fault:
         """Return a fault of the key at `path`."""
         return Fault(name=self.name, line=self.line(path), path=dotted(path), reason=reason)
+
+    def invalid(self, path: KeyPath, reason: str) -> Fault:
+        """Return the fault of an invalid value; if that begins with `$NAME`, a variable was probably meant."""
+        # A text with commas is a list to the models.
+        for at in (path, path[:-1]):
+            if at in self.unbraced:
+                return self.fault(at, f"write `${{{self.unbraced[at]}}}`, with braces, for an environment variable")
+        return self.fault(path, reason)
 
 
 def read_document(text: str, name: str, environment: Mapping[str, str]) -> Document:
@@ -98,6 +108,7 @@ def read_document(text: str, name: str, environment: Mapping[str, str]) -> Docum
         lines=reader.lines,
         faults=tuple(reader.faults),
         faulty=frozenset(reader.faulty),
+        unbraced=reader.unbraced,
     )
 
 
@@ -115,6 +126,7 @@ class _Reader:
     lines: dict[KeyPath, int] = field(default_factory=dict)
     faults: list[Fault] = field(default_factory=list)
     faulty: set[KeyPath] = field(default_factory=set)
+    unbraced: dict[KeyPath, str] = field(default_factory=dict)
     _nodes: int = 0
 
     def add_fault(self, path: KeyPath, line: int, reason: str) -> None:
@@ -192,8 +204,7 @@ class _Reader:
             self.add_fault(path, _line(event), f"must be at most {SCALAR_LENGTH_MAX} characters")
             return None
         if shell := _SHELL_VARIABLE.match(text):
-            self.add_fault(path, _line(event), f"write `${{{shell[1]}}}`, with braces, for an environment variable")
-            return None
+            self.unbraced[path] = shell[1]
         if "${" in text:
             return self._substituted(path, event, text)
         if not event.implicit[0]:

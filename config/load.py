@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from pydantic import BaseModel
 
+from tidegate.config import retired
 from tidegate.config.document import Document, Plain, read_document
 from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import read_text
@@ -21,6 +23,8 @@ from tidegate.config.validation import validate
 if TYPE_CHECKING:
     # A sidecar does without it, and starts sooner.
     from tidegate.config.backend import BackendConfig
+
+log = logging.getLogger("tidegate.config")
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -158,10 +162,13 @@ def from_arguments(
         tree["admin"] = {"bind": admin}
     consistency = {"level": level, "write_barrier": write_barrier}
     tree["consistency"] = {key: value for key, value in consistency.items() if value is not None}
+    warnings, _ = retired.upgrade(tree, retired.SIDECAR)
     config, violations = validate(SidecarConfig, tree)
     faults = [*(_option_fault(at, reason) for at, reason in violations), *faults]
     if faults or config is None:
         raise ConfigError(faults)
+    for at, reason in warnings:
+        log.warning("%s", _option_fault(at, reason))
     return config
 
 
@@ -193,10 +200,14 @@ def _from_document(model: type[Model], document: Document, tree: Plain, depth: i
     """Validate `tree`, which is the document's value below `depth` additional levels."""
     faults = list(document.faults)
     config = None
+    warnings, refused = retired.upgrade(tree, retired.SIDECAR if model is SidecarConfig else retired.BACKEND)
     if () not in document.faulty:
         config, violations = validate(model, tree)
-        places = ((at[depth:], reason) for at, reason in violations)
-        faults += (document.fault(at, reason) for at, reason in places if not document.is_faulty(at))
+        places = ((at[depth:], reason) for at, reason in (*refused, *violations))
+        faults += (document.invalid(at, reason) for at, reason in places if not document.is_faulty(at))
     if faults or config is None:
         raise ConfigError(faults)
+    warnings += ((at, "is taken as text; an environment variable has braces: `${NAME}`") for at in document.unbraced)
+    for at, reason in sorted(warnings, key=lambda warning: document.line(warning[0])):
+        log.warning("%s", document.fault(at, reason))
     return config

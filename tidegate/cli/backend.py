@@ -7,6 +7,7 @@ import sys
 import click
 
 from tidegate.cli.backend_packages import require_backend_packages
+from tidegate.cli.config_file import load_for_server
 from tidegate.config.load import load_backend
 
 
@@ -34,7 +35,7 @@ def backend(ctx: click.Context, config_file: str) -> None:
       tidegate backend --config config/examples/backend.yaml
     """
     require_backend_packages(ctx)
-    config = load_backend(config_file)
+    config = load_for_server(load_backend, config_file)
 
     from tidegate.backend import app
     from tidegate.sidecar import logs, memory

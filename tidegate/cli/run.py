@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from tidegate.cli.cluster_options import command_config_option
+from tidegate.cli.config_file import load_for_server
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
 
@@ -83,7 +84,7 @@ def run(
 
         def configure(free: Addresses) -> SidecarConfig:
             if config_file is not None:
-                return with_addresses(load_sidecar(config_file), free)
+                return with_addresses(load_for_server(load_sidecar, config_file), free)
             return from_options(
                 listen=listen or str(free.bind),
                 node_ports=node_ports or str(free.node_ports),
@@ -93,7 +94,7 @@ def run(
         ctx.exit(run_command(command, configure))
 
     if config_file is not None:
-        config = load_sidecar(config_file)
+        config = load_for_server(load_sidecar, config_file)
     else:
         config = from_options(listen=listen, node_ports=node_ports, admin=admin)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from typing import Any, Final, TypeAlias
 
 import click
@@ -77,7 +78,9 @@ def _refresh(admin: SidecarAdmin) -> None:
 
 
 def _get(admin: SidecarAdmin, part: str) -> Any:
-    _, document = admin.request(f"/{part}")
+    code, document = admin.request(f"/{part}")
+    if part == "recent" and code == HTTPStatus.NOT_FOUND:
+        return []  # Sidecars of the first release keep none.
     wanted = dict if part in ("head", "readyz") else list
     if not isinstance(document, wanted) or (isinstance(document, dict) and "error" in document):
         raise admin.not_a_sidecar_error()

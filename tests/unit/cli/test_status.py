@@ -55,7 +55,7 @@ def http_server(responses: dict[str, Any], token: str | None = None) -> Iterator
                 return
             response = responses.get(self.path, {"error": "no such path"})
             body = response if isinstance(response, bytes) else json.dumps(response).encode()
-            self.send_response(503 if self.path == "/readyz" else 200)
+            self.send_response(503 if self.path == "/readyz" else 200 if self.path in responses else 404)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
@@ -82,6 +82,14 @@ def test_json_output(address: str) -> None:
     assert json.loads(result.stdout) == {
         part: RESPONSES[f"/{part}"] for part in ("brokers", "head", "sessions", "held", "recent")
     }
+
+
+def test_a_sidecar_of_the_first_release_has_no_recent_reads():
+    with http_server({path: body for path, body in RESPONSES.items() if path != "/recent"}) as admin:
+        page, line = run("--admin", admin), run("--admin", admin, "--json")
+    assert (page.exit_code, line.exit_code) == (0, 0)
+    assert "head 41" in page.stdout
+    assert json.loads(line.stdout)["recent"] == []
 
 
 def test_page_of_a_sidecar() -> None:

@@ -402,8 +402,6 @@ def test_write_barrier_follows_the_level_unless_it_is_set(keys, barrier):
 def test_clients_connect_to_the_bound_host_by_default() -> None:
     (listener,) = from_arguments(bootstrap="kafka:9092", listen="10.0.0.5:29092").listeners
     assert listener.advertised == HostPort("10.0.0.5", 29092)
-    with pytest.raises(ConfigError, match=r"^--listen: bind has a wildcard address"):
-        from_arguments(bootstrap="kafka:9092", listen="0.0.0.0:29092")
 
 
 def test_errors_of_arguments_name_the_option(tmp_path: Path) -> None:

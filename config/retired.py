@@ -1,0 +1,147 @@
+"""Rewrites what only earlier releases accepted into today's keys, before the models see it.
+
+A value that no release implemented stays an error: to ignore it would promise what nothing keeps. docs/upgrading.md
+has the same table for users.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final, TypeAlias, get_args
+
+from tidegate.config.faults import KeyPath
+from tidegate.config.keys import ANY
+from tidegate.config.rules import Violation
+from tidegate.config.sidecar import INT32_MAX, Level
+from tidegate.config.values import HostPort, Whole
+
+Entries: TypeAlias = dict[str, Any]
+Rewrite: TypeAlias = Callable[[Entries, str], str | None]
+"""Changes the section that has the key. Returns a warning, or raises ValueError with the reason."""
+Table: TypeAlias = Mapping[str, Rewrite]
+
+_LEVELS: Final = get_args(Level)
+"""From the weakest to the strongest."""
+_DEPTHS: Final = ("auto", "visible", "effective")
+_WAIT_TIMEOUT_MS_MIN: Final = 100
+
+
+def upgrade(tree: object, table: Table) -> tuple[list[Violation], list[Violation]]:
+    """Rewrite the plain values of a configuration in place; return the warnings and the faults."""
+    warnings, faults = [], []
+    for pattern, rewrite in table.items():
+        *around, key = pattern.split(".")
+        for path, section in _sections(tree, around, ()):
+            try:
+                if key in section and (warning := rewrite(section, key)):
+                    warnings.append(((*path, key), warning))
+            except ValueError as error:
+                faults.append(((*path, key), str(error)))
+    return warnings, faults
+
+
+def _sections(tree: object, pattern: list[str], path: KeyPath) -> Iterator[tuple[KeyPath, Entries]]:
+    if isinstance(tree, list) and pattern[:1] == [ANY]:
+        for index, entry in enumerate(tree):
+            yield from _sections(entry, pattern[1:], (*path, index))
+    elif isinstance(tree, dict) and pattern:
+        yield from _sections(tree.get(pattern[0]), pattern[1:], (*path, pattern[0]))
+    elif isinstance(tree, dict):
+        yield path, tree
+
+
+@dataclass(frozen=True, slots=True)
+class _Ignored:
+    """A key without a successor: what applies instead, and the values that ask for no more; None for all."""
+
+    instead: str
+    accepted: tuple[object, ...] | None = None
+
+    def __call__(self, section: Entries, key: str) -> str:
+        value = section.pop(key)
+        # Compared as text, which is what `${NAME}` gives.
+        given = {str(each).lower() for each in (value.values() if isinstance(value, dict) else [value])}
+        if self.accepted is not None and not given <= {str(each).lower() for each in self.accepted}:
+            raise ValueError(f"not supported: {self.instead}; remove the key")
+        return f"no longer used: {self.instead}"
+
+
+def _overtaken_answer_bytes(limits: Entries, key: str) -> None:
+    value = Whole(0, INT32_MAX).check(limits.pop(key))
+    if "waiting_response_bytes" in limits:
+        raise ValueError("is the former name of waiting_response_bytes, which is also set; remove it")
+    limits["waiting_response_bytes"] = value
+
+
+def _write_barrier(consistency: Entries, key: str) -> None:
+    if consistency[key] == "committed":
+        consistency[key] = "none"
+
+
+def _depth(consistency: Entries, key: str) -> str:
+    instead = _barrier_for(consistency, [consistency.pop(key)])
+    return f"no longer used: {instead or 'reads that show the effect of a change wait for it'}"
+
+
+def _apis(consistency: Entries, key: str) -> str:
+    apis = consistency.pop(key)
+    overrides: list[Any] = list(apis.values()) if isinstance(apis, dict) else [None]
+    if not all(isinstance(each, dict) and each.keys() <= {"level", "depth"} for each in overrides):
+        raise ValueError("must have a level or a depth for each API; or remove the key")
+    levels = [consistency.get("level", "session"), *(each["level"] for each in overrides if each.get("level"))]
+    if not all(level in _LEVELS for level in levels):
+        raise ValueError(f"each level must be one of {', '.join(_LEVELS)}")
+    level = consistency["level"] = max(levels, key=_LEVELS.index)
+    barrier = _barrier_for(consistency, [each["depth"] for each in overrides if each.get("depth")])
+    return f"no longer used: all APIs have the strongest level named, {level}" + (f"; {barrier}" if barrier else "")
+
+
+def _barrier_for(consistency: Entries, depths: list[object]) -> str | None:
+    if not all(depth in _DEPTHS for depth in depths):
+        raise ValueError(f"a depth must be one of {', '.join(_DEPTHS)}")
+    if "effective" not in depths:
+        return None
+    consistency["write_barrier"] = "effective"
+    return "write_barrier is effective instead, so writes through this sidecar wait for their effect on every broker"
+
+
+def _wait_timeout(consistency: Entries, key: str) -> str | None:
+    with suppress(ValueError):
+        Whole(1, _WAIT_TIMEOUT_MS_MIN - 1).check(consistency[key])
+        consistency[key] = _WAIT_TIMEOUT_MS_MIN
+        return f"is in milliseconds, and below the minimum: {_WAIT_TIMEOUT_MS_MIN} applies"
+    return None
+
+
+def _bind(listener: Entries, key: str) -> str | None:
+    with suppress(ValueError):
+        if "advertised_host" not in listener and HostPort.parse(str(listener[key])).is_wildcard:
+            listener["advertised_host"] = "127.0.0.1"
+            return "is a wildcard address, and clients are sent to 127.0.0.1; those on other hosts need advertised_host"
+    return None
+
+
+SIDECAR: Final[Table] = {
+    "cluster.head_source": _Ignored(
+        "the head comes from DescribeQuorum, or from the brokers where that is refused",
+        ("describe_quorum", "broker_max"),
+    ),
+    "cluster.controllers": _Ignored("the sidecar connects to brokers only", ([],)),
+    "listeners.*.session": _Ignored("consistency.scope says who shares a session", (None,)),
+    "listeners.*.bind": _bind,
+    "consistency.write_barrier": _write_barrier,
+    "consistency.depth": _depth,
+    "consistency.apis": _apis,
+    "consistency.wait_timeout_ms": _wait_timeout,
+    "consistency.effective_grace_ms": _Ignored("a read waits for an effect until wait_timeout_ms"),
+    "consistency.barrier_grace_ms": _Ignored("the write barrier waits until wait_timeout_ms at most", (1000,)),
+    "consistency.barrier_on_grace": _Ignored("a write barrier that gives up releases the response", ("release",)),
+    "consistency.serialize_writes": _Ignored("writes are sent as they arrive", (False,)),
+    "consistency.gate_data_plane": _Ignored("produce and fetch are forwarded at once", (False,)),
+    "consistency.bounded": _Ignored("consistency.level says what a read must show", (0,)),
+    "limits.overtaken_answer_bytes": _overtaken_answer_bytes,
+    "fleet": _Ignored("`tidegate token` passes a session on to other sidecars", (None,)),
+}
+BACKEND: Final[Table] = {"admin.token_file": _Ignored("the backend's admin listener asks for no token", (None,))}
