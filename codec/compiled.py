@@ -1,7 +1,6 @@
 """Turns a message table and a version into one decoder and one encoder, which are cached.
 
-Property tests compare it with a second implementation, `tests/support/construct_codec.py`, on values and on arbitrary
-bytes.
+Property tests compare it with a second implementation, `codec.constructs`, on values and on arbitrary bytes.
 """
 
 from collections.abc import Callable, Mapping

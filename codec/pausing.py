@@ -18,7 +18,7 @@ Pausing = Generator[None, None, T]
 """Yields at each pause, and returns its result."""
 
 
-def finish(work: Pausing[T]) -> T:
+def finish(work: Generator[object, None, T]) -> T:
     """Run the work to its end; returns its result."""
     steps = Returned(work)
     for _ in steps:

@@ -20,10 +20,10 @@ from kafka.protocol.metadata.metadata import MetadataResponse
 from kio.index import load_response_schema
 from kio.serial import entity_reader
 
-from tests.support.construct_codec import parse
 from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.constructs import parse
 from tidegate.codec.frames import SIZE_BYTES, frame, frame_buffer
 from tidegate.codec.headers import (
     RequestHeader,

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.support.construct_codec import build, parse
 from tests.support.message_values import every_record, every_table, messages
 from tidegate.codec.compiled import decoder, encoder
+from tidegate.codec.constructs import build, parse
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.schema import Table
 from tidegate.codec.skipping import skip, skip_program

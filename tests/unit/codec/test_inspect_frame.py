@@ -31,7 +31,7 @@ from tidegate.codec.inspect.model import SECRET
 from tidegate.codec.inspect.render import line
 from tidegate.codec.inspect.secrets import SECRET_FIELDS
 from tidegate.codec.registry import known_versions
-from tidegate.codec.schema import Array, Message, Struct
+from tidegate.codec.schema import Array, Message, Scalar, Struct
 
 MODEST = settings(max_examples=150, deadline=None)
 
@@ -297,7 +297,8 @@ def field_names(message: Message) -> set[str]:
     todo = [message.body]
     while todo:
         for field in todo.pop().fields:
-            names.add(field.name)
+            if isinstance(field.type, Scalar):
+                names.add(field.name)
             inner = field.type.element if isinstance(field.type, Array) else field.type
             if isinstance(inner, Struct):
                 todo.append(inner)

@@ -1,0 +1,236 @@
+"""The message tables as construct objects: the codec for what is cold, and the reference for `codec.compiled`.
+
+Besides `parse` and `build`, these objects have `parts`, which parses lazily and tells where each field is: so `inspect`
+shows a message of any size with the memory of one field, and all that precedes an error. Properties hold this codec
+equal to the other, with which it shares no code that reads or writes. It is many times slower.
+"""
+
+import io
+from collections.abc import Generator, Mapping
+from functools import cache
+from typing import Any, BinaryIO, Final, Literal, NamedTuple
+
+import construct as c
+
+from tidegate.codec.compiled import check_version
+from tidegate.codec.decoding import UNKNOWN_TAGS, default_factory, join
+from tidegate.codec.errors import CodecError, Truncated
+from tidegate.codec.layout import minimum_size
+from tidegate.codec.pausing import finish
+from tidegate.codec.primitives import STRING_BYTES_MAX
+from tidegate.codec.schema import Array, Scalar, Struct, Table, Type
+
+
+def parse(table: Table, version: int, body: bytes) -> Any:
+    """Decode a whole body, like `codec.compiled.decoder`; raises `CodecError`."""
+    check_version(table, version)
+    stream = io.BytesIO(body)
+    value = construct_of(table.body, version, table.is_flexible(version), table.title).parse_stream(stream)
+    if stream.tell() != len(body):
+        raise CodecError(stream.tell(), table.title, "bytes left over")
+    return value
+
+
+def build(table: Table, version: int, value: Mapping[str, Any]) -> bytes:
+    """Encode a body, like `codec.compiled.encoder`; raises `CodecError`."""
+    check_version(table, version)
+    try:
+        return bytes(construct_of(table.body, version, table.is_flexible(version), table.title).build(value))
+    except (c.ConstructError, UnicodeEncodeError, TypeError, AttributeError) as error:
+        raise CodecError(0, table.title, str(error)) from error
+
+
+@cache
+def construct_of(of: Type, version: int, flexible: bool, path: str, nullable: bool = False) -> "Value":
+    """The construct object of a type; `path` is its name in errors."""
+    length = _COMPACT_LENGTH if flexible else c.Int16sb if of is Scalar.STRING else c.Int32sb
+    match of:
+        case Struct():
+            return _Struct(of, version, flexible, path, nullable, _PRESENCE if nullable else c.Computed(0))
+        case Array():
+            return _Array(of, version, flexible, path, nullable, length)
+        case _ if of in _FIXED:
+            return Value(of, version, flexible, path, nullable, _FIXED[of])
+        case _:
+            return _Bytes(of, version, flexible, path, nullable, length)
+
+
+class Part(NamedTuple):
+    """Some bytes of a message. The value of an array or of tags is their count, that of a known tag its size."""
+
+    start: int
+    end: int
+    depth: int
+    name: str
+    kind: Scalar | Literal["null", "struct", "array", "tags", "tag", "unknown tag"]
+    value: Any = None
+
+
+Parts = Generator[Part, None, Any]
+
+_FIXED: Final = {
+    Scalar.BOOL: c.Flag,
+    Scalar.INT8: c.Int8sb,
+    Scalar.INT16: c.Int16sb,
+    Scalar.UINT16: c.Int16ub,
+    Scalar.INT32: c.Int32sb,
+    Scalar.UINT32: c.Int32ub,
+    Scalar.INT64: c.Int64sb,
+    Scalar.FLOAT64: c.Float64b,
+    Scalar.UUID: c.Bytes(16),
+}
+# construct's own VarInt has no limit.
+_VARINT: Final = c.ExprAdapter(
+    c.ExprValidator(
+        c.RepeatUntil(lambda group, groups, _: group < 0x80 or len(groups) == 5, c.Byte),
+        lambda groups, _: len(groups) < 5 or groups[4] <= 0x0F,
+    ),
+    lambda groups, _: sum((group & 0x7F) << 7 * at for at, group in enumerate(groups)),
+    lambda number, _: c.VarInt.build(number),
+)
+_COMPACT_LENGTH: Final = c.ExprAdapter(_VARINT, c.obj_ - 1, c.obj_ + 1)
+_PRESENCE: Final = c.ExprAdapter(c.Int8sb, c.obj_, lambda length, _: -1 if length < 0 else 1)
+_TAG_SECTION: Final = c.PrefixedArray(_VARINT, c.Sequence(_VARINT, c.Prefixed(_VARINT, c.GreedyBytes)))
+_CONTEXT: Final = c.Container()
+
+
+class Value(c.Subconstruct):  # type: ignore[misc]  # construct is untyped
+    """A field of fixed size. In the subclasses, `subcon` is the length before the content, negative for null."""
+
+    def __init__(self, of: Any, version: int, flexible: bool, path: str, nullable: bool, subcon: Any) -> None:
+        super().__init__(subcon)
+        self.of, self.version, self.flexible, self.path, self.nullable = of, version, flexible, path, nullable
+
+    def parts(self, stream: BinaryIO, name: str, depth: int, keep: bool) -> Parts:
+        """Yield the parts in wire order, or raise `CodecError`; returns the value, with its arrays if `keep`."""
+        start, value = stream.tell(), _read(self.subcon, stream, self.path)
+        yield Part(start, stream.tell(), depth, name, self.of, value)
+        return value
+
+    def _parse(self, stream: BinaryIO, context: Any, path: str) -> Any:
+        return finish(self.parts(stream, "", 0, True))
+
+
+class _Prefixed(Value):
+    def parts(self, stream: BinaryIO, name: str, depth: int, keep: bool) -> Parts:
+        start, length = stream.tell(), _read(self.subcon, stream, self.path)
+        prefix = Part(start, stream.tell(), depth, name, "null")
+        if length >= 0:
+            return (yield from self._content(stream, prefix, length, keep))
+        if not self.nullable:
+            raise CodecError(start, self.path, "null, which this version does not allow")
+        yield prefix
+        return None
+
+    def _build(self, value: Any, stream: BinaryIO, context: Any, path: str) -> None:
+        length, content = (-1, b"") if value is None and self.nullable else self._encoded(value)
+        stream.write(self.subcon.build(length) + content)
+
+
+class _Bytes(_Prefixed):
+    def _content(self, stream: BinaryIO, prefix: Part, length: int, keep: bool) -> Parts:
+        _need(stream, length, prefix.end, self.path, f"{length} bytes announced")
+        value: Any = stream.read(length)
+        if self.of is Scalar.STRING:
+            self._check_string(length, prefix.end)
+            try:
+                value = value.decode()
+            except UnicodeDecodeError as error:
+                raise CodecError(prefix.end + error.start, self.path, "not UTF-8") from None
+        yield prefix._replace(end=stream.tell(), kind=self.of, value=value)
+        return value
+
+    def _encoded(self, value: Any) -> tuple[int, bytes]:
+        if self.of is Scalar.STRING:
+            self._check_string(len(value := value.encode()), 0)
+        return len(value), value
+
+    def _check_string(self, length: int, offset: int) -> None:
+        if length > STRING_BYTES_MAX:
+            raise CodecError(offset, self.path, f"a string of {length} bytes; Kafka allows {STRING_BYTES_MAX}")
+
+
+class _Array(_Prefixed):
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.element = construct_of(self.of.element, self.version, self.flexible, self.path)
+        self.element_bytes_min = minimum_size(self.of.element, self.version, self.flexible)
+
+    def _content(self, stream: BinaryIO, prefix: Part, count: int, keep: bool) -> Parts:
+        _need(stream, count * self.element_bytes_min, prefix.start, self.path, f"{count} elements announced")
+        yield prefix._replace(kind="array", value=count)
+        values = []
+        for index in range(count):
+            value = yield from self.element.parts(stream, f"[{index}]", prefix.depth + 1, keep)
+            if keep:
+                values.append(value)
+        return values
+
+    def _encoded(self, values: Any) -> tuple[int, bytes]:
+        return len(values), c.Array(len(values), self.element).build(values)
+
+
+class _Struct(_Prefixed):
+    def __init__(self, of: Struct, version: int, flexible: bool, path: str, *others: Any) -> None:
+        super().__init__(of, version, flexible, path, *others)
+        own = (*of.untagged(version), *of.tagged(version))
+        self.fields = {
+            f.name: construct_of(f.type, version, flexible, join(path, f.name), f.nullable_in(version)) for f in own
+        }
+        self.defaults = {f.name: default_factory(f, version) for f in own}
+        self.untagged = c.Struct(*(f.name / self.fields[f.name] for f in own if f.tag is None))
+        self.tagged = {f.tag: f.name for f in own if f.tag is not None}
+
+    def _content(self, stream: BinaryIO, prefix: Part, _: int, keep: bool) -> Parts:
+        yield prefix._replace(kind="struct")
+        value = {}
+        for field in self.untagged.subcons:
+            value[field.name] = yield from field.subcon.parts(stream, field.name, prefix.depth + 1, keep)
+        return value | (yield from self._tags(stream, prefix.depth + 1, keep)) if self.flexible else value
+
+    def _tags(self, stream: BinaryIO, depth: int, keep: bool) -> Parts:
+        value = {name: self.defaults[name]() for name in self.tagged.values()}
+        path, seen = join(self.path, UNKNOWN_TAGS), set()
+        start, count = stream.tell(), _read(_VARINT, stream, path)
+        yield Part(start, stream.tell(), depth, "tags", "tags", count)
+        for _ in range(count):
+            start, tag = stream.tell(), _read(_VARINT, stream, path)
+            if tag in seen:
+                raise CodecError(start, path, f"tag {tag} twice")
+            seen.add(tag)
+            size, at = _read(_VARINT, stream, path), stream.tell()
+            _need(stream, size, at, path, f"{size} bytes announced")
+            if (name := self.tagged.get(tag)) is None:
+                content = value.setdefault(UNKNOWN_TAGS, {})[tag] = stream.read(size)
+                yield Part(start, at + size, depth + 1, f"tag {tag}", "unknown tag", content)
+                continue
+            yield Part(start, at, depth + 1, f"tag {tag}", "tag", size)
+            value[name] = yield from self.fields[name].parts(stream, name, depth + 2, keep)
+            if (has := stream.tell() - at) != size:
+                raise CodecError(at, self.fields[name].path, f"tag {tag} announced {size} bytes and has {has}")
+        return value
+
+    def _encoded(self, given: Any) -> tuple[int, bytes]:
+        value = {name: given.get(name, default()) for name, default in self.defaults.items()}
+        tags = dict(given.get(UNKNOWN_TAGS, {}))
+        for tag, name in self.tagged.items():
+            if (content := self.fields[name].build(value[name])) != self.fields[name].build(self.defaults[name]()):
+                tags[tag] = content
+        return 0, self.untagged.build(value) + (_TAG_SECTION.build(sorted(tags.items())) if self.flexible else b"")
+
+
+def _read(number: Any, stream: BinaryIO, path: str) -> Any:
+    start = stream.tell()
+    try:
+        return number._parsereport(stream, _CONTEXT, path)
+    except c.ValidationError:
+        raise CodecError(start, path, "a varint of more than 32 bits") from None
+    except c.StreamError:
+        if number in (_VARINT, _COMPACT_LENGTH):
+            raise Truncated(stream.tell(), path, "the bytes end within a varint") from None
+        raise Truncated(start, path, f"{number.sizeof()} bytes wanted, {stream.tell() - start} left") from None
+
+
+def _need(stream: BinaryIO, size: int, offset: int, path: str, announced: str) -> None:
+    if size > (left := c.stream_size(stream) - stream.tell()):
+        raise Truncated(offset, path, f"{announced}, {left} bytes left")
