@@ -10,14 +10,15 @@ decoder; `render.line` prints it. Credentials are not shown (`secrets`).
 
 from collections.abc import Iterator
 
+from tidegate.codec.inspect.capture_files import is_capture
 from tidegate.codec.inspect.conversation import pcap_sections
 from tidegate.codec.inspect.frame import Api, request_section, response_section
 from tidegate.codec.inspect.model import Entry, Fault, Section, UnreadableInput
-from tidegate.codec.inspect.pcap import is_pcap
 from tidegate.codec.inspect.segment import looks_like_segment, segment_sections
-from tidegate.codec.inspect.text_input import text_sections
+from tidegate.codec.inspect.text_input import is_text, lines_of, text_sections
 
 __all__ = [
+    "START_BYTES",
     "Api",
     "Entry",
     "Fault",
@@ -31,7 +32,9 @@ __all__ = [
     "text_sections",
 ]
 
-_START_BYTES = 32
+START_BYTES = 4096
+"""`sections` refuses a foreign file by these."""
+_PACKED = {b"\x1f\x8b": "gzip", b"PK\3\4": "zip", b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
 
 
 def sections(buffer: bytes, *, ports: frozenset[int] = frozenset(), is_metadata: bool = False) -> Iterator[Section]:
@@ -45,17 +48,16 @@ def sections(buffer: bytes, *, ports: frozenset[int] = frozenset(), is_metadata:
     Raises:
         UnreadableInput: It is none of the three; also while iterating, when the rest cannot be read.
     """
-    start = bytes(buffer[:_START_BYTES])
+    start = bytes(buffer[:START_BYTES])
     if not start:
         raise UnreadableInput("empty; text with frames, a pcap file or a log segment is expected")
-    if is_pcap(start):
+    if is_capture(start):
         return pcap_sections(buffer, ports)
     if looks_like_segment(start):
         return segment_sections(buffer, is_metadata=is_metadata)
-    try:
-        text = bytes(buffer).decode("ascii")
-    except UnicodeDecodeError as error:
-        raise UnreadableInput(
-            f"neither text with frames, nor a pcap file, nor a log segment: byte {error.start} is not ASCII"
-        ) from None
-    return text_sections(text.splitlines())
+    for magic, name in _PACKED.items():
+        if start.startswith(magic):
+            raise UnreadableInput(f"compressed with {name}; unpack it first")
+    if not is_text(start):
+        raise UnreadableInput("neither text with frames, nor a pcap or pcapng file, nor a log segment")
+    return text_sections(lines_of(buffer))

@@ -1,11 +1,12 @@
 """Record batches (magic 2) as entries: the header of 61 bytes, then the records.
 
-Compressed records are one opaque entry. A checksum that does not match is reported after the batch. Older message sets
-(magic 0 and 1) are one opaque entry too. Source: Kafka's DefaultRecordBatch and DefaultRecord.
+A checksum that does not match is reported after the batch. Older message sets (magic 0 and 1) are one opaque entry.
+Source: Kafka's DefaultRecordBatch and DefaultRecord.
 """
 
 import struct
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 import construct as c
@@ -13,6 +14,7 @@ import construct as c
 from tidegate.codec.batches import COMPRESSIONS, HEADER_BYTES, PREFIX_BYTES
 from tidegate.codec.checksum import crc32c
 from tidegate.codec.errors import CodecError
+from tidegate.codec.inspect.compression import EXPANDED_BYTES_MAX, expand
 from tidegate.codec.inspect.model import Entry
 from tidegate.codec.inspect.records import ValueKind, record_entries
 
@@ -100,14 +102,8 @@ def batch_entries(buffer: bytes, span: Span, depth: int, *, is_metadata: bool = 
         CodecError: While iterating.
     """
     if span.magic < 2:
-        yield Entry(
-            span.start,
-            span.end,
-            depth,
-            "message",
-            bytes(buffer[span.start : span.end]),
-            f"magic {span.magic}, not decoded",
-        )
+        note = f"magic {span.magic}, not decoded"
+        yield Entry(span.start, span.end, depth, "message", bytes(buffer[span.start : span.end]), note)
         return
     header = _HEADER.parse(buffer[span.start : span.start + HEADER_BYTES])
     computed = crc32c(buffer[span.start + _CRC_FROM : span.end])
@@ -118,22 +114,35 @@ def batch_entries(buffer: bytes, span: Span, depth: int, *, is_metadata: bool = 
             note = _attributes_note(value, at)
         elif field.name == "crc":
             note = "valid" if value == computed else "invalid"
-        elif field.name == "last_offset_delta" and value < 0:
-            raise CodecError(at, "batch.last_offset_delta", f"{value}, which is negative")
+        elif field.name in ("last_offset_delta", "records_count") and value < 0:
+            raise CodecError(at, f"batch.{field.name}", f"{value}, which is negative")
         yield Entry(at, end, depth, field.name, value, note)
         at = end
-    if header.attributes & _COMPRESSION_MASK:
-        yield Entry(at, span.end, depth, "records", bytes(buffer[at : span.end]), "compressed, not decoded")
+    kind: ValueKind = "control" if header.attributes & _CONTROL else "metadata" if is_metadata else "plain"
+    compression = COMPRESSIONS[header.attributes & _COMPRESSION_MASK]
+    if compression == "none":
+        yield from _records(buffer, at, span.end, header.records_count, depth, kind)
+    elif (expanded := expand(compression, buffer[at : span.end], at)) is None:
+        note = f"{span.end - at} bytes, more than {EXPANDED_BYTES_MAX >> 20} MiB expanded, not decoded"
+        yield Entry(at, span.end, depth, "records", note=note, is_parts=True)
     else:
-        kind: ValueKind = "control" if header.attributes & _CONTROL else "metadata" if is_metadata else "plain"
-        if header.records_count < 0:
-            raise CodecError(at - 4, "batch.records_count", f"{header.records_count}, which is negative")
-        for index in range(header.records_count):
-            at = yield from record_entries(buffer, at, span.end, index, depth, kind)
-        if at != span.end:
-            raise CodecError(at, "batch", f"{span.end - at} bytes left over in the batch")
+        yield Entry(
+            at, span.end, depth, "records", note=f"{span.end - at} bytes, {len(expanded)} expanded", is_parts=True
+        )
+        try:
+            for entry in _records(expanded, 0, len(expanded), header.records_count, depth + 1, kind):
+                yield replace(entry, expanded=expanded)
+        except CodecError as error:
+            raise CodecError(at, error.field, f"{error.reason}, at +{error.offset}") from None
     if header.crc != computed:
         raise CodecError(span.start + _CRC_AT, "batch.crc", f"{header.crc} in the batch, {computed} over its bytes")
+
+
+def _records(buffer: bytes, at: int, end: int, count: int, depth: int, kind: ValueKind) -> Iterator[Entry]:
+    for index in range(count):
+        at = yield from record_entries(buffer, at, end, index, depth, kind)
+    if at != end:
+        raise CodecError(at, "batch", f"{end - at} bytes left over in the batch")
 
 
 def _attributes_note(attributes: int, at: int) -> str:

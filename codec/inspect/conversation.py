@@ -6,21 +6,25 @@ recognised. Built on `streams` and `frame`.
 """
 
 import struct
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Final, final
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.compiled import decoder
 from tidegate.codec.errors import CodecError
 from tidegate.codec.frames import SIZE_BYTES, FrameReader, explain_prefix
 from tidegate.codec.headers import peek_correlation_id, peek_request, request_body_offset
 from tidegate.codec.inspect.frame import PREFIXES, Api, opaque_section, request_section, response_section
-from tidegate.codec.inspect.model import Fault, Section
-from tidegate.codec.inspect.pcap import segments
-from tidegate.codec.inspect.streams import Bytes, Connection, Ended, Lost, Opened, reassemble
+from tidegate.codec.inspect.model import Fault, Section, UnreadableInput
+from tidegate.codec.inspect.pcap import Endpoint, Segment, segments
+from tidegate.codec.inspect.streams import Bytes, Connection, Ended, Event, Lost, Opened, reassemble
 from tidegate.codec.primitives import decode_utf8
 from tidegate.codec.produce_acks import acks_of
+from tidegate.codec.registry import known_versions, request_table
 
 FRAME_BYTES_MAX: Final = 104857600
 """Kafka's default limit; a larger size means that these are not Kafka frames."""
@@ -28,6 +32,9 @@ FRAME_BYTES_MAX: Final = 104857600
 _TOKENS: Final = {"PLAIN": 1, "OAUTHBEARER": 1, "SCRAM-SHA-256": 2, "SCRAM-SHA-512": 2}
 """How many raw tokens the client sends after SaslHandshake v0; with other mechanisms, nothing after it is decoded."""
 _ALL: Final = 1 << 62
+_API_KEYS: Final = frozenset(ApiKey)
+_VERSION_MAX: Final = 30
+_SCORE_MAX: Final = 16
 
 
 @final
@@ -62,8 +69,69 @@ def pcap_sections(buffer: bytes, ports: frozenset[int] = frozenset()) -> Iterato
     Raises:
         UnreadableInput: While iterating; see `codec.inspect.pcap.segments`.
     """
+    seen_ports: Counter[int] = Counter()
+
+    def wanted() -> Iterator[Segment]:
+        for segment in segments(buffer):
+            seen_ports.update(both := (segment.source.port, segment.target.port))
+            if not ports or not ports.isdisjoint(both):
+                yield segment
+
+    # A second pass over the capture, which only connections without a handshake need.
+    scores = cache(lambda: _request_scores(wanted()))
+
+    def is_from_client(segment: Segment) -> bool:
+        # Where the frames do not tell, the client has the higher, ephemeral port.
+        ends = (segment.source, segment.target)
+        source, target = ((scores()[one, other], other.port in ports, one.port) for one, other in (ends, ends[::-1]))
+        return source >= target
+
+    found = False
+    for section in _sections(reassemble(wanted(), is_from_client)):
+        found = found or bool(section.buffer)
+        yield section
+    if not found:
+        where = f" on port {' or '.join(map(str, sorted(ports)))}" if ports else ""
+        busiest = ", ".join(str(port) for port, _ in seen_ports.most_common(5))
+        why = f"the capture's busiest TCP ports are {busiest}" if busiest else "the capture has no TCP packets"
+        yield Section(title=f"no Kafka frames{where}: {why}")
+
+
+def _request_scores(found: Iterator[Segment]) -> Counter[tuple[Endpoint, Endpoint]]:
+    """For each direction, how much its segments look like requests."""
+    scores: Counter[tuple[Endpoint, Endpoint]] = Counter()
+    sizes: dict[tuple[Endpoint, Endpoint], bytes] = {}
+    with suppress(UnreadableInput):  # reported by the other pass, after the frames before it
+        for segment in found:
+            direction = (segment.source, segment.target)
+            if len(segment.payload) == SIZE_BYTES:
+                sizes[direction] = segment.payload  # some clients send it by itself
+            elif segment.payload and abs(scores[direction]) < _SCORE_MAX:
+                scores[direction] += _request_score(sizes.pop(direction, b"") + segment.payload)
+    return scores
+
+
+def _request_score(data: bytes) -> int:
+    """2 if the bytes start with a valid request, 1 with the header of one, -1 with another frame, else 0."""
+    size = int.from_bytes(data[:SIZE_BYTES])
+    payload = data[SIZE_BYTES : SIZE_BYTES + size]
+    if not SIZE_BYTES <= size <= FRAME_BYTES_MAX:
+        return 0
+    with suppress(CodecError):
+        api_key, api_version, _ = peek_request(payload)
+        if api_key in _API_KEYS and 0 <= api_version <= _VERSION_MAX:
+            start = request_body_offset(payload)
+            if len(payload) < size or known_versions(api_key) is None:
+                return 1
+            # The header is not enough: a response with a low correlation id starts like a Produce request.
+            if decoder(request_table(api_key), api_version)(payload, start)[1] == size or api_key != ApiKey.PRODUCE:
+                return 2
+    return -1 if len(payload) == size else 0
+
+
+def _sections(events: Iterator[Event]) -> Iterator[Section]:
     conversations: dict[Connection, _Conversation] = {}
-    for event in reassemble(segments(buffer), ports):
+    for event in events:
         match event:
             case Opened(connection):
                 conversations[connection] = _Conversation(len(conversations) + 1, connection)

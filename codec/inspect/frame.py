@@ -171,6 +171,10 @@ def _body(frame: bytes, offset: int, api: Api, direction: Literal["request", "re
     )
     yield Entry(offset, offset, 0, "body", is_parts=True)
     offset = yield from reader.struct(table.body, frame, offset, depth=1)
+    if direction == "request" and offset < len(frame) == SIZE_BYTES + _SIZE.unpack_from(frame)[0]:
+        # librdkafka sends some. Hidden, because after a wrong length they are the rest of any field.
+        yield _opaque(frame, offset, 0, "trailing", "Kafka ignores bytes after a request's body", secret=True)
+        return len(frame)
     if offset == len(frame):
         _check_size(frame)
     return offset

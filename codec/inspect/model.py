@@ -38,6 +38,7 @@ class Entry:
         value: The decoded value; None for null and for structs and arrays; SECRET for credentials.
         note: A remark, such as the name of an error code.
         is_parts: Whether this is a struct or an array, whose values follow below.
+        expanded: For a compressed record, the expanded bytes: its offsets count in these.
     """
 
     start: int
@@ -47,6 +48,7 @@ class Entry:
     value: Any = None
     note: str = ""
     is_parts: bool = False
+    expanded: bytes | None = field(default=None, repr=False)
 
 
 @final

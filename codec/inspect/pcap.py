@@ -1,7 +1,7 @@
-"""Reads the TCP segments of a capture in the classic pcap format.
+"""Reads the TCP segments in the packets of a capture.
 
-Supports the link types of loopback and ordinary captures, IPv4 and IPv6; skips everything but TCP. Source: the pcap
-file format (draft-ietf-opsawg-pcap), and the list of link types of tcpdump.org.
+Supports the link types of loopback and ordinary captures, IPv4 and IPv6; skips everything but TCP. Source: the list
+of link types of tcpdump.org.
 """
 
 import ipaddress
@@ -11,22 +11,12 @@ from typing import Any, Final, NamedTuple
 import construct as c
 from construct import this
 
+from tidegate.codec.inspect.capture_files import packets
 from tidegate.codec.inspect.model import UnreadableInput
-
-_PCAPNG: Final = b"\x0a\x0d\x0d\x0a"
-_PACKET_BYTES_MAX: Final = 1 << 20
 
 FIN: Final = 0x01
 SYN: Final = 0x02
 RST: Final = 0x04
-
-_MAGICS: Final = {
-    b"\xa1\xb2\xc3\xd4": (c.Int32ub, 1_000_000),
-    b"\xd4\xc3\xb2\xa1": (c.Int32ul, 1_000_000),
-    b"\xa1\xb2\x3c\x4d": (c.Int32ub, 1_000_000_000),
-    b"\x4d\x3c\xb2\xa1": (c.Int32ul, 1_000_000_000),
-}
-"""For each magic number: an integer in that byte order, and how many units of a packet's `fraction` make a second."""
 
 
 def _header_chain(types: tuple[int, ...], header: Any) -> Any:
@@ -134,47 +124,23 @@ class Segment(NamedTuple):
     missing: int
 
 
-def is_pcap(start: bytes) -> bool:
-    """Whether a file that starts with these bytes is a capture.
-
-    Raises:
-        UnreadableInput: It is in the newer pcapng format.
-    """
-    if start[:4] == _PCAPNG:
-        raise UnreadableInput("a pcapng capture; convert it to pcap, for example with `editcap -F pcap IN OUT`")
-    return start[:4] in _MAGICS
-
-
 def segments(buffer: bytes) -> Iterator[Segment]:
-    """The TCP segments of a capture, in its order; an incomplete packet at the end of the file is skipped.
+    """The TCP segments of a capture, in its order.
 
     Raises:
-        UnreadableInput: The link type is not supported, or a packet has an impossible size.
+        UnreadableInput: The capture is damaged, or none of its link types is supported.
     """
-    uint32, ticks = _MAGICS[bytes(buffer[:4])]
-    file_header, packet_header = uint32[6], uint32[4]
-    offset, number, first_s = 24, 0, None
-    if len(buffer) < offset:
-        raise UnreadableInput(f"a capture of {len(buffer)} bytes; the header alone has {offset}")
-    link = file_header.parse(buffer[:offset])[-1] & 0xFFFF
-    if link not in _LINKS:
-        raise UnreadableInput(f"unsupported link type {link}; use loopback, Ethernet, raw IP or Linux cooked")
-    while offset + 16 <= len(buffer):
-        seconds, fraction, captured, original = packet_header.parse(buffer[offset : offset + 16])
-        number += 1
-        if captured > _PACKET_BYTES_MAX:
-            raise UnreadableInput(f"packet {number} claims {captured} bytes; the capture is damaged")
-        packet = buffer[offset + 16 : offset + 16 + captured]
-        if len(packet) < captured:
-            return
-        offset += 16 + captured
-        at_s = seconds + fraction / ticks
+    first_s, links = None, set()
+    for number, (link, at_s, packet, size) in enumerate(packets(buffer), 1):
         first_s = at_s if first_s is None else first_s
+        links.add(link)
         try:
-            ip = _LINKS[link].parse(packet).ip
+            ip = _LINKS.get(link, c.Error).parse(packet).ip
         except c.ConstructError:
             continue  # another protocol, a fragment, or a packet cut off within its headers
-        yield _segment(ip, max(captured, original), number, at_s - first_s)
+        yield _segment(ip, max(len(packet), size), number, at_s - first_s)
+    if links and links.isdisjoint(_LINKS):
+        raise UnreadableInput(f"unsupported link type {min(links)}; use loopback, Ethernet, raw IP or Linux cooked")
 
 
 def _segment(ip: Any, packet_bytes: int, number: int, at_s: float) -> Segment:

@@ -16,10 +16,11 @@ def line(item: Entry | Fault, section: Section) -> str:
 
 
 def _entry(entry: Entry, section: Section) -> str:
-    shown = "" if isinstance(entry.value, Secret) else _hex(section.buffer, entry.start, entry.end)
+    shown = "" if isinstance(entry.value, Secret) else _hex(entry.expanded or section.buffer, entry.start, entry.end)
     name = f"{'  ' * entry.depth}{entry.name}"
     text = _text(entry)
-    start = f"{entry.start + section.base:8}  {shown:<{_HEX_WIDTH}}  {name}"
+    offset = f"{entry.start:+8}" if entry.expanded else f"{entry.start + section.base:8}"
+    start = f"{offset}  {shown:<{_HEX_WIDTH}}  {name}"
     return f"{start}: {text}" if text else start
 
 

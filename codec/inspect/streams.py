@@ -5,7 +5,7 @@ bytes.
 """
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
@@ -20,7 +20,7 @@ _SEQUENCES: Final = 1 << 32
 @final
 @dataclass(slots=True, eq=False)
 class Connection:
-    """A TCP connection; the client is who opened it, or a guess if the capture started later (`is_whole` is False)."""
+    """A TCP connection; `is_whole` if the capture has its handshake."""
 
     client: Endpoint
     broker: Endpoint
@@ -109,23 +109,21 @@ class _Tracked:
     directions: dict[Endpoint, _Direction]
 
 
-def reassemble(segments: Iterable[Segment], ports: frozenset[int] = frozenset()) -> Iterator[Event]:
+def reassemble(segments: Iterable[Segment], is_from_client: Callable[[Segment], bool]) -> Iterator[Event]:
     """The events of all connections, in the order in which the capture completes them.
 
     Args:
         segments: Segments of any number of connections.
-        ports: The brokers' ports; connections without any of them are skipped. Empty for all connections.
+        is_from_client: Asked about the first segment of a connection whose handshake is not in the capture.
     """
     tracked: dict[frozenset[Endpoint], _Tracked] = {}
     for segment in segments:
-        if ports and ports.isdisjoint((segment.source.port, segment.target.port)):
-            continue
         pair = frozenset((segment.source, segment.target))
         current = tracked.get(pair)
         if current is None or _is_reopened(current, segment):
             if current is not None:
                 yield from _end_of_capture(current)
-            current = _track(segment, ports)
+            current = _track(segment, is_from_client)
             tracked[pair] = current
             yield Opened(current.connection)
         yield from _advance(current, segment)
@@ -141,14 +139,13 @@ def _is_reopened(current: _Tracked, segment: Segment) -> bool:
     return direction.is_over or direction.position(segment.sequence + 1) > 0
 
 
-def _track(segment: Segment, ports: frozenset[int]) -> _Tracked:
+def _track(segment: Segment, is_from_client: Callable[[Segment], bool]) -> _Tracked:
     client, broker = segment.source, segment.target
     if segment.flags & SYN:
         # SYN with ACK (0x10) is the second segment of the handshake: its sender is the broker.
         if segment.flags & 0x10:
             client, broker = broker, client
-    elif client.port in ports or (broker.port not in ports and client.port < broker.port):
-        # Without a handshake, assume that the client has the higher, ephemeral port.
+    elif not is_from_client(segment):
         client, broker = broker, client
     connection = Connection(client, broker, is_whole=bool(segment.flags & SYN))
     return _Tracked(connection, {client: _Direction(), broker: _Direction()})

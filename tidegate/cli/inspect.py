@@ -12,7 +12,7 @@ from typing import BinaryIO, Final, cast
 import click
 
 from tidegate.cli.exit_codes import NO, USAGE
-from tidegate.codec.inspect import Fault, UnreadableInput, sections
+from tidegate.codec.inspect import START_BYTES, Fault, UnreadableInput, sections
 from tidegate.codec.inspect.render import line
 
 STANDARD_INPUT_BYTES_MAX: Final = 256 << 20
@@ -38,7 +38,7 @@ METADATA_FOLDER: Final = "__cluster_metadata-0"
 def inspect(ctx: click.Context, file: str | None, ports: tuple[int, ...], metadata: bool) -> None:
     """Decode requests, captures and log segments.
 
-    FILE, or standard input, is a pcap file with TCP traffic, a log segment, or text with one frame a
+    FILE, or standard input, is a pcap or pcapng capture, a log segment, or text with one frame a
     line: `request HEX`, or `response KEY VERSION HEX`. HEX begins with the four bytes of the size.
 
     Each field is printed on a line, with offset, bytes and value. Passwords, tokens and other
@@ -86,7 +86,10 @@ def _input(file: str | None) -> Iterator[bytes]:
 
 
 def _bounded(stream: BinaryIO) -> bytes:
-    data = stream.read(STANDARD_INPUT_BYTES_MAX + 1)
+    data = stream.read(START_BYTES)
+    if len(data) == START_BYTES:
+        sections(data)  # refuses a foreign file before the rest is read
+        data += stream.read(STANDARD_INPUT_BYTES_MAX)
     if len(data) > STANDARD_INPUT_BYTES_MAX:
         raise UnreadableInput(f"more than {STANDARD_INPUT_BYTES_MAX >> 20} MB; give it as FILE")
     return data

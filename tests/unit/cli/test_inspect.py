@@ -1,5 +1,7 @@
 """Output and exit codes of `tidegate inspect`."""
 
+import io
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -86,3 +88,49 @@ def test_metadata_segment_is_recognised_by_its_folder(tmp_path: Path) -> None:
 
 def test_help_has_an_example() -> None:
     assert "tidegate inspect --port 9092 capture.pcap" in run("--help").stdout
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_text_as_editors_save_it(encoding, end):
+    result = run(given=f"# caf\xe9{end}{GOOD} # {'x' * 70_000}{end}{GOOD}{end}".encode(encoding))
+    assert (result.exit_code, result.stdout) == (0, run(given=f"\n{GOOD}\n{GOOD}").stdout)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [GOOD.upper(), f"\ufeff{GOOD}", GOOD.replace(" ", "\xa00x"), f" request\t{bytes.fromhex(GOOD[8:]).hex(':')} "],
+)
+def test_line_as_people_paste_it(text):
+    assert run(given=text).stdout == run(given=GOOD).stdout
+
+
+def test_text_without_frames_says_so():
+    assert run(given="# later\n").stdout.startswith("no Kafka frames: ")
+
+
+def test_trailing_bytes_of_librdkafka_are_a_note():
+    result = run(given="request 000000150003000d0000000400036170700000000000010000")
+    assert result.exit_code == 0
+    assert "trailing: 3 bytes, not shown (Kafka ignores bytes after a request's body)" in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("start", "message"),
+    [
+        (b"\x1f\x8b\x08\0", "compressed with gzip; unpack it first"),
+        (b"\x89PNG\r\n\x1a\n\0", "neither text with frames"),
+        (b"\0\0\0\x20ftypisom\0\0\2\0\0", "neither text with frames"),
+        (b'{"json":"', "line 1: a line must be"),
+    ],
+)
+def test_foreign_file_is_refused_by_its_first_bytes(tmp_path, start, message):
+    data = start + b"x" * 8_000_000
+    (tmp_path / "file").write_bytes(data)
+    tracemalloc.start()
+    try:
+        results = [run(str(tmp_path / "file")), run(given=io.BytesIO(data))]
+        assert tracemalloc.get_traced_memory()[1] < 2_000_000
+    finally:
+        tracemalloc.stop()
+    assert [(result.exit_code, message in result.stderr) for result in results] == [(2, True)] * 2

@@ -332,7 +332,7 @@ def test_text_has_one_frame_per_line() -> None:
         ("request 0", "line 1: HEX must have two"),
         ("response x 0 00", "line 1: KEY must be a number from 0 to 32767"),
         ("response 3 99999 00", "line 1: VERSION must be a number"),
-        ("request \u00e9", "byte 8 is not ASCII"),
+        ("request \u00e9", "line 1: HEX must have two"),
         ("", "empty; text with frames, a pcap file or a log segment is expected"),
     ],
 )

@@ -16,7 +16,6 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
 from tidegate.codec.inspect import Entry, Fault, Section, UnreadableInput, sections
 from tidegate.codec.inspect.model import SECRET
-from tidegate.codec.inspect.pcap import is_pcap
 from tidegate.codec.inspect.render import line
 
 FIN, SYN, RST, ACK = 0x01, 0x02, 0x04, 0x10
@@ -58,6 +57,24 @@ def pcap(packets: Sequence[bytes], *, link: int = 101, order: str = ">", nanosec
     for number, packet in enumerate(packets):
         out += struct.pack(order + "IIII", 1700000000 + number, 500, len(packet), len(packet)) + packet
     return out
+
+
+def block(kind, body, order="<"):
+    body += bytes(-len(body) % 4)
+    length = struct.pack(order + "I", len(body) + 12)
+    return struct.pack(order + "I", kind) + length + body + length
+
+
+def pcapng(packets, *, order="<", kind=6, resolution=(9, 10**9)):
+    """A section with a packet a second, a second interface of an unknown link type, and a block of statistics."""
+    options = struct.pack(order + "HH4sHHB3x4x", 2, 2, b"lo", 9, 1, resolution[0])
+    out = block(0x0A0D0D0A, struct.pack(order + "IHHq", 0x1A2B3C4D, 1, 0, -1), order)
+    out += b"".join(block(1, struct.pack(order + "H2xI", link, 0) + options, order) for link in (101, 147))
+    for number, packet in enumerate(packets):
+        time = divmod((1700000000 + number) * resolution[1], 2**32)
+        start = struct.pack(order + "5I", 0, *time, len(packet), len(packet))
+        out += block(kind, (start[-4:] if kind == 3 else start) + packet, order)
+    return out + block(6, struct.pack(order + "5I", 1, 0, 0, 1, 1) + b"?", order) + block(5, bytes(12), order)
 
 
 @dataclass
@@ -315,23 +332,28 @@ def test_other_packets_are_skipped() -> None:
 
 
 def test_unsupported_capture_says_why() -> None:
-    with pytest.raises(UnreadableInput, match=r"convert it to pcap, for example with `editcap -F pcap IN OUT`"):
-        is_pcap(b"\x0a\x0d\x0d\x0a1234")
     with pytest.raises(UnreadableInput, match="link type 147"):
-        list(sections(pcap([], link=147)))
+        list(sections(pcap([b"packet"], link=147)))
     with pytest.raises(UnreadableInput, match="the header alone has 24"):
         list(sections(pcap([])[:20]))
     with pytest.raises(UnreadableInput, match="packet 1 claims 4294967295 bytes"):
         list(sections(pcap([]) + struct.pack(">IIII", 0, 0, 2**32 - 1, 0)))
     cut_off = pcap([*Talk().open(), Talk().packet(True, ASKED)])[:-1]
-    assert list(sections(cut_off)) == []
+    assert titles(list(sections(cut_off))) == ["the capture's busiest TCP ports are 50000, 9092"]
 
 
 @settings(max_examples=200, deadline=None)
 @given(st.data())
 def test_damaged_capture_raises_only_unreadable_input(data: st.DataObject) -> None:
     talk = Talk()
-    whole = pcap([*talk.open(), *talk.cut(True, ASKED, 30), talk.packet(False, ANSWERED), *talk.close()])
+    whole = data.draw(st.sampled_from((pcap, pcapng)))(
+        [
+            *talk.open()[data.draw(st.sampled_from((0, 2))) :],
+            *talk.cut(True, ASKED, 30),
+            talk.packet(False, ANSWERED),
+            *talk.close(),
+        ]
+    )
     damaged = bytearray(whole)
     for _ in range(data.draw(st.integers(1, 4))):
         damaged[data.draw(st.integers(4, len(damaged) - 1))] = data.draw(st.integers(0, 255))
@@ -340,3 +362,46 @@ def test_damaged_capture_raises_only_unreadable_input(data: st.DataObject) -> No
     except UnreadableInput:
         return
     assert all(line(item, section) for section in found for item in section.items)
+
+
+@pytest.mark.parametrize("order", "<>")
+@pytest.mark.parametrize(("kind", "resolution"), [(6, (9, 10**9)), (6, (0x8A, 1024)), (2, (6, 10**6))])
+def test_pcapng_gives_what_pcap_gives(order, kind, resolution):
+    talk = Talk()
+    packets = [*talk.open(), *talk.cut(True, ASKED, 7), talk.packet(False, ANSWERED)]
+    found = sections(pcapng(packets, order=order, kind=kind, resolution=resolution))
+    assert [(s.title, s.buffer) for s in found] == [(s.title, s.buffer) for s in sections(pcap(packets))]
+
+
+def test_pcapng_with_several_sections_cut_or_damaged():
+    talk = Talk()
+    first = pcapng([*talk.open(), talk.packet(True, ASKED)])
+    both = first + pcapng([talk.packet(False, ANSWERED)], order=">", kind=3)
+    assert titles(list(sections(both))) == TITLES
+    assert titles(list(sections(both[:-70]))) == TITLES[:2]
+    for damaged in (bytes(12), block(6, b""), block(6, b"\7" + bytes(19)), block(5, b"")[:-1] + b"\1"):
+        with pytest.raises(UnreadableInput, match=f"the block at byte {len(first)} is not valid pcapng"):
+            list(sections(first + damaged))
+
+
+@pytest.mark.parametrize("ports", [(40000, 59092), (59092, 40000)])
+@pytest.mark.parametrize("cut", [4, 60, 10_000])
+@pytest.mark.parametrize("correlation_id", [0, 3, 7, 70_000])
+def test_client_is_told_by_the_frames(ports, cut, correlation_id):
+    talk = Talk(client=("10.0.0.1", ports[0]), broker=("10.0.0.2", ports[1]))
+    asked = request(ApiKey.PRODUCE, 7, correlation_id, {"acks": 1, "topic_data": [{"name": "t" * 99}]})
+    answer = response(ApiKey.PRODUCE, 7, correlation_id, {"responses": [{"name": "t", "partition_responses": [{}]}]})
+    packets = [
+        talk.packet(*sent) for sent in ((False, answer), (True, asked[:cut]), (True, asked[cut:]), (False, answer))
+    ]
+    expected = ["response to a request that was not captured", "request Produce v7", "response Produce v7"]
+    assert titles(list(sections(pcap(packets))))[1:] == expected
+    assert titles(list(sections(pcap(packets[:1]))))[1:] == expected[:1]
+    assert titles(list(sections(pcap(packets[1:3]))))[1:] == expected[1:2]
+
+
+def test_capture_without_frames_says_so():
+    talk = Talk()
+    (other_port,) = sections(pcap([*talk.open(), talk.packet(True, ASKED)]), ports=frozenset({9093}))
+    assert other_port.title == "no Kafka frames on port 9093: the capture's busiest TCP ports are 50000, 9092"
+    assert [section.title for section in sections(pcap([]))] == ["no Kafka frames: the capture has no TCP packets"]

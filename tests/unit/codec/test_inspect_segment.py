@@ -3,6 +3,7 @@
 import struct
 from typing import Any
 
+import cramjam
 import pytest
 from aiokafka.record.default_records import DefaultRecordBatchBuilder
 from hypothesis import given, settings
@@ -14,7 +15,7 @@ from tidegate.codec.checksum import crc32c
 from tidegate.codec.control_records import ControlType, encode_control_record
 from tidegate.codec.errors import CodecError
 from tidegate.codec.headers import ResponseHeader, encode_response_header
-from tidegate.codec.inspect import Api, Entry, Fault, Section, response_section, sections, segment_sections
+from tidegate.codec.inspect import Api, Entry, Fault, Section, compression, response_section, sections, segment_sections
 from tidegate.codec.inspect.render import line
 from tidegate.codec.log_records.access import USER_SCRAM_CREDENTIAL
 from tidegate.codec.log_records.settings import CONFIG
@@ -183,13 +184,55 @@ def test_wrong_checksum_is_reported_after_the_batch() -> None:
     assert any(isinstance(entry, Entry) and entry.value == b"v" for entry in entries)
 
 
-def test_compressed_and_old_records_are_opaque() -> None:
-    gzip = batch((b"k", b"v" * 100, []), compression=1)
-    assert "attributes: 1 (gzip)" in shown(list(segment_sections(gzip)))
-    assert "(compressed, not decoded)" in shown(list(segment_sections(gzip)))
+def with_records(whole, records, attributes):
+    return sealed(whole[:8] + struct.pack(">i", 49 + len(records)) + whole[12:61] + records, attributes=attributes)
+
+
+# More than one of Java's snappy blocks.
+RECORDS = ((b"k", b"v" * 70_000, [("h", b"1")]), (None, b"last", []))
+COMPRESSED = {name: batch(*RECORDS, compression=at) for at, name in enumerate(("gzip", "snappy", "lz4", "zstd"), 1)}
+COMPRESSED["snappy of librdkafka"] = with_records(
+    batch(*RECORDS), bytes(cramjam.snappy.compress_raw(batch(*RECORDS)[61:])), 2
+)
+
+
+@pytest.mark.parametrize("name", COMPRESSED)
+def test_compressed_records_are_shown_like_plain_ones(name):
+    plain = [(entry.start - 61, entry.name, entry.value) for entry in items_of(batch(*RECORDS)) if entry.start >= 61]
+    assert [(entry.start, entry.name, entry.value) for entry in items_of(COMPRESSED[name]) if entry.expanded] == plain
+    assert '      +6  026b                    key: "k"' in shown(list(sections(COMPRESSED[name])))
+
+
+@pytest.mark.parametrize("name", COMPRESSED)
+def test_expanded_size_is_limited(name, monkeypatch):
+    size = len(batch(*RECORDS)) - 61
+    monkeypatch.setattr(compression, "EXPANDED_BYTES_MAX", size)
+    assert items_of(COMPRESSED[name])[-1].name == "headers"
+    monkeypatch.setattr(compression, "EXPANDED_BYTES_MAX", size - 1)
+    assert items_of(COMPRESSED[name])[-1].note.endswith("MiB expanded, not decoded")
+
+
+@pytest.mark.parametrize("name", COMPRESSED)
+def test_damaged_compressed_records_are_a_fault(name):
+    whole = COMPRESSED[name]
+    for records in (whole[61:-9], b"", b"\5junk"):
+        fault = fault_of(with_records(whole, records, whole[22]))
+        assert (fault.offset, fault.reason.split(":")[0]) == (61, f"not valid {name.split()[0]}")
+    one_more = sealed(whole[:60] + b"\3" + whole[61:])
+    assert fault_of(one_more).reason == f"the bytes end within a varint, at +{len(batch(*RECORDS)) - 61}"
+
+
+def test_compressed_metadata_records_show_no_credentials():
+    value = encode_metadata_record(CONFIG, 0, {"name": "ssl.key.password", "value": "hunter2" * 50})
+    text = shown(list(segment_sections(batch((None, value, []), compression=1), is_metadata=True)))
+    assert "value: 352 bytes, not shown" in text
+    assert b"hunt".hex() not in text
+
+
+def test_old_records_are_opaque() -> None:
     old = bytes(8) + struct.pack(">i", 14) + bytes(4) + b"\1" + bytes(9)
     assert "(magic 1, not decoded)" in shown(list(segment_sections(old)))
-    assert not any(isinstance(item, Fault) for item in items_of(gzip + old))
+    assert not any(isinstance(item, Fault) for item in items_of(old))
 
 
 def test_trailing_zeros_are_preallocated() -> None:
