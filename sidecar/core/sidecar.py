@@ -42,6 +42,7 @@ from tidegate.sidecar.core.exchanges.events import (
     Event,
     IdentityChanged,
     IdentityGone,
+    LeaderAnswered,
     LeaderChanged,
     RequestReceived,
     ResponseBlocked,
@@ -139,6 +140,7 @@ class Sidecar:
         self._changes.reset_overdue_probes()
         self._changes.check_head()
         self.gate.release_writes()
+        self.gate.release_new_topics()
         self.gate.answer_token_requests()
         self._changes.want_probes()
         # Probes are numbered after the event, so that they resolve the promises that it made.
@@ -146,6 +148,7 @@ class Sidecar:
         self.cluster.probe()
         forget_ms = self._forget_ms + FORGET_INTERVAL_MS
         turn.wakeup_ms = min(self._deadlines.wakeup_ms(), self.cluster.wakeup_ms(), forget_ms)
+        turn.wake_by(self.gate.leader_waits.wakeup_ms())
         return turn.actions
 
     def wakeup_ms(self) -> float:
@@ -166,6 +169,8 @@ class Sidecar:
                     gate.deliver(exchange, payload)
             case EffectProven(exchange):
                 gate.barrier.effect_proven(exchange)
+            case LeaderAnswered():
+                gate.leader_waits.leader_answered(event)
             case TokenRequested():
                 gate.token_requests.add(event, gate.settings.wait_timeout_ms)
                 gate.wanted_probes_changed = True
@@ -231,6 +236,7 @@ class Sidecar:
         broker, session = view.brokers.get(channel.node_id), exchange.connection.session
         if exchange.kind is Kind.READ and broker is not None and session is not None:
             self.gate.recent.answered(exchange, session.bound, broker, self.turn.now_ms)
+        exchange.new_topics = event.new_topics
         if event.creates:
             self.gate.create_topics(exchange)
         else:

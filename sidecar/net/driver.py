@@ -29,10 +29,12 @@ from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
+    AskLeader,
     CloseClient,
     Decided,
     Deliver,
     GaveUp,
+    Prevented,
     ProveEffect,
     Refuse,
     Released,
@@ -52,6 +54,7 @@ from tidegate.sidecar.core.exchanges.events import (
     TokenRequested,
 )
 from tidegate.sidecar.core.messages.requests import payload_to_send
+from tidegate.sidecar.core.messages.software import Software
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.core.sidecar import Sidecar
@@ -60,6 +63,7 @@ from tidegate.sidecar.net.admin.log_throttle import LogThrottle, host_of
 from tidegate.sidecar.net.admin.timings import Timings, note_queued
 from tidegate.sidecar.net.audit.audit_log import AuditLog
 from tidegate.sidecar.net.backoff import Backoff
+from tidegate.sidecar.net.brokers.leaders import Leaders
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS, Identities
 from tidegate.sidecar.net.disconnects import Disconnects
@@ -76,8 +80,6 @@ from tidegate.sidecar.net.refusals import refusal_for
 
 log: Final = logging.getLogger("tidegate.sidecar")
 
-_PROVEN: Final = frozenset({"forward", "route"})
-"""The decisions that send a read to a broker that has caught up."""
 _WHY_GIVEN_UP: Final = {
     "late": "not caught up within consistency.wait_timeout_ms",
     "stalled": "not caught up yet, but the response could wait no longer (consistency.stall_limit_ms)",
@@ -133,6 +135,7 @@ class Driver:
         self.audit: AuditLog | None = None
         self._clients: dict[ClientConnection, ClientHandle] = {}
         self._token_requests: dict[TokenRequested, asyncio.Future[Offset | TokenRefusal]] = {}
+        self._leaders = Leaders(self.handle)
         self._events: deque[Event] = deque()
         self._actions: Iterator[Action] = iter(())
         self._handling = False
@@ -231,11 +234,15 @@ class Driver:
         """Returns the client of a connection; None once it is closed."""
         return self._clients.get(connection)
 
+    def exposes_state_to(self, software: Software) -> bool:
+        """Returns whether a client gets the ConsistencyState; sarama fails on any tag in a response header."""
+        return self.expose_state and software is not Software.SARAMA
+
     def held_by_listener(self) -> dict[str, int]:
         """Returns the number of held requests by the name of the listener."""
         held = {listener.name: 0 for listener in self.listeners}
         gate = self.core.gate
-        for exchange in (*gate.held, *gate.barrier.writes):
+        for exchange in (*gate.held, *gate.barrier.writes, *gate.leader_waits.responses):
             if (client := self._clients.get(exchange.connection)) is not None:
                 held[client.listener.name] += 1
         return held
@@ -287,6 +294,8 @@ class Driver:
                     client.deliver()
             case Decided():
                 self._count_decision(action)
+            case Prevented(api_key):
+                self.counters.prevented[api_key] += 1
             case Refuse():
                 self._refuse(action)
             case CloseClient(connection, cause, at):
@@ -311,6 +320,8 @@ class Driver:
                 self.links.probe_head(via, sent)
             case ProveEffect(exchange):
                 self.links.prove_effect(exchange)
+            case AskLeader():
+                self._leaders.ask(self.links, action)
             case TokenAnswered(request, result):
                 answer = self._token_requests.pop(request)
                 if not answer.cancelled():
@@ -383,9 +394,6 @@ class Driver:
     def _count_decision(self, action: Decided) -> None:
         exchange = action.exchange
         self.counters.requests[exchange.request.api_key, action.decision] += 1
-        if exchange.prevented and action.decision in _PROVEN:
-            self.counters.prevented[exchange.request.api_key] += 1
-            exchange.prevented = False
         client = self._clients.get(exchange.connection)
         if action.decision == "unproven" and client is not None:
             name = api_name(exchange.request.api_key)

@@ -134,6 +134,9 @@ class BrokerLinks(Protocol):
     def prove_effect(self, exchange: Exchange) -> None:
         """Reports `events.EffectProven` once brokers act upon a held write."""
 
+    async def call(self, node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:
+        """Sends a request of the sidecar's own, and returns the decoded response."""
+
     def relay(self, node_id: NodeId, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
         """Sends a routed read on the open channel."""
 

@@ -39,6 +39,7 @@ from tidegate.sidecar.core.exchanges.actions import (
     Decided,
     Deliver,
     GaveUp,
+    Prevented,
     ProveEffect,
     Refuse,
     Released,
@@ -238,7 +239,7 @@ class Driver:
                     note.sent_again()
             case TokenAnswered(request, result):
                 self.world.token_answered(request, result)
-            case LogMessage():
+            case LogMessage() | Prevented():
                 pass
             case _:
                 assert_never(action)

@@ -5,6 +5,7 @@ from enum import Enum
 
 from tidegate.sidecar.core.cluster.actions import ClusterAction
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
+from tidegate.sidecar.core.cluster.known_topics import LedPartitions
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import TokenRequested
@@ -77,6 +78,14 @@ class ProveEffect:
     exchange: Exchange
 
 
+@dataclass(frozen=True, slots=True)
+class AskLeader:
+    """Ask a broker whether it serves these partitions; report `events.LeaderAnswered`."""
+
+    node_id: NodeId
+    led: LedPartitions
+
+
 class TokenRefusal(Enum):
     """Why a request for a token has no token in its response."""
 
@@ -120,6 +129,13 @@ class Decided:
     decision: str
 
 
+@dataclass(frozen=True, slots=True)
+class Prevented:
+    """For metrics: a read was kept from its own broker while that lacked a change of its session."""
+
+    api_key: int
+
+
 Action = (
     Send
     | Deliver
@@ -128,9 +144,11 @@ Action = (
     | ReopenUpstream
     | Released
     | ProveEffect
+    | AskLeader
     | TokenAnswered
     | GaveUp
     | Unanswered
     | Decided
+    | Prevented
     | ClusterAction
 )

@@ -4,7 +4,8 @@ from dataclasses import dataclass
 
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.events import ClusterEvent
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, Offset
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset
+from tidegate.sidecar.core.cluster.known_topics import LedPartitions, NewTopics
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -87,6 +88,7 @@ class ResponseReceived:
         leader_changed: the leader of a partition in the response has changed.
         state: the ConsistencyState in its header, if the broker implements KIP-1243.
         rejection: why the client does not get this response, so that the read is rerouted.
+        new_topics: those in a Metadata response whose leaders may not be ready.
     """
 
     exchange: Exchange
@@ -95,6 +97,7 @@ class ResponseReceived:
     leader_changed: bool = False
     state: ConsistencyState | None = None
     rejection: Rejection | None = None
+    new_topics: NewTopics | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +137,15 @@ class EffectProven:
     exchange: Exchange
 
 
+@dataclass(frozen=True, slots=True)
+class LeaderAnswered:
+    """Whether a broker serves the partitions of `actions.AskLeader`; None: it does not tell."""
+
+    node_id: NodeId
+    led: LedPartitions
+    serves: bool | None
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class TokenRequested:
     """Somebody asks for the token of a session; the response is `actions.TokenAnswered`.
@@ -166,6 +178,7 @@ Event = (
     | LeaderChanged
     | ResponseBuilt
     | EffectProven
+    | LeaderAnswered
     | TokenRequested
     | ResponseBlocked
     | ChannelThrottled

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
+from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
@@ -105,10 +106,12 @@ class Exchange:
         arrived: the event with which the request arrived.
         arrived_ms, eligible_ms, sent_ms: when the request arrived, could first have been sent, and was sent: for
             deadlines and metrics; 0 before.
-        prevented: the client's own broker was behind, so its response would have been stale.
+        prevented: a probe has found that the client's own broker lacked a change of its session.
+        counted: `prevented_reads` has dealt with it; it may be sent more than once.
         sent: the event with which it was sent; `NEVER` before.
         stamp: the ConsistencyState that the sidecar put into its header; None: none.
         token: the offset in the ConsistencyState of its response, if valid; -1: none.
+        new_topics: those in its response whose leaders may not be ready.
         rejection: why an earlier response of a broker was not delivered.
         stalled: it has delayed produce or fetch responses up to the limit: it is not held again.
         pinned: another broker did not respond in time: from now on only the client's own may.
@@ -124,11 +127,13 @@ class Exchange:
         "channel",
         "connection",
         "correlation_id",
+        "counted",
         "creates",
         "eligible_ms",
         "held_or_upstream_ms",
         "incarnation",
         "kind",
+        "new_topics",
         "overtaken",
         "pinned",
         "prevented",
@@ -164,10 +169,11 @@ class Exchange:
         self.incarnation = -1
         self.process = -1
         self.response: bytes | None = None
-        self.prevented = False
+        self.prevented = self.counted = False
         self.sent = NEVER
         self.stamp: ConsistencyState | None = None
         self.token: Offset = UNKNOWN_OFFSET
+        self.new_topics: NewTopics | None = None
         self.rejection: Rejection | None = None
         self.recent: DecidedRead | None = None
         self.creates = self.stalled = self.pinned = self.overtaken = False

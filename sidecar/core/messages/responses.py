@@ -21,6 +21,7 @@ from tidegate.codec.topics import any_has_error, without_leaders
 from tidegate.codec.walk import WALKED, has_no_errors_or_endpoints, node_endpoints, replace_node_endpoints
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.addresses import NodePorts, rewrite_brokers, rewrite_coordinators, rewrite_endpoints
@@ -42,12 +43,14 @@ class RewrittenResponse:
         lists_no_brokers: it is a Metadata response without brokers.
         leader_changed: it is a response in `WALKED` that reports a new leader of a partition.
         position: the broker's metadata position in an ApiVersions response; else -1.
+        new_topics: those in a Metadata response that no client has been told of.
     """
 
     payload: bytes
     lists_no_brokers: bool = False
     leader_changed: bool = False
     position: int = -1
+    new_topics: NewTopics | None = None
 
 
 def read_response(payload: bytes, api_key: int, api_version: int, ports: NodePorts) -> Pausing[RewrittenResponse]:

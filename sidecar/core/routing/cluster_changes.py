@@ -73,6 +73,7 @@ class ClusterChanges:
         """A broker left or changed its address: promises on it become promises on the head."""
         gate = self._gate
         gate.opening.forget(node_id)
+        gate.prevented.forget(node_id)
         self._sessions.broker_gone(node_id)
         gate.holds.give_up_broker(node_id, GONE)
         gate.barrier.broker_gone(node_id)
@@ -136,6 +137,7 @@ class ClusterChanges:
         gate.wanted_probes_changed = True
         gate.holds.give_up_broker(broker.node_id, broker.incarnation, before.visible)
         gate.holds.resolve_broker(broker)
+        gate.prevented.broker_changed(broker)
         gate.barrier.broker_changed(broker)
         self._do_without_head()
         gate.position_known(broker)
@@ -201,7 +203,8 @@ class ClusterChanges:
         if not gate.wanted_probes_changed:
             return
         gate.wanted_probes_changed = False
-        nodes: set[NodeId] = gate.position_waits.to_probe | gate.barrier.to_probe
+        nodes: set[NodeId] = gate.position_waits.to_probe | gate.barrier.to_probe | gate.leader_waits.to_probe
+        nodes |= gate.prevented.to_probe
         head = self._sessions.awaits_head or gate.barrier.awaits_head or gate.token_requests.awaits_head
         for held in gate.held.values():
             bound = held.bound

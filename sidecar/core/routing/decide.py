@@ -138,16 +138,6 @@ def _is_unsupported(candidates: Candidates, view: View) -> bool:
     return bool(brokers) and not any(broker.supports(request.api_key, request.api_version) for broker in brokers)
 
 
-def is_behind(bound: Bound, broker: Broker, since: Seq) -> bool:
-    """Returns whether a broker lacked what is required when it was last asked, which was after ``since``."""
-    return (
-        not bound.head_promised
-        and broker.positions
-        and broker.probe_sent > since
-        and max(bound.visible, bound.effective) > broker.visible
-    )
-
-
 def _worth_opening(candidates: Candidates, view: View, loads: Mapping[NodeId, Load], below: float) -> NodeId | None:
     """Returns a broker that has caught up and has less than ``below`` requests in flight, but no open channel."""
     bound, request = candidates.bound, candidates.request

@@ -6,7 +6,7 @@ in one turn of the core, and adds its actions to it. What happens at a deadline,
 cluster changes is decided above, in `deadlines`, `channels` and `cluster_changes`.
 """
 
-from tidegate.sidecar.core.cluster.ids import NEVER, Identity, Seq
+from tidegate.sidecar.core.cluster.ids import Identity, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges import head_of_line
@@ -16,19 +16,22 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.recent_reads import DecidedRead, RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
+from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
 from tidegate.sidecar.core.routing.candidates import CandidateFinder, is_pinned
 from tidegate.sidecar.core.routing.channel_opening import ChannelOpening
-from tidegate.sidecar.core.routing.decide import Forward, decide, is_behind
+from tidegate.sidecar.core.routing.decide import Forward, decide
 from tidegate.sidecar.core.routing.fallback import Fallback
 from tidegate.sidecar.core.routing.holds import HeldRead, Holds, reason
+from tidegate.sidecar.core.routing.leader_waits import LeaderWaits
 from tidegate.sidecar.core.routing.position_waits import PositionWaits
+from tidegate.sidecar.core.routing.prevented_reads import PreventedReads
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.routed_reads import RoutedReads
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.routing.stalls import Stalls
 from tidegate.sidecar.core.routing.token_requests import TokenRequests
 from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
-from tidegate.sidecar.core.sessions.apis import BROKER_STATE, Kind
+from tidegate.sidecar.core.sessions.apis import BROKER_STATE, Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
 
@@ -47,8 +50,10 @@ class Gate:
         self.routed_reads = RoutedReads()
         self.position_waits = PositionWaits(cluster)
         self.barrier = WriteBarrier(settings, cluster, turn)
+        self.leader_waits = LeaderWaits(settings, cluster, self.barrier.late, turn)
         self.token_requests = TokenRequests(cluster, sessions, turn)
         self.requirements = Requirements(settings.level, cluster, sessions, turn)
+        self.prevented = PreventedReads(turn)
         self.recent = RecentReads()
         self._cluster = cluster
         self._sessions = sessions
@@ -60,7 +65,7 @@ class Gate:
 
     def reconfigure(self, settings: GateSettings) -> None:
         """Changes the settings. Held reads keep their bound and their deadline."""
-        self.settings = self.fallback.settings = settings
+        self.settings = self.fallback.settings = self.leader_waits.settings = settings
         self.barrier.reconfigure(settings)
         self.requirements.level = settings.level
         self.stalls.limit(settings.stall_limit_ms)
@@ -106,8 +111,13 @@ class Gate:
         if exchange.kind is Kind.WRITE:
             connection.write_completed(self._turn.now_ms)
         self.record(exchange, leader_changed=leader_changed, received=received)
+        if connection.session is not None and _is_change(exchange.request, payload):
+            connection.session.bound.change_since = self._turn.seq
         if self.barrier.must_hold(exchange):
             self.barrier.add(exchange, payload)
+            self.wanted_probes_changed = True
+            self.resume(connection)
+        elif self.leader_waits.hold(exchange, payload):
             self.wanted_probes_changed = True
             self.resume(connection)
         else:
@@ -163,6 +173,8 @@ class Gate:
         for exchange in self.routed_reads.of(connection):
             self.routed_reads.remove(exchange)
         self.position_waits.remove_all(connection)
+        for exchange in self.leader_waits.of(connection):
+            self.leader_waits.release(exchange, "client_left")
         self.barrier.client_closed(connection)
         self.stalls.end(connection)
         connection.close()
@@ -202,11 +214,8 @@ class Gate:
             exchange.bound = None
         bound = self.requirements.capture(exchange)
         decision = decide(self._candidates.find(exchange, bound, follows), cluster.view, cluster.loads, self._turn.seq)
-        if held is not None or (isinstance(decision, Forward) and decision.channel is not connection.upstream):
-            own = cluster.view.brokers.get(connection.node_id)
-            # A held read has time for a probe that proves it: what its broker lacks later, it lacked from the start.
-            since = NEVER if held is None else exchange.arrived
-            exchange.prevented |= own is not None and is_behind(bound, own, since)
+        own, is_sent = cluster.view.brokers.get(connection.node_id), isinstance(decision, Forward)
+        self.wanted_probes_changed |= self.prevented.decided(exchange, bound, own, is_sent=is_sent)
         if decision.open_channel is not None and connection.identity is not None:
             self.opening.open(decision.open_channel, connection.identity)
         if not isinstance(decision, Forward):
@@ -265,6 +274,13 @@ class Gate:
         for connection in self.barrier.release_due():
             self.wanted_probes_changed = True
             self.resume(connection)
+
+    def release_new_topics(self) -> None:
+        """Delivers the Metadata responses whose leaders are ready; called after every event."""
+        if self.leader_waits.is_waiting:
+            self.wanted_probes_changed = True
+            for connection in self.leader_waits.release_due():
+                self.resume(connection)
 
     def answer_token_requests(self) -> None:
         """Responds to the requests for tokens that need not wait any longer; called after every event."""
@@ -379,6 +395,10 @@ class Gate:
             self._remove_held(front)
         self.position_waits.remove(exchange)
         self._settle(exchange)
+        for later in self.leader_waits.of(connection):
+            if later.arrived > exchange.arrived:
+                # As a response that waits in line, it is dropped below, and its read is sent again.
+                connection.add_response(later, self.leader_waits.release(later, "given_up"))
         connection.requeue(exchange, self._turn.now_ms)
 
     def recall(self, exchange: Exchange) -> None:
@@ -395,3 +415,8 @@ class Gate:
         held = self._remove_held(exchange)
         self._turn.add(Released(exchange, held.why.value, outcome, self._turn.now_ms - held.since_ms))
         return WaitReason.NOT_EFFECTIVE if held.is_visible else held.why
+
+
+def _is_change(request: Request, response: bytes) -> bool:
+    is_write = request.kind is Kind.WRITE and request.session_effect is not SessionEffect.NONE
+    return is_write and write_outcome(request, response) is WriteOutcome.CHANGED

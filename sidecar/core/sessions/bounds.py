@@ -28,6 +28,7 @@ class WaitReason(Enum):
     CONNECTING = "connecting"
     CLIENT_STATE = "client state"
     WRITE_BARRIER = "write barrier"
+    NEW_TOPIC = "new topic"
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,10 +94,14 @@ class Bound:
         unreachable: that offset is above a head that was probed later, so waiting does not help.
         why: what raised ``visible`` last; like ``write``, it only explains.
         write: the latest acknowledged write.
+        change: the head right after the latest write that changed something; only for `prevented_reads`.
+        change_since: when a later one was acknowledged whose head is not known yet; else `NEVER`.
     """
 
     __slots__ = (
         "brokers",
+        "change",
+        "change_since",
         "client_token",
         "client_token_since",
         "effective",
@@ -127,6 +132,8 @@ class Bound:
         self.unreachable = False
         self.why = WaitReason.EARLIER_READ
         self.write: AcknowledgedWrite | None = None
+        self.change: Offset = UNKNOWN_OFFSET
+        self.change_since: Seq = NEVER
 
     def capture(self) -> "Bound":
         """Returns a copy for one read, which does not rise with the session."""
@@ -136,6 +143,7 @@ class Bound:
         copy.head_effective, copy.lost = self.head_effective, self.lost
         copy.brokers, copy.effective_brokers = dict(self.brokers), dict(self.effective_brokers)
         copy.why, copy.write = self.why, self.write
+        copy.change, copy.change_since = self.change, self.change_since
         return copy
 
     # Raising a bound
@@ -197,6 +205,8 @@ class Bound:
 
     def resolve_head(self, head: Head) -> None:
         """Resolves the promises on the head that were made before this head's probe was sent."""
+        if self.head and NEVER < self.change_since < head.probe_sent:
+            self.change, self.change_since = head.offset, NEVER
         if NEVER < self.head < head.probe_sent or NEVER < self.head_best_effort < head.probe_sent:
             if head.offset >= self.visible:
                 self.visible, self.why = head.offset, self.head_why

@@ -12,11 +12,10 @@ from tidegate.context import ConsistencyContext
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.state import Cluster, Guarantee
 from tidegate.sidecar.core.cluster.view import Broker
+from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 from tidegate.sidecar.core.exchanges.recent_words import sentence
 from tidegate.sidecar.core.messages.addresses import NodePorts
-from tidegate.sidecar.core.routing.holds import HeldRead
-from tidegate.sidecar.core.routing.write_barrier import HeldWrite
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Session
@@ -166,23 +165,47 @@ def held_rows(core: Sidecar, now_ms: float) -> list[Row]:
     """Returns the report at `/held`, the longest held first.
 
     `waits_for` is null until a probe has turned the promise into an offset; `deadline_ms` is the remaining time.
+    `waits_for_effect`: brokers show that offset, but it is not known to be in effect there.
     """
-    gate = core.gate
-    rows = [_held_row(held, held.why, held.exchange.eligible_ms, now_ms) for held in gate.held.values()]
-    rows += [_held_row(held, WaitReason.WRITE_BARRIER, held.since_ms, now_ms) for held in gate.barrier.writes.values()]
+    gate, brokers = core.gate, core.cluster.view.brokers
+
+    def row(
+        exchange: Exchange,
+        why: WaitReason,
+        offset: Offset | None,
+        since_ms: float,
+        deadline_ms: float,
+        *,
+        is_shown: bool,
+    ) -> Row:
+        return {
+            "session": exchange.connection.session_name,
+            "api": api_name(exchange.request.api_key),
+            "waits_for": offset,
+            "waits_for_effect": is_shown,
+            "why": why.value,
+            "held_ms": round(now_ms - since_ms),
+            "deadline_ms": max(0, round(deadline_ms - now_ms)),
+        }
+
+    rows = [
+        row(exchange, read.why, _awaited(read.bound), exchange.eligible_ms, read.deadline_ms, is_shown=read.is_visible)
+        for exchange, read in gate.held.items()
+    ]
+    lowest = min((brokers[node_id].visible for node_id in gate.barrier.awaited), default=UNKNOWN_OFFSET)
+    for exchange, write in gate.barrier.writes.items():
+        offset = _awaited(write.bound)
+        is_shown = offset is not None and offset <= lowest
+        rows.append(
+            row(exchange, WaitReason.WRITE_BARRIER, offset, write.since_ms, write.deadline_ms, is_shown=is_shown)
+        )
+    for exchange, held in gate.leader_waits.responses.items():
+        rows.append(row(exchange, WaitReason.NEW_TOPIC, None, held.since_ms, held.deadline_ms, is_shown=False))
     return sorted(rows, key=lambda row: -row["held_ms"])
 
 
-def _held_row(held: HeldRead | HeldWrite, why: WaitReason, since_ms: float, now_ms: float) -> Row:
-    exchange = held.exchange
-    return {
-        "session": exchange.connection.session_name,
-        "api": api_name(exchange.request.api_key),
-        "waits_for": None if held.bound.head_promised else _required(held.bound),
-        "why": why.value,
-        "held_ms": round(now_ms - since_ms),
-        "deadline_ms": max(0, round(held.deadline_ms - now_ms)),
-    }
+def _awaited(bound: Bound) -> Offset | None:
+    return None if bound.head_promised else _required(bound)
 
 
 def recent_rows(core: Sidecar, now_ms: float) -> list[Row]:

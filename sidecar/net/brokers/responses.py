@@ -15,6 +15,7 @@ from tidegate.codec.headers import strip_response, with_response_correlation_id
 from tidegate.codec.pausing import Pausing
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen
 from tidegate.sidecar.core.cluster.ids import Seq
+from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, rejection_in, state_in
 from tidegate.sidecar.core.exchanges.events import ChannelThrottled, LeaderChanged, ResponseBlocked, ResponseReceived
@@ -53,6 +54,7 @@ class Responses:
 
     def __init__(self, driver: Driver) -> None:
         self.cache = ResponseCache()
+        self._topics_revision = 0
         self._driver = driver
 
     def fast_response(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float) -> bytes | None:
@@ -129,7 +131,7 @@ class Responses:
             if exchange.stamp is not None and (rejection := rejection_in(payload, api_key, api_version)):
                 driver.handle(ResponseReceived(exchange, b"", state=state, rejection=rejection))
                 return
-            if state is not None and not driver.expose_state:
+            if state is not None and not driver.exposes_state_to(client.software):
                 payload = strip_response(payload, api_key, api_version)
             reading = yield from self._read(exchange, payload, api_version, ports)
         except (CodecError, PortsExhausted) as error:
@@ -156,7 +158,13 @@ class Responses:
             if driver.audit is not None and exchange.kind is not Kind.PLAIN:
                 driver.audit.answered(client, exchange, payload, api_version)
             driver.handle(
-                ResponseReceived(exchange, reading.payload, leader_changed=reading.leader_changed, state=state)
+                ResponseReceived(
+                    exchange,
+                    reading.payload,
+                    leader_changed=reading.leader_changed,
+                    state=state,
+                    new_topics=reading.new_topics,
+                )
             )
 
     def _note_times(self, exchange: Exchange) -> None:
@@ -189,9 +197,22 @@ class Responses:
             and not is_refusal(request, payload, api_version)
         ):
             return replace(reading, lists_no_brokers=True)
+        if (new_topics := (yield from self._new_topics(request, reading.payload))) is not None:
+            return replace(reading, new_topics=new_topics)
         if _is_cacheable(request):
             self.cache.keep(ports, request, payload, reading.payload, complete=complete)
         return reading
+
+    def _new_topics(self, request: Request, payload: bytes) -> Pausing[NewTopics | None]:
+        waits = self._driver.core.gate.leader_waits
+        if request.api_key != ApiKey.METADATA or request.kind is not Kind.READ or not waits.is_enabled:
+            return None
+        found = yield from waits.known.find_new(payload, request.api_version)
+        if self._topics_revision != waits.known.revision:
+            # In versions without topic ids, a topic that is made again may have the same bytes as before.
+            self._topics_revision = waits.known.revision
+            self.cache.clear()
+        return found
 
     def _assign_ports(self, named: tuple[Address, ...]) -> None:
         """Assigns a port to each broker that the response names and the core does not know."""

@@ -107,7 +107,13 @@ async def test_sessions_and_held_reads() -> None:
             status, (row,) = await sidecar.get("/held")
             assert status == 200
             assert 0 <= row.pop("held_ms") + row.pop("deadline_ms") <= PATIENT["wait_timeout_ms"]
-            assert row == {"session": "service", "api": "Metadata", "waits_for": offset, "why": "broker behind"}
+            assert row == {
+                "session": "service",
+                "api": "Metadata",
+                "waits_for": offset,
+                "waits_for_effect": False,
+                "why": "broker behind",
+            }
             assert sidecar.app.driver.held_by_listener() == {"default": 1}
             _, (row,) = await sidecar.get("/sessions")
             assert row.pop("last_seen_ms") >= 0
@@ -145,9 +151,10 @@ async def test_a_read_that_is_sent_elsewhere_at_once_was_prevented() -> None:
             await client.ask(ALL_TOPICS, MetadataResponse)
             # Until a probe has covered the new connection to broker 2, a read may have to wait for one.
             await until(lambda: not session.bound.brokers)
-            before = prevented[ApiKey.METADATA]
+            assert not prevented, "the session has changed nothing"
+            session.bound.change = offset
             await client.ask(ALL_TOPICS, MetadataResponse)
-            assert prevented[ApiKey.METADATA] == before + 1, "now there is a connection to broker 2"
+            await until(lambda: prevented[ApiKey.METADATA] == 1)
             _, (row, *_) = await sidecar.get("/recent")
             assert (row["decision"], row["waited_ms"]) == ("route", 0)
 

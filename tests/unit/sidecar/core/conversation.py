@@ -33,10 +33,12 @@ from tidegate.sidecar.core.cluster.leadership import WAKING_MS
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
+    AskLeader,
     CloseClient,
     Decided,
     Deliver,
     GaveUp,
+    Prevented,
     ProveEffect,
     Refuse,
     Released,
@@ -116,6 +118,7 @@ class Conversation:
         self.probes: dict[int, Seq] = {}
         self.head_probes: dict[int, Seq] = {}
         self.last: list[Exchange] = []
+        self.prevented = 0
         self._channels = 0
         self.described(*range(1, brokers + 1))
         self(Tick())
@@ -128,6 +131,8 @@ class Conversation:
                 self.probes[action.node_id] = action.sent
             elif isinstance(action, ProbeHead):
                 self.head_probes[action.via] = action.sent
+            elif isinstance(action, Prevented):
+                self.prevented += 1
             elif not isinstance(action, (Decided, LogMessage, Unanswered)):
                 lines.append(_describe(action))
         return lines
@@ -343,6 +348,8 @@ def _describe(action: Action) -> str:
             return f"release {_name(exchange)}: {outcome} ({why})"
         case ProveEffect(exchange):
             return f"prove effect of {_name(exchange)}"
+        case AskLeader(node_id, led):
+            return f"ask {node_id} for {', '.join(led.partitions)}"
         case GaveUp(exchange, node_ids, cause):
             return f"{_name(exchange)} gives up {', '.join(map(str, node_ids))}: {cause}"
         case _:

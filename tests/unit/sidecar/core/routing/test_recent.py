@@ -88,17 +88,3 @@ def test_only_the_last_reads_are_kept() -> None:
         reads = talk.core.gate.recent.latest()
         assert [read.decision for read in reads[:kept]] == ["forward"] * kept
         assert len(reads) < kept + 5
-
-
-def test_a_stale_read_was_prevented_if_its_own_broker_lagged() -> None:
-    for shown, prevented in ((10, True), (11, False)):
-        talk = Conversation()
-        at_rest(talk, 1, 2)
-        client = talk.client(1)
-        talk.request(client, ApiKey.CREATE_TOPICS)
-        talk.respond(talk.last[-1])
-        talk.request(client, ApiKey.METADATA)
-        talk.head(quorum(11))
-        assert not talk.last[-1].prevented, "no broker has been asked since the read came"
-        talk.probed(1, shown)
-        assert talk.last[-1].prevented is prevented

@@ -1,0 +1,167 @@
+"""The topics that clients have been told of, and what is new in a Metadata response.
+
+Whether a leader serves a topic is a fact of the cluster, so all sessions share one table. To forget a topic is safe:
+its leaders are asked again. `sidecar.core.routing.leader_waits` holds the responses that have new topics.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.headers import response_body_offset
+from tidegate.codec.pausing import Pace, Pausing
+from tidegate.codec.topics import ListedTopic, checksum_of_topics, leaders_of, listed_topics
+from tidegate.sidecar.core.cluster.ids import NodeId
+
+TOPICS_MAX: Final = 100_000
+_MISSING_MAX: Final = 1024
+_LISTS_MAX: Final = 256
+_NAME_CHARS_MAX: Final = 249
+"""Kafka's limit. Brokers repeat any name that a client asks for."""
+_MISSING: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
+_NOT_YET: Final = frozenset({*_MISSING, ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.OFFSET_NOT_AVAILABLE})
+_LATEST: Final = -1
+_ASKED_BYTES_MAX: Final = 12_000
+"""The size of a ListOffsets response up to which a leader is asked: all clients wait while it is decoded."""
+_PARTITION_BYTES: Final = 32
+
+
+class KnownTopic(NamedTuple):
+    """What tells a topic from an earlier one of its name; ``topic_id`` is empty below Metadata v10."""
+
+    topic_id: bytes
+    partition_count: int
+
+
+@dataclass(slots=True)
+class LedPartitions:
+    """The new partitions that one broker leads.
+
+    Attributes:
+        partitions: their indexes by topic; empty if they are too many to ask for.
+        appeared: one of them is known to have been missing. Else they are seen for the first time, and may be old.
+    """
+
+    partitions: dict[str, list[int]] = field(default_factory=dict)
+    appeared: bool = False
+    _bytes: int = 0
+
+    def add(self, topic: str, index: int) -> None:
+        """Adds a partition."""
+        self._bytes += _PARTITION_BYTES + (0 if topic in self.partitions else len(topic))
+        if self._bytes <= _ASKED_BYTES_MAX:
+            self.partitions.setdefault(topic, []).append(index)
+        else:
+            self.partitions.clear()
+
+    def offsets_request(self) -> dict[str, Any]:
+        """Returns the ListOffsets request for them, which a leader takes by the same check as Produce and Fetch."""
+        topics = [
+            {"name": name, "partitions": [{"partition_index": index, "timestamp": _LATEST} for index in indexes]}
+            for name, indexes in self.partitions.items()
+        ]
+        return {"replica_id": -1, "topics": topics}
+
+
+def serves(response: Mapping[str, Any]) -> bool | None:
+    """Returns whether a leader serves all partitions in its ListOffsets response; None if it does not tell."""
+    errors = {partition["error_code"] for topic in response["topics"] for partition in topic["partitions"]}
+    errors.discard(ErrorCode.NONE)
+    # Brokers log each request that they refuse, so one without the permission is not repeated.
+    return not errors if errors <= _NOT_YET else None
+
+
+@dataclass(frozen=True, slots=True)
+class NewTopics:
+    """The topics of a response that are not known; ``checksum`` is the same for responses that list the same."""
+
+    checksum: int
+    topics: dict[str, KnownTopic]
+    leaders: dict[NodeId, LedPartitions]
+
+
+class KnownTopics:
+    """The topics whose leaders have been waited for, and those that were reported missing.
+
+    Attributes:
+        revision: changes when a topic comes or goes; then a response that had nothing new must be read again.
+    """
+
+    def __init__(self) -> None:
+        self.revision = 0
+        self._topics: dict[str, KnownTopic] = {}
+        self._missing: set[str] = set()
+        self._known_lists: set[int] = set()
+
+    def find_new(self, payload: bytes, api_version: int) -> Pausing[NewTopics | None]:
+        """Returns what is new in a Metadata response, and notes what is missing in it.
+
+        Raises:
+            codec.CodecError: the response is malformed.
+        """
+        start = response_body_offset(payload, ApiKey.METADATA, api_version)
+        checksum = yield from checksum_of_topics(payload, api_version, start)
+        if checksum in self._known_lists:
+            return None
+        new, pace, revision = NewTopics(checksum, {}, {}), Pace(start), self.revision
+        for topic in listed_topics(payload, api_version, start):
+            if pace.is_due(topic.offset):
+                yield
+            if len(topic.name) > _NAME_CHARS_MAX:
+                continue
+            if topic.error_code in _MISSING:
+                self._note_missing(topic.name)
+            elif topic.partition_count > 0 and not self._is_known(topic) and len(new.topics) < TOPICS_MAX:
+                new.topics[topic.name] = KnownTopic(topic.topic_id, topic.partition_count)
+                appeared = self._has_appeared(topic)
+                for index, leader_id, end in leaders_of(payload, api_version, topic):
+                    if (led := new.leaders.get(NodeId(leader_id))) is None:
+                        led = new.leaders[NodeId(leader_id)] = LedPartitions()
+                    led.add(topic.name, index)
+                    led.appeared |= appeared
+                    if pace.is_due(end):
+                        yield
+        if new.topics:
+            return new
+        if len(self._known_lists) >= _LISTS_MAX:
+            self._known_lists.clear()
+        if self.revision == revision:
+            self._known_lists.add(checksum)
+        return None
+
+    def add(self, new: NewTopics) -> None:
+        """No response waits for the leaders of these topics again."""
+        if len(self._topics) + len(new.topics) > TOPICS_MAX:
+            self._topics.clear()
+        self._topics |= new.topics
+        if appeared := self._missing & new.topics.keys():
+            self._missing -= appeared
+            self._revise()
+
+    def _is_known(self, topic: ListedTopic) -> bool:
+        known = self._topics.get(topic.name)
+        return (
+            known is not None
+            and topic.topic_id in (known.topic_id, b"")
+            and topic.partition_count <= known.partition_count
+        )
+
+    def _has_appeared(self, topic: ListedTopic) -> bool:
+        known = self._topics.get(topic.name)
+        if known is None:
+            return topic.name in self._missing
+        # Otherwise only the id is new to us, because earlier clients asked in versions without one.
+        return bool(known.topic_id) or topic.partition_count != known.partition_count
+
+    def _note_missing(self, name: str) -> None:
+        if len(self._missing) >= _MISSING_MAX:
+            self._missing.pop()
+        self._missing.add(name)
+        if self._topics.pop(name, None) is not None:
+            self._revise()
+
+    def _revise(self) -> None:
+        self.revision += 1
+        self._known_lists.clear()

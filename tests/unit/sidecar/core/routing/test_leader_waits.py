@@ -1,0 +1,163 @@
+"""How long a Metadata response with a new topic waits for its leaders."""
+
+import pytest
+
+from tests.unit.sidecar.core.conversation import quorum
+from tests.unit.sidecar.core.routing.test_gate import METADATA
+from tests.unit.sidecar.core.routing.test_stalls import answered, sends
+from tests.unit.sidecar.core.routing.test_write_barrier import conversation
+from tidegate.codec import encode_response
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.headers import ResponseHeader, encode_response_header
+from tidegate.codec.pausing import finish
+from tidegate.codec.registry import known_versions
+from tidegate.sidecar.core.cluster.known_topics import KnownTopics, serves
+from tidegate.sidecar.core.exchanges.consistency_state import Rejection
+from tidegate.sidecar.core.exchanges.events import LeaderAnswered, ResponseReceived
+from tidegate.sidecar.core.routing.settings import Barrier
+
+ASKED = ["ask 2 for orders"]
+MISSING = {"name": "orders", "error_code": 3}
+
+
+def released(outcome="proven"):
+    return [f"release Metadata: {outcome} (new topic)", "deliver"]
+
+
+def topic(name="orders", *, leaders=(2,), topic_id=b"a"):
+    partitions = [{"partition_index": index, "leader_id": leader} for index, leader in enumerate(leaders)]
+    return {"name": name, "topic_id": topic_id * 16, "partitions": partitions}
+
+
+def find_new(known, *topics, version=12):
+    header = encode_response_header(ResponseHeader(correlation_id=1), METADATA, version)
+    return finish(known.find_new(header + encode_response(METADATA, version, {"topics": list(topics)}), version))
+
+
+class Reader:
+    """A client of broker 1; both brokers are at offset 10."""
+
+    def __init__(self, **settings):
+        self.talk = conversation(Barrier.EFFECTIVE, **settings)
+        self.client = self.talk.client(1)
+        self.talk.request(self.client, METADATA)
+        self.talk.head(quorum(10))
+        self.talk.shows(1, 10)
+        self.talk.respond(self.talk.last[-1])
+        self.new = None
+
+    def reads(self, *topics):
+        assert "send Metadata upstream" in self.talk.request(self.client, METADATA)
+        return self.gets(*topics)
+
+    def gets(self, *topics):
+        new = find_new(self.talk.core.gate.leader_waits.known, *topics)
+        self.new = self.new or new
+        return self.talk(ResponseReceived(self.client.upstream_responded(), b"response", new_topics=new))
+
+    def leader_says(self, verdict, node_id=2):
+        return self.talk(LeaderAnswered(node_id, self.new.leaders[node_id], verdict))
+
+
+def test_response_waits_until_every_leader_serves_and_refreshes_do_not():
+    reader = Reader()
+    assert reader.reads(topic(leaders=(1, 2))) == ["ask 1 for orders", *ASKED]
+    assert reader.leader_says(True, 1) + reader.leader_says(False) == []
+    assert reader.talk.core.wakeup_ms() <= reader.talk.now_ms + 5
+    assert reader.talk.wait(5) == ASKED
+    assert reader.leader_says(True) == released()
+    assert reader.reads(topic(leaders=(1, 2))) == ["deliver"]
+    assert reader.reads(topic(leaders=(2, 1))) == ["deliver"], "a failover is not delayed"
+
+
+def test_a_leader_that_may_have_an_earlier_topic_is_asked_once_it_has_caught_up():
+    reader = Reader()
+    assert reader.reads(MISSING) == ["deliver"]
+    assert reader.reads(topic()) + reader.talk.shows(1, 11) + reader.talk.shows(2, 10) == []
+    assert reader.talk.shows(2, 11) == ASKED
+    assert reader.leader_says(None) == [], "it shows the topic, but may not have made its log"
+    assert reader.talk.shows(2, 12) == released()
+
+
+def test_an_old_topic_that_cannot_be_asked_for_does_not_wait_for_the_next_record():
+    reader = Reader()
+    reader.reads(topic())
+    assert reader.leader_says(None) + reader.talk.shows(1, 11) + reader.talk.shows(2, 10) == []
+    assert reader.talk.shows(2, 11) == released()
+
+
+def test_responses_share_a_wait():
+    reader = Reader()
+    assert reader.reads(topic()) + reader.reads(topic()) == ASKED
+    reader.leader_says(True)
+    assert reader.talk.delivered(reader.client) == ["Metadata"] * 2
+
+
+def test_a_late_leader_delays_once():
+    reader = Reader()
+    reader.reads(topic())
+    assert reader.talk.shows(1, 11) + reader.talk.wait(2900) == []
+    assert reader.talk.wait(100) == released("given_up")
+    assert reader.reads(topic("payments"))[-1] == "deliver"
+    assert reader.reads(topic()) == ["deliver"]
+
+
+def test_a_dead_leader_is_not_waited_for():
+    reader = Reader()
+    reader.reads(topic(leaders=(2, -1)))
+    assert "deliver" in reader.talk.down(2)
+
+
+def test_produce_waits_for_the_stall_limit_at_most():
+    reader = Reader()
+    reader.reads(topic())
+    answered(reader.talk, sends(reader.talk, reader.client, ApiKey.PRODUCE))
+    assert reader.talk.wait(99) == []
+    assert reader.talk.wait(1) == released("stalled")
+    assert reader.talk.delivered(reader.client) == ["Metadata", "Produce"]
+    assert reader.reads(topic()) == [], "the topic is still new"
+
+
+def test_a_held_response_is_dropped_if_an_earlier_read_is_sent_again():
+    reader = Reader()
+    talk, client = reader.talk, reader.client
+    talk.request(client, METADATA)
+    talk.request(client, METADATA)
+    # The first response is long, and still being read.
+    first = client.upstream_responded()
+    reader.gets(topic())
+    talk(ResponseReceived(first, b"", rejection=Rejection.NO_BROKERS))
+    assert reader.leader_says(True) == []
+    assert talk.shows(1, 11).count("send Metadata upstream") == 2
+
+
+def test_held_responses_are_limited_and_leave_with_their_client():
+    reader = Reader(held_requests=1)
+    reader.reads(topic())
+    assert reader.reads(topic("payments")) == ["deliver"]
+    assert reader.talk.close(reader.client) == released("client_left")[:1]
+    assert reader.leader_says(True) == []
+
+
+@pytest.mark.parametrize("version", known_versions(METADATA))
+def test_what_is_new(version):
+    known = KnownTopics()
+
+    def leaders(*topics):
+        if (new := find_new(known, *topics, version=version)) is None:
+            return None
+        known.add(new)
+        return {node_id: (led.partitions, led.appeared) for node_id, led in new.leaders.items()}
+
+    assert leaders(topic()) == {2: ({"orders": [0]}, False)}
+    for _ in range(2):
+        assert leaders(topic()) is leaders(MISSING) is leaders(MISSING) is None
+        assert leaders(topic()) == {2: ({"orders": [0]}, True)}
+    assert leaders(topic(topic_id=b"b")) == ({2: ({"orders": [0]}, True)} if version >= 10 else None)
+    assert leaders(topic(topic_id=b"b", leaders=(2, 1)))[1] == ({"orders": [1]}, True)
+    assert leaders(topic("wide", leaders=[1] * 1000)) == {1: ({}, False)}
+
+
+@pytest.mark.parametrize(("codes", "verdict"), [((0, 0), True), ((0, 3), False), ((6,), False), ((3, 29), None)])
+def test_what_a_leader_says(codes, verdict):
+    assert serves({"topics": [{"partitions": [{"error_code": code} for code in codes]}]}) is verdict
