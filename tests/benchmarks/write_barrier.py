@@ -1,140 +1,99 @@
-"""What a write barrier costs, by kind of write: the same writes without one, `visible` and `effective`, alternating.
+"""What metadata writes cost with default settings: directly and through a sidecar, one at a time and ten at a time.
 
-`python -m tests.benchmarks.write_barrier` starts Kafka with three controllers and three brokers, and three sidecars. It
-writes one at a time, first while nobody else does, then while another client alters configs all the time. The results
-are in docs/measurements.md.
+`python -m tests.benchmarks.write_barrier` starts Kafka with three controllers and three brokers. Nothing else writes
+meanwhile, because every record of the log ends the waits for earlier ones. The results are in docs/measurements.md.
 """
 
 import argparse
 import asyncio
-import contextlib
-import itertools
+import math
 import sys
 import time
-from collections import defaultdict
-from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final
 
-from tests.support.address import Address
 from tests.support.kafka import KafkaCluster
+from tests.support.kafka.jars import VERSIONS
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import SidecarProcess
-from tests.support.workload import KINDS, Kind, percentile
-from tests.support.workload.exchange import Write
-from tests.support.workload.kinds import AlterTopicConfig
+from tests.support.sidecar_admin import SidecarAdmin
+from tests.support.workload import KINDS, percentile
 from tests.support.workload.run import Port
 from tests.support.workload.spread import login_settings
 
-ROUNDS: Final = 40
-BARRIERS: Final = ("none", "visible", "effective")
-BUSY_PAUSE_S: Final = 0.02
-MEASURED: Final = [kind for kind in KINDS if not kind.needs_sasl]
-
-Latencies = dict[tuple[str, str], list[float]]
-"""(kind, barrier) to the ms from each request to its response."""
-
-
-def port_at(address: Address) -> Port:
-    """Returns a client of this address."""
-    return Port(address=address, login=None, client_id="benchmark")
+ALICE = PlainLogin.of("alice")
+WRITES = 200
+IN_A_ROW = 10
+"""Writes of each client before the other route has its turn."""
+BY_NAME = {kind.name: kind for kind in KINDS}
+USUAL = ("create_acl", "alter_scram_credential", "create_topic", "alter_topic_config", "alter_client_quota")
 
 
-async def measure(ports: Mapping[str, Port], name: str, rounds: int) -> Latencies:
-    """Writes `rounds` times for each kind and barrier; topics and the like are called by `name`."""
-    latencies: Latencies = defaultdict(list)
-    for kind in MEASURED:
-        jobs = {barrier: kind(f"{name}-{barrier}", rounds, frozenset()) for barrier in ports}
-        for barrier, job in jobs.items():
-            await must(ports[barrier], job, job.setup())
-        for number in range(rounds):
-            for barrier, job in jobs.items():
-                write = job.write(number)
-                start_s = time.perf_counter()
-                await must(ports[barrier], job, [write])
-                latencies[kind.name, barrier].append((time.perf_counter() - start_s) * 1000)
+async def timed(address, writes):
+    """Sends the writes one after the other, which must succeed; returns the ms of each."""
+    port, latencies = Port(address=address, login=ALICE, client_id="benchmark"), []
+    try:
+        await port.open()
+        for write in writes:
+            start_s = time.perf_counter()
+            if error := await port.write(write):
+                raise RuntimeError(f"{type(write.request).__name__}: {error}")
+            latencies.append((time.perf_counter() - start_s) * 1000)
+    finally:
+        await port.close()
     return latencies
 
 
-async def must(port: Port, job: Kind, writes: Sequence[Write[Any]]) -> None:
-    """Writes; each write must succeed."""
-    for write in writes:
-        if error := await port.write(write):
-            raise RuntimeError(f"{job.name}: {error}")
+async def measure(routes, kind, clients, writes, limit_s):
+    """Returns the latencies of each route, of which the first is the direct one."""
+    rounds = math.ceil(writes / clients)
+    jobs = {at: [kind(f"{at.port}-{clients}-{n}", rounds, frozenset()) for n in range(clients)] for at in routes}
+    await timed(routes[0], [write for at in routes for job in jobs[at] for write in job.setup()])
+    latencies = {at: [] for at in routes}
+    end_s = time.monotonic() + limit_s
+    for first in range(0, rounds, IN_A_ROW):
+        numbers = range(first, min(first + IN_A_ROW, rounds))
+        for at in routes:
+            for found in await asyncio.gather(*(timed(at, map(job.write, numbers)) for job in jobs[at])):
+                latencies[at] += found
+        if time.monotonic() > end_s:
+            break
+    return latencies.values()
 
 
-@contextlib.asynccontextmanager
-async def others_write(port: Port) -> AsyncIterator[None]:
-    """Alters a config all the time."""
-    job = AlterTopicConfig("others", 1, frozenset())
-
-    async def alter() -> None:
-        for number in itertools.count():
-            await must(port, job, [job.write(number)])
-            await asyncio.sleep(BUSY_PAUSE_S)
-
-    await must(port, job, job.setup())
-    task = asyncio.create_task(alter())
-    try:
-        yield
-    finally:
-        task.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await task
+async def run(routes, kinds, writes, limit_s):
+    """Prints a Markdown table in ms, row by row."""
+    say("| Write | at a time | writes | direct p50 | sidecar p50 | ratio | direct p99 | sidecar p99 |")
+    say("|---" * 8 + "|")
+    # The quicker half first: it also warms up the brokers.
+    for clients in (10, 1):
+        for name in kinds:
+            direct, through = await measure(routes, BY_NAME[name], clients, writes, limit_s)
+            cells = [f"{percentile(each, share):.0f}" for share in (50, 99) for each in (direct, through)]
+            cells.insert(2, f"{percentile(through, 50) / percentile(direct, 50):.1f}")
+            say(f"| {name} | {clients} | {len(through)} | {' | '.join(cells)} |")
 
 
-def table(latencies: Latencies) -> str:
-    """Returns a Markdown table in ms."""
-    columns = [(share, barrier) for share in (50, 99) for barrier in BARRIERS]
-    head = " | ".join(f"{barrier} p{share}" for share, barrier in columns)
-    lines = [f"| Write | {head} |", "|---" * (len(columns) + 1) + "|"]
-    for kind in MEASURED:
-        cells = (f"{percentile(latencies[kind.name, barrier], share):.0f}" for share, barrier in columns)
-        lines.append(f"| {kind.name} | {' | '.join(cells)} |")
-    return "\n".join(lines)
-
-
-async def run(sidecars: Mapping[str, SidecarProcess], broker: Address, rounds: int) -> None:
-    """Measures on an idle and on a busy cluster, and prints both tables."""
-    ports = {barrier: port_at(sidecar.nodes[1]) for barrier, sidecar in sidecars.items()}
-    other = port_at(broker)
-    try:
-        idle = await measure(ports, "idle", rounds)
-        say(f"Nobody else writes:\n\n{table(idle)}")
-        async with others_write(other):
-            busy = await measure(ports, "busy", rounds)
-        say(f"Another client writes all the time:\n\n{table(busy)}")
-    finally:
-        for port in (*ports.values(), other):
-            await port.close()
-
-
-def say(text: str) -> None:
+def say(text):
     """Prints at once."""
-    sys.stdout.write(f"{text}\n\n")
+    sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-def main(arguments: Sequence[str] | None = None) -> None:
-    """Measures and prints the tables."""
+def main(arguments=None):
+    """Measures and prints the table."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.write_barrier", description=main.__doc__)
-    parser.add_argument("--rounds", type=int, default=ROUNDS, help=f"for each kind and barrier ({ROUNDS})")
+    parser.add_argument("--version", choices=VERSIONS, default=VERSIONS[0], help="of Kafka")
+    parser.add_argument("--kinds", nargs="+", choices=BY_NAME, default=USUAL, help="of writes")
+    parser.add_argument("--rounds", type=int, default=WRITES, help=f"writes for each row and route ({WRITES})")
+    parser.add_argument("--seconds", type=float, default=math.inf, help="after which a row ends with fewer writes")
     args = parser.parse_args(arguments)
-    with KafkaCluster() as cluster, contextlib.ExitStack() as stack:
-        # With a login of its own, the sidecar can see when brokers accept a new credential.
-        login = login_settings(PlainLogin.of("alice"), Path(stack.enter_context(TemporaryDirectory())))
-        sidecars = {
-            barrier: stack.enter_context(
-                SidecarProcess(
-                    cluster.sasl_bootstrap,
-                    settings=login | {"consistency": {"write_barrier": barrier}},
-                    listener={"identity": "sidecar"},
-                )
-            )
-            for barrier in BARRIERS
-        }
-        asyncio.run(run(sidecars, cluster.brokers[1], args.rounds))
+    with KafkaCluster(version=args.version) as cluster, TemporaryDirectory() as folder:
+        login = login_settings(ALICE, Path(folder))
+        with SidecarProcess(cluster.sasl_bootstrap, settings=login, patient=False) as sidecar:
+            asyncio.run(run((cluster.sasl_brokers[1], sidecar.nodes[1]), args.kinds, args.rounds, args.seconds))
+            given_up = SidecarAdmin(sidecar.admin).metric("tidegate_holds_total", outcome="given_up")
+    say(f"\nKafka {args.version}; {given_up:.0f} responses left without proof.")
 
 
 if __name__ == "__main__":

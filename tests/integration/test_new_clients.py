@@ -9,9 +9,9 @@ import subprocess
 import sys
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
 
@@ -33,7 +33,7 @@ from confluent_kafka.admin import (
 )
 
 from tests.support.kafka import KafkaCluster
-from tests.support.kafka.java import end_group
+from tests.support.line_program import line_program
 from tests.support.matrix import every_kafka_nightly
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import SidecarProcess
@@ -64,44 +64,8 @@ NIGHTLY_CLIENTS: Final[dict[str, Start]] = {
     "kafkajs": lambda _, servers: start_program("node", str(JS / "fresh.mjs"), servers),
 }
 
-Use = Callable[[str], "Future[str]"]
-"""Lets a new client use the topic, as the user of the same name; the result is `ok` or the error."""
-
-
-@contextmanager
-def program(process: "subprocess.Popen[str]") -> Iterator[Use]:
-    """Hands lines to a program, and each result to whoever waits for it."""
-    results: dict[str, Future[str]] = {}
-    writing = threading.Lock()
-
-    def read() -> None:
-        assert process.stdout is not None
-        for line in process.stdout:
-            topic, _, result = line.rstrip("\n").partition(" ")
-            results.pop(topic).set_result(result)
-
-    def use(topic: str) -> "Future[str]":
-        assert process.stdin is not None
-        result = results[topic] = Future()
-        with writing:  # A stream of text is not safe for threads: lines were lost.
-            process.stdin.write(f"{topic} {topic} {PASSWORD}\n")
-            process.stdin.flush()
-        return result
-
-    assert process.stderr is not None
-    # Java logs each refusal: after 128 rounds the pipe would be full, and the program would stop.
-    readers = [threading.Thread(target=read), threading.Thread(target=process.stderr.read)]
-    for reader in readers:
-        reader.start()
-    try:
-        yield use
-    finally:
-        end_group(process)
-        for reader in readers:
-            reader.join()
-        for stream in (process.stdin, process.stdout, process.stderr):
-            if stream is not None:
-                stream.close()
+Use = Callable[[str, str, str], "Future[str]"]
+"""Lets a new client use a topic, with a user and its password; the result is `ok` or the error."""
 
 
 class Rounds:
@@ -151,7 +115,7 @@ class Rounds:
         return faults
 
     def _use(self, name: str) -> dict[str, str]:
-        results = {client: use(name) for client, use in self._clients.items()}
+        results = {client: use(name, name, PASSWORD) for client, use in self._clients.items()}
         return {client: result.result(TIMEOUT_S) for client, result in results.items()}
 
 
@@ -181,7 +145,7 @@ def test_new_clients_need_no_second_attempt(kafka: KafkaCluster, tmp_path: Path,
         ThreadPoolExecutor(AT_ONCE) as pool,
     ):
         starts = CLIENTS | (NIGHTLY_CLIENTS if NIGHTLY else {})
-        clients = {name: stack.enter_context(program(start(kafka, late))) for name, start in starts.items()}
+        clients = {name: stack.enter_context(line_program(start(kafka, late))) for name, start in starts.items()}
         # Without any ACL, everybody would have access.
         admin = AdminClient({"bootstrap.servers": str(sidecar.bootstrap)})
         done(admin.create_acls([rule(AclBinding, topic_name, "carol", ResourcePatternType.PREFIXED)]))

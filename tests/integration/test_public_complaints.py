@@ -1,7 +1,7 @@
 """Public complaints about stale metadata: each happens without Tidegate, and does not with it.
 
 Directly, no broker gets the change before the script has ended, so it fails whichever broker it asks, on any machine.
-With Tidegate, every broker is late.
+With Tidegate, every broker is late: once with default settings, once with the least that is needed.
 """
 
 from collections.abc import Iterator, Mapping
@@ -43,13 +43,21 @@ def sidecars(kafka: KafkaCluster) -> Iterator[Sidecars]:
         yield started
 
 
+@pytest.fixture(scope="module")
+def by_default(kafka):
+    with SidecarProcess(kafka.bootstrap, patient=False) as sidecar:
+        yield str(sidecar.bootstrap)
+
+
 @pytest.mark.kafka
 @pytest.mark.parametrize("complaint", [each for each in COMPLAINTS if each is not AFTER_RESTART], ids=lambda c: c.name)
-def test_complaint(kafka: KafkaCluster, sidecars: Sidecars, complaint: Complaint, topic_name: str) -> None:
-    before, after = f"{topic_name}-before", f"{topic_name}-after"
+def test_complaint(
+    kafka: KafkaCluster, sidecars: Sidecars, by_default: str, complaint: Complaint, topic_name: str
+) -> None:
+    before, after, least = (f"{topic_name}-{suffix}" for suffix in ("before", "after", "least"))
     if complaint.prepare is not None:
-        complaint.prepare(kafka.bootstrap, before)
-        complaint.prepare(kafka.bootstrap, after)
+        for name in (before, after, least):
+            complaint.prepare(kafka.bootstrap, name)
         kafka.wait_caught_up(effective=True)
 
     kafka.lag_everywhere(None)
@@ -57,12 +65,14 @@ def test_complaint(kafka: KafkaCluster, sidecars: Sidecars, complaint: Complaint
     assert complaint.script(direct, before) == complaint.directly
 
     kafka.lag_everywhere(LAG_MS)
+    assert complaint.script(replace(direct, writer=by_default, reader=by_default), after) is None
     writer = str(sidecars[complaint.remedy].bootstrap)
     reader = writer if complaint.remedy is Remedy.SIDECAR else kafka.bootstrap
-    assert complaint.script(replace(direct, writer=writer, reader=reader), after) is None
+    assert complaint.script(replace(direct, writer=writer, reader=reader), least) is None
 
 
-def test_complaint_after_a_restart(tmp_path: Path, topic_name: str) -> None:
+@pytest.mark.parametrize("patient", [False, True], ids=["default settings", "no barrier"])
+def test_complaint_after_a_restart(tmp_path: Path, topic_name: str, patient: bool) -> None:
     """On the embedded cluster, which restarts within a second."""
     nodes = tuple(BrokerNode(node_id=node_id, port=port) for node_id, port in enumerate(free_ports(3), 1))
     settings = replace(embedded(controllers=1), brokers=nodes, data_dir=tmp_path)
@@ -73,7 +83,7 @@ def test_complaint_after_a_restart(tmp_path: Path, topic_name: str) -> None:
 
     with ExitStack() as stack:
         with BackendThread(settings) as cluster:
-            sidecar = stack.enter_context(SidecarProcess(cluster.bootstrap))
+            sidecar = stack.enter_context(SidecarProcess(cluster.bootstrap, patient=patient))
             create(str(sidecar.bootstrap), topic_name)
         cluster = stack.enter_context(BackendThread(settings))
         cluster.run(lambda backend: pause(backend, paused=True))

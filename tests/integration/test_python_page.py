@@ -1,11 +1,13 @@
 """The examples of docs/python.md on real Kafka, one broker of which is late."""
 
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
+from tests.support import change_then_use
 from tests.support.kafka import KafkaCluster
 from tests.support.recipes import ROOT, blocks, run_in_shell
 from tests.support.sidecar import SidecarProcess
@@ -14,7 +16,7 @@ from tidegate.sidecar_admin import SidecarAdmin
 pytestmark = pytest.mark.kafka
 
 PAGE: Final = ROOT / "docs/python.md"
-LAG_MS: Final = 1000
+LAG_MS: Final = 600
 JAVA: Final = """
 import java.net.URI;
 import java.net.http.*;
@@ -43,7 +45,9 @@ func main() {
 """
 
 
-def test_python_clients_see_topic_and_acl_at_once(kafka: KafkaCluster, topic_name: str) -> None:
+def test_python_clients_produce_and_consume_at_once(kafka: KafkaCluster, topic_name: str) -> None:
+    direct = change_then_use.Access(kafka.sasl_brokers, kafka.lagging_broker)
+    change_then_use.prepare(direct, change_then_use.grant_then_produce_and_consume, [topic_name], kafka.wait_caught_up)
     kafka.lag(LAG_MS)
     first, text, second = blocks("python", PAGE)
     names = {'"orders"': f'"{topic_name}"', '"admin': '"alice', '"billing': '"bob', "User:billing": "User:bob"}
@@ -51,9 +55,10 @@ def test_python_clients_see_topic_and_acl_at_once(kafka: KafkaCluster, topic_nam
         first, second = first.replace(name, here), second.replace(name, here)
     shown: list[Any] = []
     variables: dict[str, Any] = {"print": shown.append}
-    exec(first.replace("kafka:9092", kafka.sasl_bootstrap), variables)  # noqa: S102 - the page is ours
-    exec(text + second.replace("kafka:9092", kafka.bootstrap), variables)  # noqa: S102 - the page is ours
-    assert [(topic.error, len(topic.partitions)) for topic in shown] == [(None, 3)] * 3
+    exec(first.replace("kafka:9092", kafka.sasl_bootstrap) + text, variables)  # noqa: S102 - the page is ours
+    program = f"text = {variables['text']!r}\n{second.replace('kafka:9092', kafka.bootstrap)}"
+    other = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, text=True, check=True)
+    assert (shown, other.stdout) == ([b"first"], "b'second'\n")
 
 
 @pytest.fixture

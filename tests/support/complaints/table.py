@@ -135,7 +135,7 @@ COMPLAINTS: Final = (
 
 def as_table() -> str:
     """Returns the table in docs/recipes.md."""
-    rows = ["| Report | What they did | Directly | Prevented by |", "|---|---|---|---|"]
+    rows = ["| Report | What they did | Directly | Needs at least |", "|---|---|---|---|"]
     for each in COMPLAINTS:
         remedy = "the sidecar" if each.remedy is Remedy.SIDECAR else f"`{each.remedy.value}`"
         rows.append(f"| [{each.name}]({each.url}) | {each.title} | {each.directly} | {remedy} |")

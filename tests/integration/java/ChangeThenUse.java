@@ -1,0 +1,130 @@
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Scanner;
+import java.util.concurrent.ExecutionException;
+import java.util.stream.Stream;
+import org.apache.kafka.clients.admin.*;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.acl.*;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.resource.*;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+/**
+ * The cases of `tests/support/change_then_use.py` for the Java clients. For each line
+ * `NAME CASE PROMPT_ADDRESS LATE_ADDRESS LATE_ID GROUP` it runs a round at once, and prints `NAME ok` or the error.
+ */
+public final class ChangeThenUse {
+    private static final Duration TIMEOUT = Duration.ofSeconds(60);
+    private static final String LIMIT = "max.message.bytes";
+
+    public static void main(String[] args) {
+        Scanner lines = new Scanner(System.in);
+        while (lines.hasNextLine()) {
+            String[] line = lines.nextLine().split(" ");
+            new Thread(() -> System.out.println(line[0] + " " + result(line))).start();
+        }
+    }
+
+    private static String result(String[] line) {
+        try (Admin admin = Admin.create(login(line[2], "alice", "PLAIN"))) {
+            Round round = new Round(admin, line[0], line[3], Integer.parseInt(line[4]));
+            switch (line[1]) {
+                case "grant_then_produce_and_consume" -> round.grant();
+                case "recreate_then_produce" -> round.recreate();
+                case "add_user_then_log_in" -> round.addUser();
+                case "create_then_use_offsets" -> round.useOffsets(line[5]);
+                case "raise_limit_then_produce" -> round.raiseLimit();
+                default -> throw new IllegalArgumentException(line[1]);
+            }
+            return "ok";
+        } catch (Exception error) {
+            return (error instanceof ExecutionException ? error.getCause() : error).toString().replace('\n', ' ');
+        }
+    }
+
+    private static Map<String, Object> login(String servers, String user, String mechanism) {
+        String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
+        return new HashMap<>(Map.of(
+            "bootstrap.servers", servers,
+            "security.protocol", "SASL_PLAINTEXT",
+            "sasl.mechanism", mechanism,
+            "sasl.jaas.config", "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s-secret\";"
+                .formatted(module, user, user)));
+    }
+
+    private static void check(boolean holds, String failure) {
+        if (!holds) {
+            throw new IllegalStateException(failure);
+        }
+    }
+
+    private record Round(Admin admin, String name, String late, int lateId) {
+        void grant() throws Exception {
+            create();
+            var entry = new AccessControlEntry("User:bob", "*", AclOperation.ALL, AclPermissionType.ALLOW);
+            admin.createAcls(Stream.of(ResourceType.TOPIC, ResourceType.GROUP)
+                .map(type -> new AclBinding(new ResourcePattern(type, name, PatternType.LITERAL), entry)).toList())
+                .all().get();
+            produce("bob", "order");
+            Map<String, Object> settings = login(late, "bob", "PLAIN");
+            settings.putAll(Map.of("group.id", name, "auto.offset.reset", "earliest"));
+            try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+                consumer.subscribe(List.of(name));
+                check(consumer.poll(TIMEOUT).iterator().next().value().equals("order"), "another record");
+            }
+        }
+
+        void recreate() throws Exception {
+            admin.deleteTopics(List.of(name)).all().get();
+            create();
+            check(produce("alice", "new") == 0, "the record is lost: it was appended to the deleted topic");
+        }
+
+        void addUser() throws Exception {
+            var scram = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096);
+            admin.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion(name, scram, name + "-secret")))
+                .all().get();
+            try (Admin user = Admin.create(login(late, name, "SCRAM-SHA-256"))) {
+                user.describeCluster().nodes().get();
+            }
+        }
+
+        void useOffsets(String group) throws Exception {
+            var partition = new TopicPartition(name, 0);
+            create();
+            var listed = admin.listOffsets(Map.of(partition, OffsetSpec.latest()));
+            var deleted = admin.deleteRecords(Map.of(partition, RecordsToDelete.beforeOffset(0)));
+            admin.alterConsumerGroupOffsets(group, Map.of(partition, new OffsetAndMetadata(0))).all().get();
+            deleted.all().get();
+            check(listed.partitionResult(partition).get().offset() == 0, "the topic is not empty");
+        }
+
+        void raiseLimit() throws Exception {
+            var topic = new ConfigResource(ConfigResource.Type.TOPIC, name);
+            var change = new AlterConfigOp(new ConfigEntry(LIMIT, "100000"), AlterConfigOp.OpType.SET);
+            admin.incrementalAlterConfigs(Map.of(topic, List.of(change))).all().get();
+            String value = admin.describeConfigs(List.of(topic)).all().get().get(topic).get(LIMIT).value();
+            produce("alice", "x".repeat(50_000));
+            check(value.equals("100000"), "the old value");
+        }
+
+        private void create() throws Exception {
+            admin.createTopics(List.of(new NewTopic(name, Map.of(0, List.of(lateId))))).all().get();
+        }
+
+        private long produce(String user, String value) throws Exception {
+            Map<String, Object> settings = login(late, user, "PLAIN");
+            try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+                return producer.send(new ProducerRecord<>(name, value)).get().offset();
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+"""Change it, then use it at once: what people do, with librdkafka and its default settings.
+
+Leader and coordinator are the late broker, and the clients that use a change begin there. A case raises if the change
+could not be used. The cases know addresses only, so they run on any cluster with the users of `kafka.properties`;
+`tests/integration/java/ChangeThenUse.java` has the same ones.
+"""
+
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass
+
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+    OffsetSpec,
+    ResourcePatternType,
+    ResourceType,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
+
+from tests.support.address import Address
+
+TIMEOUT_S = 60
+AT_ONCE = 5
+LIMIT = "max.message.bytes"
+
+
+@dataclass(frozen=True)
+class Access:
+    """The SASL_PLAINTEXT addresses of the brokers, or of a sidecar's ports for them; and which broker is late."""
+
+    nodes: Mapping[int, Address]
+    late: int
+
+    def client(self, user="alice", mechanism="PLAIN", *, node_id=None):
+        """Returns the settings of a client that begins at this broker, by default the late one."""
+        return {
+            "bootstrap.servers": str(self.nodes[node_id or self.late]),
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": mechanism,
+            "sasl.username": user,
+            "sasl.password": f"{user}-secret",
+            "log_level": 0,
+        }
+
+    def admin(self):
+        return AdminClient(self.client(node_id=min(self.nodes)))
+
+    def topic(self, name, config=None):
+        return NewTopic(name, 1, replica_assignment=[[self.late]], config=config or {})
+
+
+def grant_then_produce_and_consume(at, name):
+    admin = at.admin()
+    _done(admin.create_topics([at.topic(name)]))
+    _done(admin.create_acls(_acls("bob", name)))
+    _produce(at.client("bob"), name, b"order")
+    with closing(Consumer({**at.client("bob"), "group.id": name, "auto.offset.reset": "earliest"})) as consumer:
+        consumer.subscribe([name])
+        record = consumer.poll(TIMEOUT_S)
+        assert record is not None, "no record"
+        assert (record.error(), record.value()) == (None, b"order"), record.error()
+
+
+def recreate_then_produce(at, name):
+    admin = at.admin()
+    _done(admin.delete_topics([name]))
+    _done(admin.create_topics([at.topic(name)]))
+    offset = _produce(at.client(), name, b"new")
+    assert offset == 0, "the record is lost: it was appended to the deleted topic"
+
+
+def add_user_then_log_in(at, name):
+    admin, scram = at.admin(), ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
+    _done(admin.alter_user_scram_credentials([UserScramCredentialUpsertion(name, scram, f"{name}-secret".encode())]))
+    errors = []
+    user = AdminClient({**at.client(name, "SCRAM-SHA-256"), "error_cb": errors.append})
+    user.describe_cluster(request_timeout=TIMEOUT_S).result()
+    user.poll(0)
+    assert not errors, errors[0].name()
+
+
+def create_then_use_offsets(at, name):
+    admin, partition = at.admin(), TopicPartition(name, 0, 0)
+    group = late_group(at)
+    with closing(Consumer({**at.client(), "group.id": group})) as consumer:
+        _done(admin.create_topics([at.topic(name)]))
+        # Side by side: the first one must not give the others time.
+        listed = admin.list_offsets({partition: OffsetSpec.latest()})
+        deleted = admin.delete_records([partition])
+        committed = admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, [partition])])
+        assert consumer.get_watermark_offsets(partition, timeout=TIMEOUT_S) == (0, 0)
+    assert (_done(listed)[0].offset, _done(deleted)[0].low_watermark) == (0, 0)
+    error = _done(committed)[0].topic_partitions[0].error
+    assert error is None, error
+
+
+def raise_limit_then_produce(at, name):
+    admin, change = at.admin(), ConfigEntry(LIMIT, "100000", incremental_operation=AlterConfigOpType.SET)
+    _done(admin.incremental_alter_configs([ConfigResource("topic", name, incremental_configs=[change])]))
+    (configs,) = _done(admin.describe_configs([ConfigResource("topic", name)]))
+    _produce(at.client(), name, bytes(50_000))
+    assert configs[LIMIT].value == "100000", "the old value"
+
+
+CASES = (
+    grant_then_produce_and_consume,
+    recreate_then_produce,
+    add_user_then_log_in,
+    create_then_use_offsets,
+    raise_limit_then_produce,
+)
+
+
+def prepare(at, case, names, settle):
+    """Makes what the rounds with these names need; `settle` returns when all changes so far are in effect."""
+    admin = at.admin()
+    if case is grant_then_produce_and_consume:
+        # Without any ACL, everybody has access.
+        _done(admin.create_acls([acl for name in names for acl in _acls("carol", name)]))
+        settle()
+    elif case in (recreate_then_produce, raise_limit_then_produce):
+        _done(admin.create_topics([at.topic(name, {LIMIT: "1000"}) for name in names]))
+        settle()
+        for name in names if case is recreate_then_produce else ():
+            # From now on, only the new topic can give a record offset 0.
+            _produce(at.client(), name, b"old")
+
+
+def failures(at, case, names):
+    """Runs a round for each name, side by side; returns what went wrong."""
+
+    def run(name):
+        try:
+            case(at, name)
+        except KafkaException as error:
+            return error.args[0].name()
+        except AssertionError as error:
+            return repr(error)
+        return None
+
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        return list(filter(None, pool.map(run, names)))
+
+
+def late_group(at):
+    """Returns a group whose coordinator is the late broker; any group if faults have moved them all away."""
+    admin = at.admin()
+    groups = _done(admin.describe_consumer_groups([f"change-then-use-{number}" for number in range(4)]))
+    return max(groups, key=lambda group: group.coordinator.id == at.late).group_id
+
+
+def _acls(user, name):
+    rule = (ResourcePatternType.LITERAL, f"User:{user}", "*", AclOperation.ALL, AclPermissionType.ALLOW)
+    return [AclBinding(resource, name, *rule) for resource in (ResourceType.TOPIC, ResourceType.GROUP)]
+
+
+def _done(futures):
+    return [future.result(TIMEOUT_S) for future in futures.values()]
+
+
+def _produce(settings, topic, value):
+    """Sends a record with a new producer; returns its offset."""
+    reports = []
+    with Producer(settings) as producer:
+        producer.produce(topic, value, on_delivery=lambda error, record: reports.append((error, record.offset())))
+        assert producer.flush(TIMEOUT_S) == 0, "no acknowledgement"
+    ((error, offset),) = reports
+    if error is not None:
+        raise KafkaException(error)
+    return offset
