@@ -48,7 +48,7 @@ def in_java(kafka):
         group = late_group(Access(kafka.sasl_brokers, kafka.lagging_broker))
 
         def run(case, at, name):
-            result = send(name, case.__name__, at.nodes[1], at.nodes[at.late], at.late, group).result(2 * TIMEOUT_S)
+            result = send(name, case, at.nodes[1], at.nodes[at.late], at.late, group).result(2 * TIMEOUT_S)
             assert result == "ok", result
 
         yield run
@@ -57,7 +57,7 @@ def in_java(kafka):
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__)
 def test_change_can_be_used_at_once(kafka, sidecar, in_java, case, topic_name):
     direct, through = (Access(nodes, kafka.lagging_broker) for nodes in (kafka.sasl_brokers, sidecar.nodes))
-    clients = {"librdkafka": case, "java": partial(in_java, case)}
+    clients = {"librdkafka": case, "java": partial(in_java, case.__name__)}
     names = {client: [f"{topic_name}-{client}-{n}" for n in range(ROUNDS + DIRECT_ROUNDS_MAX)] for client in clients}
     prepare(direct, case, names["librdkafka"] + names["java"], partial(kafka.wait_caught_up, effective=True))
     kafka.lag(LAG_MS)
@@ -89,6 +89,13 @@ def test_writes_wait_only_for_a_change_and_within_their_timeout(kafka, tmp_path,
         with pytest.raises(KafkaException, match="TOPIC_ALREADY_EXISTS"):
             admin.create_topics(topic, **timeouts)[topic_name].result()
         assert metrics.metric("tidegate_write_barrier_given_up_total", node_id=str(at.late), cause="timeout") == 2
+
+
+@pytest.mark.nightly
+def test_calls_that_java_has_queued_do_not_expire(kafka, sidecar, in_java, topic_name):
+    kafka.lag(LAG_MS)
+    in_java("queue_topics", Access(sidecar.nodes, kafka.lagging_broker), topic_name)
+    assert SidecarAdmin(sidecar.admin).metric("tidegate_write_barrier_given_up_total", cause="timeout") > 0
 
 
 @pytest.mark.nightly

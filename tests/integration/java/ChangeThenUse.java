@@ -4,6 +4,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
 import java.util.concurrent.ExecutionException;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -42,6 +43,7 @@ public final class ChangeThenUse {
                 case "add_user_then_log_in" -> round.addUser();
                 case "create_then_use_offsets" -> round.useOffsets(line[5]);
                 case "raise_limit_then_produce" -> round.raiseLimit();
+                case "queue_topics" -> round.queueTopics();
                 default -> throw new IllegalArgumentException(line[1]);
             }
             return "ok";
@@ -114,6 +116,15 @@ public final class ChangeThenUse {
             String value = admin.describeConfigs(List.of(topic)).all().get().get(topic).get(LIMIT).value();
             produce("alice", "x".repeat(50_000));
             check(value.equals("100000"), "the old value");
+        }
+
+        /** Thirty calls at once, whose waits would add up to more than their timeout. */
+        void queueTopics() throws Exception {
+            var options = new CreateTopicsOptions().timeoutMs(15_000);
+            for (var result : IntStream.range(0, 30)
+                .mapToObj(n -> admin.createTopics(List.of(new NewTopic(name + n, 1, (short) 1)), options)).toList()) {
+                result.all().get();
+            }
         }
 
         private void create() throws Exception {
