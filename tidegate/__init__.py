@@ -20,9 +20,12 @@ In the repository, the first four are folders at the top level, and links here. 
 together, and where to find each rule.
 """
 
+from tidegate.builds import prefer_binaries
 from tidegate.context import ConsistencyContext
 from tidegate.factory import Factory
 from tidegate.store import ConsistencyContextStore
 from tidegate.waiting import wait, wait_async
 
 __all__ = ["ConsistencyContext", "ConsistencyContextStore", "Factory", "wait", "wait_async"]
+
+prefer_binaries()

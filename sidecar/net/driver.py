@@ -5,7 +5,6 @@ It decides nothing, and depends on the I/O only through `sidecar.net.interfaces`
 
 import asyncio
 import logging
-import time
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -58,6 +57,7 @@ from tidegate.sidecar.core.messages.software import Software
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.core.sidecar import Sidecar
+from tidegate.sidecar.net import relay
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle, host_of
 from tidegate.sidecar.net.admin.timings import Timings, note_queued
@@ -147,9 +147,7 @@ class Driver:
 
     # Events and time
 
-    def now_ms(self) -> float:
-        """Returns the event loop's time in ms; uvloop's own `time()` has a resolution of 1 ms."""
-        return time.monotonic() * 1000
+    now_ms = staticmethod(relay.now_ms)
 
     def next_channel_id(self) -> int:
         """Returns the id of a new connection to a broker."""

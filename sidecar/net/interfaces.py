@@ -6,6 +6,7 @@ The driver depends on these only: the modules in `clients` and `brokers` import 
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
+from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel
@@ -13,7 +14,6 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.core.messages.software import Software
-from tidegate.sidecar.core.messages.streamed_response import StreamedResponse
 from tidegate.sidecar.net.credentials.access import Endpoint
 
 
@@ -52,18 +52,12 @@ class UpstreamOwner(Protocol):
     def certificate(self) -> Mapping[str, Any] | None:
         """The verified certificate, as of ``SSLSocket.getpeercert``; None or empty if the client has none."""
 
-    def write(self, data: bytes) -> None:
-        """Sends whole frames, or part of a streamed one, to the client."""
-
     def deliver(self) -> None:
         """Sends the responses whose turn has come."""
 
     @property
     def half_read(self) -> bool:
         """Whether a request has been received in part."""
-
-    def forwarded(self) -> None:
-        """To be called after responses were sent with `write`: delivers those that waited behind them."""
 
     def update_reading(self) -> None:
         """Pauses or resumes reading from the client, as order, limits and the broker's pace require."""
@@ -148,7 +142,7 @@ class ResponseHandler(Protocol):
     """Reads the responses of brokers, and reports them to the core."""
 
     def fast_response(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float) -> bytes | None:
-        """Returns the response of a gated read if it can take the fast path."""
+        """Returns the response for the client if it can take the fast path."""
 
     def received(self, exchange: Exchange, payload: bytes, ports: NodePorts) -> None:
         """Handles a response from the client's own broker."""
@@ -158,8 +152,10 @@ class ResponseHandler(Protocol):
     ) -> None:
         """Handles a response from another broker."""
 
-    def finish_streamed_response(self, exchange: Exchange, response: StreamedResponse, ports: NodePorts) -> bytes:
-        """Returns the remaining bytes of a large response."""
+    def streamed_tail(
+        self, exchange: Exchange, tail: bytes, errors: frozenset[int], state: ConsistencyState | None, ports: NodePorts
+    ) -> bytes:
+        """Reports a streamed response about partitions; returns its tail for the client."""
 
     def ports_changed(self) -> None:
         """Clears cached responses: a broker has got a port, or was removed."""

@@ -3,8 +3,9 @@
 Only responses with broker addresses, and those to ApiVersions, change. All others are forwarded unchanged.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, Final
 
 from tidegate.codec import Truncated, decode_response, encode_response
@@ -18,7 +19,7 @@ from tidegate.codec.registry import known_versions, response_table
 from tidegate.codec.skipping import Program, skip_program
 from tidegate.codec.splice import replace_brokers, replace_coordinators
 from tidegate.codec.topics import any_has_error, without_leaders
-from tidegate.codec.walk import WALKED, has_no_errors_or_endpoints, node_endpoints, replace_node_endpoints
+from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.known_topics import NewTopics
@@ -26,6 +27,7 @@ from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.addresses import NodePorts, rewrite_brokers, rewrite_coordinators, rewrite_endpoints
 from tidegate.sidecar.core.messages.requests import request_body
+from tidegate.sidecar.core.messages.response_cache import RESPONSE_BYTES_MAX, RESPONSES_MAX
 from tidegate.sidecar.core.messages.software import Software
 from tidegate.sidecar.core.messages.timeouts import ClusterFacts, needs_request_body, timeout_response
 from tidegate.sidecar.core.messages.versions import narrow_api_versions, read_api_versions
@@ -68,9 +70,8 @@ def read_response(payload: bytes, api_key: int, api_version: int, ports: NodePor
             payload = replace_node_endpoints(payload, walk, rewrite_endpoints(endpoints, ports))
         return RewrittenResponse(payload, leader_changed=walk.leader_changed)
     if api_key == ApiKey.API_VERSIONS:
-        offer = read_api_versions(payload, api_version, start)
-        shown = -1 if offer.position is None or not has_position(offer.versions) else offer.position
-        return RewrittenResponse(narrow_api_versions(payload, api_version, start), position=shown)
+        payload, position = rewritten_api_versions(payload, api_version)
+        return RewrittenResponse(payload, position=position)
     if api_key == ApiKey.FIND_COORDINATOR:
         not_available = ErrorCode.COORDINATOR_NOT_AVAILABLE
         return RewrittenResponse(
@@ -95,6 +96,25 @@ def read_response(payload: bytes, api_key: int, api_version: int, ports: NodePor
     return RewrittenResponse(payload)
 
 
+def rewritten_api_versions(payload: bytes, api_version: int) -> tuple[bytes, int]:
+    """Returns an ApiVersions response for the client, and the broker's position in it or -1.
+
+    Raises:
+        codec.CodecError: the response is malformed.
+    """
+    read = _api_versions_body if len(payload) <= RESPONSE_BYTES_MAX else _api_versions_body.__wrapped__
+    # In every version the header is only the correlation id.
+    body, position = read(payload[4:], api_version)
+    return payload[:4] + body, position
+
+
+@lru_cache(RESPONSES_MAX)
+def _api_versions_body(body: bytes, api_version: int) -> tuple[bytes, int]:
+    offer = read_api_versions(body, api_version, 0)
+    position = -1 if offer.position is None or not has_position(offer.versions) else offer.position
+    return narrow_api_versions(body, api_version, 0), position
+
+
 def is_unchanged(payload: bytes, request: Request) -> bool:
     """Returns whether a response is in `WALKED` and reports no new leader, so that it can be forwarded unchanged.
 
@@ -104,8 +124,6 @@ def is_unchanged(payload: bytes, request: Request) -> bool:
     api_key, api_version = request.api_key, request.api_version
     if api_key not in WALKED:
         return False
-    if has_no_errors_or_endpoints(payload, api_key, api_version):
-        return True
     walk = node_endpoints(payload, api_key, api_version, response_body_offset(payload, api_key, api_version))
     return not walk.endpoints and not walk.leader_changed
 
@@ -131,6 +149,11 @@ def brokers_named(payload: bytes, api_key: int, api_version: int) -> Pausing[tup
     elif api_key in _ID_FIELDS:
         id_field = _ID_FIELDS[ApiKey(api_key)]
         replace_brokers(payload, api_key, api_version, start, collect)
+    return addresses_of(found, id_field)
+
+
+def addresses_of(found: Iterable[dict[str, Any]], id_field: str = "node_id") -> tuple[Address, ...]:
+    """Returns the addresses of the live ones among the brokers of a response."""
     return tuple(
         Address(NodeId(entry[id_field]), entry["host"], entry["port"], entry.get("rack"))
         for entry in found

@@ -11,8 +11,11 @@ from dataclasses import replace
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.fixed_length import fit_node_endpoints
 from tidegate.codec.headers import strip_response, with_response_correlation_id
 from tidegate.codec.pausing import Pausing
+from tidegate.codec.walk import walk_tail
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen
 from tidegate.sidecar.core.cluster.ids import Seq
 from tidegate.sidecar.core.cluster.known_topics import NewTopics
@@ -20,20 +23,22 @@ from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, rejection_in, state_in
 from tidegate.sidecar.core.exchanges.events import ChannelThrottled, LeaderChanged, ResponseBlocked, ResponseReceived
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted
+from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted, rewrite_endpoints
 from tidegate.sidecar.core.messages.assignments import reveals_metadata
 from tidegate.sidecar.core.messages.requests import read_only_version
 from tidegate.sidecar.core.messages.response_cache import ResponseCache
 from tidegate.sidecar.core.messages.responses import (
     RewrittenResponse,
+    addresses_of,
     brokers_named,
     in_version_of,
     is_refusal,
+    is_unchanged,
     misses_topics,
     read_response,
+    rewritten_api_versions,
     throttle_time_ms,
 )
-from tidegate.sidecar.core.messages.streamed_response import StreamedResponse
 from tidegate.sidecar.core.messages.versions import READ_HERE
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.net.admin.log_throttle import host_of
@@ -43,6 +48,9 @@ from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
 
 log = logging.getLogger("tidegate.sidecar")
+
+_READ = Kind.READ
+"""Looked up once, because that takes longer than a call in Python 3.11."""
 
 
 class Responses:
@@ -61,9 +69,11 @@ class Responses:
         """Returns the response for the client, which the caller sends; None if it cannot take the fast path.
 
         Args:
-            exchange: a gated read that is the next on its upstream connection, without a ConsistencyState.
+            exchange: the next on its upstream connection, without a ConsistencyState.
         """
         driver, request = self._driver, exchange.request
+        if request.kind is not _READ:
+            return self._fast_plain(exchange, payload, now_ms)
         ready = self.cache.find(ports, request, payload) if request.api_key in READ_HERE else payload
         if ready is None or not driver.core.fast_path.response(exchange, now_ms):
             return None
@@ -71,6 +81,19 @@ class Responses:
         if driver.audit is not None and (client := driver.client_of(exchange.connection)) is not None:
             driver.audit.answered(client, exchange, payload, version_sent(exchange))
         return ready
+
+    def _fast_plain(self, exchange: Exchange, payload: bytes, now_ms: float) -> bytes | None:
+        connection, request = exchange.connection, exchange.request
+        if not connection.is_next(exchange):
+            return None
+        if request.api_key == ApiKey.API_VERSIONS:
+            payload, position = rewritten_api_versions(payload, request.api_version)
+            connection.upstream_reported(position)
+        elif not (request.response_is_opaque or is_unchanged(payload, request)):
+            return None
+        connection.forwarded(exchange)
+        self._driver.timings.forwarded(exchange, now_ms)
+        return payload
 
     def ports_changed(self) -> None:
         """Clears the cache: a broker has got a port, or was removed, so the addresses in it may be wrong."""
@@ -93,16 +116,23 @@ class Responses:
             exchange.connection, self._handle_routed(exchange, sent, channel, payload, ports)
         )
 
-    def finish_streamed_response(self, exchange: Exchange, response: StreamedResponse, ports: NodePorts) -> bytes:
-        """Reports a streamed response once it is complete; returns its remaining bytes.
+    def streamed_tail(
+        self, exchange: Exchange, tail: bytes, errors: frozenset[int], state: ConsistencyState | None, ports: NodePorts
+    ) -> bytes:
+        """Reports a streamed response about partitions; returns its tail with the sidecar's addresses.
+
+        The tail keeps its length, because the size of the frame has been sent.
 
         Raises:
-            codec.CodecError: the response is malformed.
+            codec.CodecError: it is malformed.
         """
-        self._assign_ports(response.named())
-        if response.leader_changed:
-            self._driver.handle(LeaderChanged(exchange, response.state))
-        return response.last(ports)
+        walk = walk_tail(tail, exchange.request.api_key, exchange.request.api_version, errors)
+        self._assign_ports(addresses_of(walk.endpoints))
+        if walk.leader_changed:
+            self._driver.handle(LeaderChanged(exchange, state))
+        if not walk.endpoints:
+            return tail
+        return fit_node_endpoints(tail, walk, rewrite_endpoints([dict(each) for each in walk.endpoints], ports))
 
     def _handle_routed(
         self, exchange: Exchange, sent: Seq, channel: Channel, payload: bytes, ports: NodePorts

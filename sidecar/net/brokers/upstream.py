@@ -1,6 +1,6 @@
 """The upstream connection: the connection that forwards one client's requests to its own broker.
 
-`sidecar.net.brokers.response_reader` handles the responses.
+`sidecar.net.relay` has the bytes.
 """
 
 import asyncio
@@ -10,18 +10,17 @@ import ssl
 from functools import partial
 from typing import Final
 
-from tidegate.codec import CodecError
 from tidegate.codec.frames import explain_prefix
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.exchanges.events import UpstreamClosed, UpstreamOpened
 from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.response_reader import ResponseReader
 from tidegate.sidecar.net.credentials.access import Endpoint, explain_tls, resolved_address_of, tls_arguments
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import UpstreamOwner
+from tidegate.sidecar.net.relay import Relay
 
 log = logging.getLogger("tidegate.upstream")
 
@@ -55,23 +54,23 @@ class Upstream(asyncio.Protocol):
         node_id: the broker.
         is_congested: written data is buffered, because the connection is not open or the broker is slow.
         paused: reading is paused because the client is slow.
-        has_responded: the broker has sent data.
+        waits_for_client: reading is paused at a large response whose turn has not come.
     """
 
-    def __init__(self, driver: Driver, client: UpstreamOwner) -> None:
+    def __init__(self, driver: Driver, client: UpstreamOwner, relay: Relay) -> None:
         self.node_id = NodeId(-1)
         self.is_congested = True
         self.paused = False
-        self.has_responded = False
+        self.waits_for_client = False
+        self.data_received = relay.from_broker  # type: ignore[method-assign]  # saves an interpreted call
         self._driver = driver
         self._client = client
-        self._reader = ResponseReader(driver, client)
+        self._relay = relay
+        self._side = relay.new_broker()
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Task[None] | None = None
         self._checking: asyncio.TimerHandle
-        self._unsent = bytearray()
         self._finishing = False
-        self._closed = False
         self._aborting: asyncio.TimerHandle | None = None
         self._stalling: asyncio.TimerHandle | None = None
         self._replacing: asyncio.TimerHandle | None = None
@@ -83,28 +82,13 @@ class Upstream(asyncio.Protocol):
         self.node_id = node_id
         self._opening = asyncio.get_running_loop().create_task(self._open())
 
-    def write(self, data: bytes) -> None:
-        """Sends requests, or parts of them, in the order of the calls."""
-        if not data or self._closed:
-            return
-        self._driver.counters.broker_bytes_out += len(data)
-        if self._transport is None:
-            self._unsent += data
-        else:
-            try:
-                self._transport.write(data)
-            except RuntimeError:
-                if not self._transport.is_closing():
-                    raise
-                # As in `Client.write`.
-
     def is_full(self, unsent_bytes_max: int) -> bool:
         """Whether reading from the client should pause until the broker has read more."""
-        return self.is_congested if self._transport is not None else len(self._unsent) > unsent_bytes_max
+        return self.is_congested if self._transport is not None else self._side.unsent_bytes > unsent_bytes_max
 
     def close(self) -> None:
         """Closes the connection once written data is sent, even if it is not open yet."""
-        if self._transport is None and self._unsent:
+        if self._transport is None and self._side.unsent_bytes:
             self._finishing = True
             return
         self._end()
@@ -118,7 +102,10 @@ class Upstream(asyncio.Protocol):
             self._opening.cancel()
 
     def _end(self) -> None:
-        self._closed = self._reader.ended = True
+        if not self._side.ended:
+            self._side.end()
+            # TLS may still have data, and the relay another broker by then.
+            del self.data_received
 
     def pause_reading(self) -> None:
         """Stops reading responses: the client is slow."""
@@ -129,13 +116,19 @@ class Upstream(asyncio.Protocol):
     def resume_reading(self) -> None:
         """Reads responses again."""
         self.paused = False
-        if self._transport is not None and not self._reader.waits_for_client:
+        if self._transport is not None and not self.waits_for_client:
             self._transport.resume_reading()
+
+    def leave_response(self) -> None:
+        """Stops reading within a large response, so that the broker keeps it until its turn."""
+        self.waits_for_client = True
+        if self._transport is not None:
+            self._transport.pause_reading()
 
     def read_left_response(self) -> None:
         """Reads on if reading was paused at a large response, whose turn may have come."""
-        if self._reader.waits_for_client:
-            self._reader.waits_for_client = False
+        if self.waits_for_client:
+            self.waits_for_client = False
             if not self.paused and self._transport is not None:
                 self._transport.resume_reading()
 
@@ -153,8 +146,9 @@ class Upstream(asyncio.Protocol):
                     await loop.create_connection(lambda: self, endpoint.host, endpoint.port, **arguments)
         except (OSError, TimeoutError, BrokerUnavailable) as error:
             self._log_unreachable(error)
-            self._unsent.clear()
-            if not (self._closed or self._finishing):
+            is_needed = not (self._side.ended or self._finishing)
+            self._end()
+            if is_needed:
                 self._report(UpstreamClosed(self._client.connection))
         else:
             # Frees half a kilobyte per client.
@@ -204,7 +198,7 @@ class Upstream(asyncio.Protocol):
         If that never happens, the broker closes it, and the client reconnects as it would without the sidecar.
         """
         client, loop = self._client, asyncio.get_running_loop()
-        if self._closed or self._transport is None:
+        if self._side.ended or self._transport is None:
             return
         if client.half_read or not client.connection.upstream_is_replaceable:
             self._replacing = loop.call_later(REPLACE_EVERY_S, self._replace)
@@ -217,10 +211,10 @@ class Upstream(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Sends the buffered requests."""
-        if self._closed:
+        if self._side.ended:
             transport.close()
             return
-        self._transport = transport  # type: ignore[assignment]  # of a stream, asyncio gives a Transport
+        self._transport = self._side.transport = transport  # type: ignore[assignment]  # a stream has a Transport
         self.is_congested = False
         self._opened_s = asyncio.get_running_loop().time()
         if (connection := transport.get_extra_info("socket")) is not None:
@@ -228,9 +222,7 @@ class Upstream(asyncio.Protocol):
         driver = self._driver
         driver.counters.broker_connections[self.node_id] += 1
         driver.counters.opened["broker"] += 1
-        if self._unsent:
-            self._transport.write(bytes(self._unsent))  # type: ignore[union-attr]  # set above
-            self._unsent.clear()
+        self._side.flush(b"")
         if self._finishing:
             self.close()
             return
@@ -240,39 +232,22 @@ class Upstream(asyncio.Protocol):
         driver.handle(UpstreamOpened(self._client.connection, driver.next_channel_id(), address))
         self._client.update_reading()
 
-    def data_received(self, data: bytes) -> None:
-        """Passes data to the response reader; closes the client if it is malformed."""
-        if self._closed:
-            return
-        self._driver.counters.broker_bytes_in += len(data)
-        try:
-            self._reader.feed(data)
-        except CodecError as error:
-            self._unreadable(data, str(error))
-            return
-        if self._reader.waits_for_client and self._transport is not None:
-            self._transport.pause_reading()
-        if not self.has_responded:
-            self.has_responded = True
-            self._driver.backoff.succeeded(self.node_id)
-
     def connection_lost(self, exc: Exception | None) -> None:
         """Reports `UpstreamClosed` to the core, which reopens the connection or closes the client."""
         driver, client = self._driver, self._client
         if self._transport is not None:
             driver.counters.broker_connections[self.node_id] -= 1
-            cause = self._cause if self._closed else ("broker_closed" if exc is None else "broker_reset")
+            cause = self._cause if self._side.ended else ("broker_closed" if exc is None else "broker_reset")
             driver.counters.closed["broker", cause] += 1
         for timer in (self._aborting, self._stalling, self._replacing):
             if timer is not None:
                 timer.cancel()
-        if not self._closed:
+        if not self._side.ended:
             self._end()
             lasted_s = asyncio.get_running_loop().time() - self._opened_s
-            served = self.has_responded or lasted_s >= LASTED_S
+            served = self._relay.has_responded or lasted_s >= LASTED_S
             self._report(UpstreamClosed(client.connection, served=served, half_read=client.half_read))
         # As in `Client.connection_lost`.
-        self._reader.release_client()
         del self._client
 
     def _report(self, event: UpstreamClosed) -> None:
@@ -299,7 +274,8 @@ class Upstream(asyncio.Protocol):
         self._driver.log_throttle.log(log, logging.WARNING, f"client {self._client.peer} closed: {why}", why)
         self._client.close("broker_stalled")
 
-    def _unreadable(self, data: bytes, reason: str) -> None:
+    def unreadable(self, data: bytes, reason: str) -> None:
+        """Closes both connections because ``data`` from the broker is malformed."""
         cause = explain_prefix(data[:16])
         self._cause = cause or "protocol"
         why = f"malformed response from broker {self.node_id}: {_REMEDIES.get(cause or '', reason)}"

@@ -1,11 +1,11 @@
-"""A client connection: flow control, responses, and closing. `request_reader` reads the requests."""
+"""A client connection: admission, flow control, the order of responses, and closing. Its relay has the bytes."""
 
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from tidegate.codec.frames import frame, size_of
+from tidegate.codec.frames import frame
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -17,16 +17,15 @@ from tidegate.sidecar.net.backoff import has_left, reset
 from tidegate.sidecar.net.brokers.upstream import Upstream
 from tidegate.sidecar.net.clients.acceptor import ClientProtocol
 from tidegate.sidecar.net.clients.connection_limit import refusal
-from tidegate.sidecar.net.clients.request_reader import RequestReader
+from tidegate.sidecar.net.clients.dispatcher import Dispatcher
 from tidegate.sidecar.net.credentials import client_certificates
 from tidegate.sidecar.net.credentials.access import resolved_address_of
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientListener
+from tidegate.sidecar.net.relay import Relay
 
 _UNSENT_BYTES_MAX: Final = 65536
 """How much is buffered while the upstream connection opens, before reading from the client pauses."""
-_COPIED_BYTES_MAX: Final = 65536
-"""Smaller responses are copied into one write with their size; copying larger ones takes longer than a second write."""
 GRACE_S: Final = 0.4
 """How long the close that fails a read waits for the responses ahead of it."""
 SETUP_TIMEOUT_S: Final = 30.0
@@ -53,12 +52,14 @@ class Client(ClientProtocol):
 
     def __init__(self, driver: Driver, listener: ClientListener, node_id: NodeId | None) -> None:
         self.connection: ClientConnection
-        self.upstream = Upstream(driver, self)
+        self.relay = Relay(driver.counters, driver.limits.frame_bytes, driver.now_ms)
+        self.data_received = self.relay.from_client  # type: ignore[method-assign]  # saves an interpreted call
+        self.upstream = Upstream(driver, self, self.relay)
         self.listener = listener
         self._driver = driver
         self._node_id = node_id
         self._transport: asyncio.Transport = None  # type: ignore[assignment]  # set before anything else happens
-        self._requests = RequestReader(driver, self)
+        self._dispatcher: Dispatcher
         self._reading = True
         self._admitted = False
         self._finished: str | None = None
@@ -88,13 +89,14 @@ class Client(ClientProtocol):
 
     def awaits_first_response(self) -> bool:
         """Whether it is open and has had no response."""
-        return not (self.upstream.has_responded or self.closing())
+        return not (self.relay.has_responded or self.closing())
 
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Starts to connect to the client's broker; closes the connection if there is none."""
         self._transport = transport  # type: ignore[assignment]  # of a stream, asyncio gives a Transport
+        self.relay.client.transport = self._transport
         self.peer = resolved_address_of(transport) or "?"
         counters, host = self._driver.counters, host_of(self.peer)
         counters.client_opened(host)
@@ -113,13 +115,15 @@ class Client(ClientProtocol):
             self.close("no_broker")
             return
         self.connection = connection
+        self._dispatcher = Dispatcher(self._driver, self)
+        self.relay.open(connection, self._dispatcher)
         self._admitted = True
         self._driver.backoff.succeeded(self.upstream.node_id)
         self.upstream.open(connection.node_id)
         self._end_later(SETUP_TIMEOUT_S, self._expect_request)
 
     def _expect_request(self) -> None:
-        if not self._requests.has_request:
+        if not self._dispatcher.has_request:
             self._setup_timed_out("sent no request")
         elif self.connection.awaits_login:
             self._end_later(SETUP_TIMEOUT_S, self._expect_login)
@@ -131,30 +135,6 @@ class Client(ClientProtocol):
     def _setup_timed_out(self, why: str) -> None:
         self._driver.warn(self.peer, f"closed: it {why} in time")
         self.close("setup_timeout")
-
-    def data_received(self, data: bytes) -> None:
-        """Passes data to the request reader, and pauses reading if requests have to wait."""
-        self._driver.counters.client_bytes_in += len(data)
-        if self._cause is not None:
-            return
-        requests, upstream = self._requests, self.upstream
-        if not upstream.is_congested:
-            if requests.streaming > len(data):
-                # Most of a large request; this path must stay short.
-                requests.streaming -= len(data)
-                upstream.write(data)
-                return
-            if self._reading and self.connection.room() > 1 and requests.forward_one(data):
-                # The most frequent case; `feed` would do the same more slowly.
-                return
-        requests.feed(data)
-        if self._draining:
-            self.update_reading()
-            self._close_when_done()
-        elif (
-            requests.pending or not self._reading or self.connection.room() <= 0 or upstream.is_full(_UNSENT_BYTES_MAX)
-        ):
-            self.update_reading()
 
     def eof_received(self) -> bool:
         """Delivers the outstanding responses to a half-closed client; TLS connections cannot be half-closed."""
@@ -170,9 +150,10 @@ class Client(ClientProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Closes the upstream connection and removes the client."""
         cause = self._cause or ("client_closed" if exc is None else "client_reset")
-        if not self.closing() and self._requests.pending:
+        if not self.closing() and self.relay.client.kept_bytes:
             cause = "truncated"
         self._cause = cause
+        self.relay.client.end()
         self._driver.counters.client_closed(host_of(self.peer), cause)
         self._driver.disconnects.handle(self._remove)
 
@@ -183,8 +164,9 @@ class Client(ClientProtocol):
         self.upstream.close()
         if self._admitted:
             self._driver.client_closed(self)
-        # Breaks the reference cycle: a run of the garbage collector would block the event loop.
-        del self._requests
+            # Breaks the reference cycles: a run of the garbage collector would block the event loop.
+            self.relay.release()
+            del self._dispatcher
 
     def pause_writing(self) -> None:
         """Pauses reading from the broker and from the client, whose requests other brokers may handle."""
@@ -198,17 +180,24 @@ class Client(ClientProtocol):
 
     # Requests
 
+    def requests_read(self) -> None:
+        """Pauses reading if further requests have to wait; closes a client that is drained and has no more."""
+        self.update_reading()
+        if self._draining:
+            self._close_when_done()
+
     def update_reading(self) -> None:
         """Pauses or resumes reading from the client, as order, limits and the broker's pace require."""
         if self.closing():
             return
-        while (readable := self._is_readable()) and self._requests.go_on():
+        while (readable := self._is_readable()) and self.relay.go_on():
             if self.closing():
                 return
         if self._draining:
             readable = readable and self.half_read
         if readable != self._reading and (self._finished is None or self._draining):
             self._reading = readable
+            self.relay.watched = not readable or self._draining
             if readable:
                 self._transport.resume_reading()
             else:
@@ -231,22 +220,22 @@ class Client(ClientProtocol):
 
     def _is_readable(self) -> bool:
         # The rest of a streamed request is read whatever the limits: without it there would never be a response.
-        takes = bool(self._requests.streaming) or self.connection.room() > 0
+        takes = bool(self.relay.request_left) or self.connection.room() > 0
         upstream = self.upstream
         return (
             self._last is None
             and takes
-            and not (self._requests.reading or upstream.paused or upstream.is_full(_UNSENT_BYTES_MAX))
+            and not (self.relay.suspended or upstream.paused or upstream.is_full(_UNSENT_BYTES_MAX))
         )
 
     @property
     def half_read(self) -> bool:
         """Whether a request has been received in part."""
-        return self._requests.half_read
+        return bool(self.relay.client.kept_bytes or self.relay.request_left)
 
     def reopen_upstream(self) -> None:
         """Reconnects to the client's own broker; requests may be sent meanwhile."""
-        ended, self.upstream = self.upstream, Upstream(self._driver, self)
+        ended, self.upstream = self.upstream, Upstream(self._driver, self, self.relay)
         if ended.paused:
             self.upstream.pause_reading()
         self.upstream.open(self.connection.node_id)
@@ -254,31 +243,10 @@ class Client(ClientProtocol):
 
     def send_upstream(self, payload: bytes) -> None:
         """Sends one request to the client's own broker."""
-        self._requests.send(payload)
+        self.relay.send(frame(payload))
+        self.upstream.read_left_response()
 
     # Responses
-
-    def write(self, data: bytes) -> None:
-        """Sends whole frames, or part of a streamed one."""
-        self._driver.counters.client_bytes_out += len(data)
-        try:
-            self._transport.write(data)
-        except RuntimeError:
-            if not self._transport.is_closing():
-                raise
-            # uvloop has noticed that the connection is closed, and is about to call `connection_lost`.
-
-    def _write_response(self, payload: bytes) -> None:
-        if len(payload) < _COPIED_BYTES_MAX:
-            self.write(frame(payload))
-        else:
-            self.write(size_of(payload))
-            self.write(payload)
-
-    def forwarded(self) -> None:
-        """Delivers the responses that waited behind those sent with `write`, if there are any."""
-        if self.connection.waiting_bytes or not self._reading or self._finished is not None or self._last is not None:
-            self.deliver()
 
     def deliver(self) -> None:
         """Sends the responses whose turn has come."""
@@ -286,10 +254,14 @@ class Client(ClientProtocol):
             return
         now_ms = self._driver.now_ms()
         for exchange in self.connection.take_ready():
-            self._write_response(exchange.response or b"")
+            self.relay.respond(exchange.response or b"")
             self._driver.timings.delivered(exchange, now_ms)
         self.upstream.read_left_response()
-        if self._last is not None and self.connection.is_next(self._last):
+        self.responses_sent()
+
+    def responses_sent(self) -> None:
+        """Closes the connection if it only waited for these responses; else there may be room for more requests."""
+        if self._last is not None and not self.closing() and self.connection.is_next(self._last):
             self.close(self._last_cause)
         self._close_when_done()
         self._driver.schedule_reading(self)
@@ -298,7 +270,7 @@ class Client(ClientProtocol):
         """Sends the response to a plain request, after all earlier ones."""
         if self.connection.is_next(exchange):
             self.connection.delivered(exchange)
-            self._write_response(payload)
+            self.relay.respond(payload)
             self._driver.timings.delivered(exchange, self._driver.now_ms())
         else:
             self.connection.add_response(exchange, payload)
@@ -332,10 +304,12 @@ class Client(ClientProtocol):
         if at is not None and not self.connection.is_next(at):
             if self._last is None:
                 self._last, self._last_cause = at, cause
+                self.relay.watched = True
                 asyncio.get_running_loop().call_later(GRACE_S, self.close, cause)
         elif not self.closing():
             self._cause = cause
-            if cause in _BACKED_OFF and not self.upstream.has_responded:
+            self.relay.client.end()
+            if cause in _BACKED_OFF and not self.relay.has_responded:
                 # The client reconnects as soon as the connection is closed.
                 self._end_later(self._driver.backoff.failed(self.upstream.node_id), self._end)
             elif at is not None and ends_by_reset(self.software) and not self._transport.get_write_buffer_size():
@@ -364,16 +338,16 @@ class Client(ClientProtocol):
                 self.update_reading()
 
     def _finish(self, cause: str) -> None:
-        self._finished = cause
+        self._finished, self.relay.watched = cause, True
         self._close_when_done()
 
     def _close_when_done(self) -> None:
-        if self._finished is None or self.closing() or self._requests.reading:
+        if self._finished is None or self.closing() or self.relay.suspended:
             return
         connection, left = self.connection, not self._draining
-        if left and self._requests.streaming and connection.in_flight <= 1 + len(self._requests.behind):
+        if left and self.relay.request_left and connection.in_flight <= 1 + len(self.relay.behind):
             # The rest of the request is missing, so there will be no response to it, nor to those behind it.
             self.close("truncated")
         elif (connection.in_flight == 0 and (left or not self.half_read)) or (left and connection.only_reads_wait):
             # The client is gone, and the held reads have no other effect than their responses.
-            self.close("truncated" if left and self._requests.pending else self._finished)
+            self.close("truncated" if left and self.relay.client.kept_bytes else self._finished)

@@ -247,7 +247,7 @@ class Harness:
 
     def broker_sends_invalid(self, data: bytes) -> None:
         """Sends an invalid response, unless one is incomplete."""
-        if not self._outgoing and not self.client.upstream._reader._pending:
+        if not self._outgoing and not self.client.relay.broker.kept_bytes:
             self.broker_sends(data)
 
     def broker_ends(self) -> None:
@@ -351,18 +351,19 @@ class Harness:
             assert counters.client_bytes_in == self._socket.fed
             assert counters.client_bytes_out == len(self._socket.written)
             assert counters.broker_bytes_in == sum(socket.fed for _, socket, _ in self._upstreams)
-        oldest = connection.next_upstream()
+        upstream = [(each.correlation_id, each.request.api_key) for each in connection.upstream_in_flight]
+        upstream += [(correlation_id, known.request.api_key) for known, correlation_id, _ in connection.relayed]
         return {
             "to the client": bytes(self._socket.written),
             "to its broker": [bytes(socket.written) for _, socket, _ in self._upstreams],
-            "was answered": closing or client.upstream.has_responded,
+            "was answered": closing or client.relay.has_responded,
             "to others": list(self.links.relayed),
             "ends": closing,
             "client paused": closing or self._socket.paused,
             "broker paused": closing or [socket.paused for _, socket, _ in self._upstreams],
             "in flight": connection.in_flight,
             "waiting bytes": connection.waiting_bytes,
-            "next upstream": None if oldest is None else (oldest.correlation_id, oldest.request.api_key),
+            "upstream": upstream,
             "has room": closing or connection.room() > 0,
             "tied": connection.has_broker_state,
             "only waits": connection.only_reads_wait,

@@ -165,8 +165,8 @@ def strings() -> Iterator[None]:
     """Lets the test open upstream connections, and lowers the streaming limits."""
     with (
         patch.object(Upstream, "open", lambda upstream, node_id: setattr(upstream, "node_id", node_id)),
-        patch("tidegate.sidecar.net.clients.request_reader.STREAM_BYTES_MIN", STREAM_BYTES_MIN),
-        patch("tidegate.sidecar.net.brokers.response_reader.STREAM_BYTES_MIN", STREAM_BYTES_MIN),
+        patch("tidegate.sidecar.net.clients.dispatcher.STREAM_BYTES_MIN", STREAM_BYTES_MIN),
+        patch("tidegate.sidecar.net.relay.STREAM_BYTES_MIN", STREAM_BYTES_MIN),
     ):
         yield
 

@@ -43,8 +43,8 @@ async def plays(seed: int) -> None:
     with (
         strings(),
         patch.object(Responses, "_read", reads),
-        patch("tidegate.sidecar.net.clients.gated_requests.read_request", pauses.request),
-        patch("tidegate.sidecar.net.clients.request_reader.PAUSE_BYTES", 0),
+        patch("tidegate.sidecar.net.clients.dispatcher.read_request", pauses.request),
+        patch("tidegate.sidecar.net.clients.dispatcher.PAUSE_BYTES", 0),
     ):
         harness = harness_for(script, whole)
         for step in script.steps:

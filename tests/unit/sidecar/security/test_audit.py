@@ -21,7 +21,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
-from tidegate.sidecar.net.clients.gated_requests import GATED_BYTES_MAX
+from tidegate.sidecar.net.clients.dispatcher import GATED_BYTES_MAX
 
 PAGE: Final = Path(__file__).parents[4] / "docs/audit.md"
 ALICE: Final = b"\0alice\0hunter2-alice"

@@ -87,15 +87,9 @@ def streamed(records_bytes: int, **fields: Any) -> Callable[[FakeRequest], Await
 
 def kept_bytes(client: Client) -> int:
     """Returns how much data the connections of one client have buffered."""
-    upstream = client.upstream
-    kept = (
-        len(client._requests.pending)
-        + sum(map(len, upstream._reader._pending))
-        + len(upstream._unsent)
-        + client._transport.get_write_buffer_size()
-    )
-    if upstream._reader._streamed is not None:
-        kept += upstream._reader._streamed.held_bytes
+    relay = client.relay
+    kept = sum(side.kept_bytes + side.unsent_bytes for side in (relay.client, relay.broker))
+    kept += len(relay.tail or b"") + client._transport.get_write_buffer_size()
     return kept + sum(len(e.response or b"") for e in client.connection.exchanges)
 
 
@@ -233,7 +227,7 @@ async def test_a_large_response_behind_a_held_read_stays_unread(cluster: FakeClu
         await client.send_bytes(fetch_request(9))
         inside = await only_client(sidecar)
         async with asyncio.timeout(PATIENCE_S):
-            while not inside.upstream._reader.waits_for_client:  # noqa: ASYNC110 - it happens in this very loop
+            while not inside.upstream.waits_for_client:  # noqa: ASYNC110 - it happens in this very loop
                 await asyncio.sleep(0)
         assert kept_bytes(inside) < KEPT_BYTES_MAX
         assert not sent.is_set()

@@ -1,0 +1,385 @@
+"""Dispatches the frames of one client connection that the relay cannot forward by itself.
+
+A new kind of plain request is classified once, and the relay forwards its like from then on. Gated requests take the
+fast path or go to the core. Responses that may change, or must wait, go to `Driver.responses`. Malformed data closes
+the connection. `sidecar.net.relay` owns the bytes, `sidecar.net.clients.connection` the transport.
+"""
+
+import struct
+from typing import TYPE_CHECKING, Final
+
+from tidegate.codec import CodecError, Truncated
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.frames import SIZE_BYTES, explain_prefix, frame
+from tidegate.codec.headers import client_id_of, peek_request, strip_response
+from tidegate.codec.pausing import PAUSE_BYTES, Pausing, finish
+from tidegate.codec.walk import WALKED
+from tidegate.sidecar.core.exchanges.consistency_state import can_carry, state_in
+from tidegate.sidecar.core.exchanges.events import RequestReceived, ResponseBlocked
+from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.exchanges.head_of_line import waits_for_another_broker
+from tidegate.sidecar.core.messages.disposition import (
+    Disposition,
+    UnsupportedVersion,
+    classify,
+    decisive_bytes,
+    key_and_version,
+    leaves_broker_state,
+    plain_request,
+)
+from tidegate.sidecar.core.messages.login_refusal import refuse_login
+from tidegate.sidecar.core.messages.raw_tokens import is_challenge, is_request, is_response, pass_tokens, takes_tokens
+from tidegate.sidecar.core.messages.requests import payload_to_send, read_request
+from tidegate.sidecar.core.messages.software import software_of
+from tidegate.sidecar.core.messages.versions import unsupported_api_versions
+from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, api_name
+from tidegate.sidecar.core.sessions.session import Scope, session_name
+from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
+from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.relay import STREAM_BYTES_MIN, UNAUTHENTICATED_BYTES_MAX, Known
+
+if TYPE_CHECKING:
+    from tidegate.sidecar.net.clients.connection import Client
+
+GATED_BYTES_MAX: Final = 1_048_576
+"""Longer gated requests are forwarded unread: ten thousand topics with names of eighty characters are shorter."""
+HEADER_BYTES_MAX: Final = 65_536
+"""The longest header of a streamed response that is buffered, to remove a ConsistencyState from it."""
+
+_START: Final = struct.Struct(">iii")
+_SIZE: Final = struct.Struct(">i")
+_HEADER_BYTES_MIN: Final = 8
+_READ: Final = Kind.READ
+"""Looked up once, because that takes longer than a call in Python 3.11."""
+_REMEDIES: Final = {
+    "tls_hello": "TLS client on a port without TLS: set its security.protocol to PLAINTEXT or SASL_PLAINTEXT",
+    "tls_alert": "TLS alert on a port without TLS: set the client's security.protocol to PLAINTEXT or SASL_PLAINTEXT",
+    "http": "HTTP request on a Kafka port: metrics and health are on the admin address",
+}
+
+
+class Dispatcher:
+    """What the relay of one client calls.
+
+    Attributes:
+        has_request: a request has been received.
+    """
+
+    __slots__ = (
+        "_client",
+        "_connection",
+        "_driver",
+        "_expects_client_id",
+        "_expects_tokens",
+        "_relay",
+        "_streamed_state",
+        "has_request",
+    )
+
+    def __init__(self, driver: Driver, client: "Client") -> None:
+        self.has_request = self._expects_tokens = False
+        # That of the first request selects the session: later ones may omit it (KIP-1313).
+        self._expects_client_id = driver.scope is Scope.CLIENT_ID
+        self._streamed_state: ConsistencyState | None = None
+        self._driver = driver
+        self._client = client
+        self._connection = client.connection
+        self._relay = client.relay
+
+    # Requests
+
+    def request(self, data: bytes, position: int) -> int:
+        """Takes a frame that repeats no known request, or its beginning; returns where the relay goes on."""
+        if self._expects_tokens:
+            return self._client_tokens(data, position)
+        arrived = len(data) - position
+        if arrived >= SIZE_BYTES and not _HEADER_BYTES_MIN <= _SIZE.unpack_from(data, position)[0] <= self._bytes_max:
+            return self._malformed(data, position)
+        if arrived < _START.size or (self._expects_client_id and not self._learn_client_id(data)):
+            return self._wait(data, position, 0)
+        size: int
+        size, api, correlation_id = _START.unpack_from(data, position)
+        if api < 0:
+            return self._malformed(data, position)
+        api_key, api_version = key_and_version(api)
+        start, end = position + SIZE_BYTES, position + SIZE_BYTES + size
+        disposition = self._classify(data, start, end, api_key, api_version)
+        if disposition is None:
+            return len(data)
+        if end > len(data) and size < STREAM_BYTES_MIN:
+            return self._wait(data, position, end - position)
+        self.has_request = True
+        if disposition is Disposition.INCOMPLETE:
+            return self._wait(data, position, min(end - position, 2 * arrived))
+        self._connection.has_broker_state |= leaves_broker_state(api_key, api_version)
+        if disposition in (Disposition.PLAIN, Disposition.SILENT):
+            known = self._learn(api, data, start, end, is_silent=disposition is Disposition.SILENT)
+        elif disposition is Disposition.GATED and self._is_exempt(api_key, data, start, end):
+            known = Known(plain_request(api_key, api_version))
+        elif end > len(data):
+            return self._wait(data, position, end - position)
+        else:
+            self._whole(api, disposition, data[start:end])
+            return end
+        self._relay.forward(known, correlation_id, size, self._driver.now_ms())
+        return position
+
+    def gated(self, request: Request, correlation_id: int, received: bytes | None, now_ms: float) -> None:
+        """Sends a read on the fast path, or passes the request to the core.
+
+        Args:
+            received: its frame, if available.
+        """
+        driver, connection = self._driver, self._connection
+        if request.kind is _READ and driver.core.fast_path.request(connection, request, correlation_id, now_ms):
+            driver.counters.requests[request.api_key, "forward"] += 1
+            if received is None or request.topics_end:
+                received = frame(payload_to_send(request, correlation_id, read_only=request.topics_end > 0))
+            self._relay.send(received)
+        else:
+            driver.handle(RequestReceived(connection, request, correlation_id))
+
+    def requests_relayed(self) -> None:
+        """Reading from the client may have to pause, or its last request has arrived."""
+        self._client.requests_read()
+
+    @property
+    def _bytes_max(self) -> int:
+        """The size limit of the next request."""
+        limit = self._relay.frame_bytes_max
+        return min(limit, UNAUTHENTICATED_BYTES_MAX) if self._connection.awaits_login else limit
+
+    def _wait(self, data: bytes, position: int, wanted_bytes: int) -> int:
+        self._relay.client.keep(data[position:], wanted_bytes)
+        return len(data)
+
+    def _learn_client_id(self, data: bytes) -> bool:
+        """Selects the session by the client id of the first request; returns False if more data is needed."""
+        connection, client_id = self._connection, None
+        try:
+            client_id = client_id_of(data[SIZE_BYTES:])
+        except Truncated:
+            if len(data) - SIZE_BYTES < _SIZE.unpack_from(data)[0]:
+                return False
+        except CodecError:
+            pass  # Reported when the request itself is read.
+        connection.session_name = session_name(self._driver.scope, connection.connection_id, client_id)
+        self._expects_client_id = False
+        return True
+
+    def _classify(self, data: bytes, start: int, end: int, api_key: int, api_version: int) -> Disposition | None:
+        """Classifies a request; returns None if the connection was closed because of it."""
+        try:
+            return classify(data, start, end, api_key, api_version)
+        except CodecError as error:
+            self._client.reject("malformed", f"malformed request: {error}")
+        except UnsupportedVersion:
+            reason = "is not supported, and not in the sidecar's ApiVersions response"
+            self._client.reject("unsupported_version", f"{api_name(api_key)} v{api_version} {reason}")
+        return None
+
+    def _learn(self, api: int, data: bytes, start: int, end: int, *, is_silent: bool) -> Known:
+        """Makes the first plain request of its kind known to the relay."""
+        request = plain_request(*key_and_version(api))
+        if request.api_key == ApiKey.API_VERSIONS:
+            self._client.software = software_of(data[start:end])
+        # A broker can report an error of a request without a response only by closing the connection.
+        self._connection.has_broker_state |= is_silent
+        self._connection.carries_data |= request.is_data and not is_silent
+        decisive = decisive_bytes(data, start, request.api_key)
+        known = Known(request, decisive or b"", is_silent)
+        if decisive is not None:
+            self._relay.remember(api, known)
+        return known
+
+    def _is_exempt(self, api_key: int, data: bytes, start: int, end: int) -> bool:
+        """Returns whether a request of a gated API is forwarded unread: before the login, or if it is very long."""
+        awaits_login, audit = self._connection.awaits_login, self._driver.audit
+        if api_key in LOGIN_KEYS or (not awaits_login and end - start <= GATED_BYTES_MAX):
+            return False
+        if not awaits_login:
+            text = f"sent a {api_name(api_key)} request of {end - start} bytes, more than {GATED_BYTES_MAX}"
+            self._driver.warn(self._client.peer, f"{text}: its response may be stale")
+        # Before the login the broker closes the connection, as it would without the sidecar. If the client has not
+        # waited for the response to its login, the request may take effect.
+        if audit is not None and TRAITS[api_key].kind is Kind.WRITE:
+            audit.request(self._client, data[start:end])
+        return True
+
+    def _whole(self, api: int, disposition: Disposition, payload: bytes) -> None:
+        """Handles a complete request that is not simply forwarded."""
+        api_key, api_version, correlation_id = peek_request(payload)
+        if disposition is Disposition.LOCAL:
+            self._client.respond(api_key, 0, correlation_id, unsupported_api_versions(correlation_id))
+        elif self._client.listener.lends_identity and api_key in LOGIN_KEYS:
+            self._refuse_login(payload)
+        else:
+            if takes_tokens(api_key, api_version):
+                self._expects_tokens = True
+                self._relay.forget()
+            if len(payload) <= PAUSE_BYTES:
+                finish(self._read(api, correlation_id, payload))
+            else:
+                self._driver.piecewise_tasks.start(self, self._read_long(api, correlation_id, payload))
+
+    def _read(self, api: int, correlation_id: int, payload: bytes) -> Pausing[None]:
+        try:
+            request = yield from read_request(payload)
+        except CodecError as error:
+            self._client.reject("malformed", f"malformed request: {error}")
+            return
+        if request.kind is _READ and request.state is None:
+            self._relay.remember(api, Known(request, payload[_HEADER_BYTES_MIN:]))
+        if not self._client.closing():
+            self.gated(request, correlation_id, None, self._driver.now_ms())
+
+    def _read_long(self, api: int, correlation_id: int, payload: bytes) -> Pausing[None]:
+        self._relay.suspended = True
+        yield from self._read(api, correlation_id, payload)
+        self._relay.suspended = False
+        self._driver.schedule_reading(self._client)
+
+    def _refuse_login(self, payload: bytes) -> None:
+        """Responds to a client that tries to authenticate, although the listener does not require it."""
+        api_key, api_version, correlation_id = peek_request(payload)
+        self._driver.warn(
+            self._client.peer,
+            f"tried to authenticate, but listener {self._client.listener.name} has identity: sidecar: "
+            "set the client's security.protocol to PLAINTEXT, or to SSL if the listener uses TLS",
+        )
+        response = refuse_login(api_key, api_version, correlation_id)
+        if self._driver.audit is not None:
+            self._driver.audit.request(self._client, payload, response)
+        self._client.respond(api_key, api_version, correlation_id, response)
+
+    def _client_tokens(self, data: bytes, position: int) -> int:
+        """Forwards the raw SASL tokens that follow SaslHandshake v0, up to the next request."""
+        try:
+            length, wanted_bytes, over = pass_tokens(data[position:], self._bytes_max, is_request)
+        except CodecError as error:
+            return self._malformed(data, position + error.offset)
+        end = position + length
+        self._relay.send(data[position:end])
+        if length and self._driver.audit is not None:
+            self._driver.audit.raw_tokens(self._client, data[position:end], from_broker=False)
+        self._expects_tokens = not over
+        return end if over else self._wait(data, end, wanted_bytes)
+
+    def _malformed(self, data: bytes, position: int) -> int:
+        first_bytes, limit = data[position : position + 16], self._bytes_max
+        if (cause := explain_prefix(first_bytes)) is not None:
+            self._client.reject(cause, _REMEDIES[cause])
+        elif (size := _SIZE.unpack_from(first_bytes)[0]) > limit:
+            name = "limits.frame_bytes" if limit == self._relay.frame_bytes_max else "the limit before the login"
+            self._client.reject("oversized", f"a frame of {size} bytes is above {name} ({limit})")
+        else:
+            self._client.reject("malformed", f"malformed request: it starts with {first_bytes[:8].hex(' ')}")
+        return len(data)
+
+    # Responses; the relay passes a `CodecError` of these methods to `malformed_response`
+
+    def response(self, correlation_id: int, payload: bytes, now_ms: float) -> None:
+        """Takes a complete response."""
+        client, relay, responses = self._client, self._relay, self._driver.responses
+        exchange = self._exchange_of(correlation_id)
+        request = exchange.request
+        if relay.looks_for_state and can_carry(request.api_key, request.api_version):
+            self._look_for_state(request, payload)
+        elif (ready := responses.fast_response(exchange, payload, client.listener.ports, now_ms)) is not None:
+            relay.respond(ready)
+            if self._connection.waiting_bytes:
+                client.deliver()
+            return
+        self._connection.upstream_responded()
+        responses.received(exchange, payload, client.listener.ports)
+        relay.takes_tokens = takes_tokens(request.api_key, request.api_version)
+
+    def response_begun(self, correlation_id: int, begun: bytes, size: int) -> None:
+        """Takes the beginning of a frame. A large response to a plain request is not buffered if that can be helped."""
+        relay, connection, exchange = self._relay, self._connection, self._exchange_of(correlation_id)
+        known = Known(exchange.request)
+        can_stream = size >= STREAM_BYTES_MIN and known.response_may_pass
+        if can_stream and connection.is_next(exchange):
+            if (stripped := self._without_state(exchange.request, begun, size)) is None:
+                relay.broker.keep(begun, 0)
+            else:
+                relay.stream(known, stripped)
+        elif can_stream and waits_for_another_broker(connection):
+            # Resumed when it is this response's turn, or when the request ahead of it is sent upstream after all.
+            relay.broker.keep(begun, 0)
+            self._client.upstream.leave_response()
+            connection.left_with_broker = exchange
+            self._driver.handle(ResponseBlocked(connection))
+        else:
+            relay.collect(begun)
+
+    def response_streamed(self, last: bytes, tail: bytes, error_codes: frozenset[int]) -> None:
+        """Ends a streamed response, of which the ``last`` bytes before its tail have not been sent either."""
+        client, driver, exchange = self._client, self._driver, self._connection.next_upstream()
+        assert exchange is not None, "the response that is streamed is the next one"
+        self._connection.upstream_responded()
+        state, self._streamed_state = self._streamed_state, None
+        if exchange.request.api_key in WALKED:
+            tail = driver.responses.streamed_tail(exchange, tail, error_codes, state, client.listener.ports)
+        self._relay.client.write(last + tail)
+        self._connection.delivered(exchange)
+        driver.timings.forwarded(exchange, driver.now_ms())
+        client.deliver()
+
+    def broker_tokens(self, data: bytes) -> int:
+        """Forwards the raw SASL tokens that follow SaslHandshake v0; returns where the relay goes on.
+
+        Tokens have no correlation id; the first response to a later request ends them.
+        """
+        relay, oldest = self._relay, self._connection.next_upstream()
+        ends = is_response(None if oldest is None else oldest.correlation_id)
+        end, wanted_bytes, over = pass_tokens(data, relay.frame_bytes_max, ends)
+        if end:
+            self._connection.awaits_login &= is_challenge(data[SIZE_BYTES:end])
+            if self._driver.audit is not None:
+                self._driver.audit.raw_tokens(self._client, data[:end], from_broker=True)
+            relay.client.write(data[:end])
+        if over:
+            relay.takes_tokens = False
+            return end
+        relay.broker.keep(data[end:], wanted_bytes)
+        return len(data)
+
+    def first_response(self) -> None:
+        """The broker has sent its first data on this upstream connection."""
+        self._driver.backoff.succeeded(self._connection.node_id)
+
+    def responses_relayed(self) -> None:
+        """A client that is paused may have room again, one that is about to be closed may have all its responses."""
+        self._client.responses_sent()
+
+    def malformed_response(self, data: bytes, error: CodecError) -> None:
+        """Closes both connections because of ``data`` from the broker."""
+        self._client.upstream.unreadable(data, str(error))
+
+    def _exchange_of(self, correlation_id: int) -> Exchange:
+        exchange = self._connection.next_upstream()
+        if exchange is None or correlation_id != exchange.correlation_id:
+            raise CodecError(0, "correlation_id", "a response to no request")
+        return exchange
+
+    def _without_state(self, request: Request, begun: bytes, size: int) -> bytes | None:
+        """Returns the frame so far without a state that the client does not expect; None: its header is incomplete."""
+        if not (self._relay.looks_for_state and can_carry(request.api_key, request.api_version)):
+            return begun
+        payload = begun[SIZE_BYTES:]
+        try:
+            stripped = strip_response(payload, request.api_key, request.api_version)
+        except Truncated:
+            if len(begun) > HEADER_BYTES_MAX:
+                raise
+            return None
+        self._streamed_state = self._look_for_state(request, payload)
+        return _SIZE.pack(size - len(payload) + len(stripped)) + stripped if self._relay.looks_for_state else begun
+
+    def _look_for_state(self, request: Request, payload: bytes) -> ConsistencyState | None:
+        """Returns the state in a response header. Later responses are looked at only if it has to be removed."""
+        state = state_in(payload, request.api_key, request.api_version)
+        self._relay.looks_for_state = state is not None and not self._driver.exposes_state_to(self._client.software)
+        return state

@@ -1,0 +1,464 @@
+"""The relay owns the bytes of one client connection in both directions: framing, streaming, and their counters.
+
+    client ── from_client ──> like an earlier plain request? ── yes: `ClientConnection.relayed` ──> broker
+                                  └ no ─> `Dispatcher`
+    client <── yes ── next in order, and nothing in it to act upon? <── from_broker ── broker
+                                  └ no ─> `Dispatcher`
+
+It decides nothing: it repeats what the dispatcher has decided about an earlier request. What one read from a socket
+leads to is sent in one write. Large plain frames are streamed, so that one of any size takes a few kilobytes.
+
+Cython compiles this file with the declarations in ``relay.pxd`` (`tidegate.builds`). The two entries are the protocols'
+``data_received``, so produce and fetch run no interpreted code as long as this file calls none for them.
+"""
+
+import asyncio
+import struct
+import time
+from bisect import bisect_left
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from tidegate.codec import CodecError, Truncated
+from tidegate.codec.frames import add_piece
+from tidegate.codec.skipper import Skipper
+from tidegate.codec.walk import WALKED, plan_of
+from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.consistency_state import can_carry
+from tidegate.sidecar.core.exchanges.exchange import Request
+from tidegate.sidecar.core.sessions.apis import Kind
+from tidegate.sidecar.net.admin.counters import BUCKETS, Counters
+
+if TYPE_CHECKING:
+    from tidegate.sidecar.net.clients.dispatcher import Dispatcher
+
+STREAM_BYTES_MIN: Final = 65_536
+"""Plain requests and their responses are streamed from this size on."""
+UNAUTHENTICATED_BYTES_MAX: Final = 524_288
+"""The limit of requests before the login, the same as the default of a broker's ``sasl.server.max.receive.size``."""
+TAIL_BYTES_MAX: Final = 262_144
+"""The longest end of a streamed response after its partitions: some thousand brokers, each listed once."""
+KNOWN_MAX: Final = 64
+"""The number of requests that are known for one connection: more than any client uses APIs."""
+DECISIVE_BYTES_MAX: Final = 512
+"""A request is not remembered if more of its bytes would have to be compared."""
+_JOINED_BYTES_MAX: Final = 65_536
+"""Shorter output is copied into one piece, which is one TLS record."""
+
+_request_start = struct.Struct(">iii").unpack_from
+"""Size, API key and version as one number, correlation id: 12 bytes."""
+_response_start = struct.Struct(">ii").unpack_from
+"""Size and correlation id: 8 bytes."""
+_size = struct.Struct(">i").unpack_from
+_pack_size = struct.Struct(">i").pack
+
+
+def now_ms() -> float:
+    """Returns the event loop's time in ms; uvloop's own `time()` has a resolution of 1 ms."""
+    return time.monotonic() * 1000.0
+
+
+class Known:
+    """What holds for all requests of one API and version that have the same decisive bytes.
+
+    Args:
+        decisive: the bytes after the correlation id that must be the same: none for most APIs, those up to ``acks`` for
+            Produce, all for a gated read.
+        is_silent: it has no response.
+    """
+
+    def __init__(self, request: Request, decisive: bytes = b"", is_silent: bool = False) -> None:
+        self.request = request
+        self.api_key = request.api_key
+        self.decisive = decisive
+        self.is_silent = is_silent
+        self.is_plain = request.kind is Kind.PLAIN
+        self.can_carry_state = can_carry(request.api_key, request.api_version)
+        plan = plan_of(request.api_key, request.api_version) if request.api_key in WALKED else None
+        self.program = None if plan is None else plan.header_and_before
+        self.empty_tail = b"" if plan is None else plan.empty_tail
+        self.response_may_pass = request.response_is_opaque or plan is not None
+
+
+class Side:
+    """The buffers of one socket.
+
+    Attributes:
+        transport: None until it is open; output is buffered until then.
+        ended: its input is ignored, and further output is dropped.
+        kept_bytes: input that has not been processed.
+        unsent_bytes: output that the transport has not been given.
+    """
+
+    def __init__(self, counters: Counters, is_client: bool) -> None:
+        self.transport: asyncio.Transport | None = None
+        self.ended = self.corked = False
+        self.kept_bytes = self.wanted_bytes = self.unsent_bytes = 0
+        self._counters = counters
+        self._is_client = is_client
+        self._kept: list[bytearray] = []
+        self._unsent: list[bytes] = []
+
+    def keep(self, data: bytes, wanted_bytes: int) -> None:
+        """Buffers input, to be processed again once there are ``wanted_bytes`` in all."""
+        add_piece(self._kept, data)
+        self.kept_bytes += len(data)
+        self.wanted_bytes = wanted_bytes
+
+    def take(self, data: bytes) -> bytes:
+        """Returns the kept input with ``data`` behind it; while that is less than wanted, keeps both instead."""
+        if self.kept_bytes + len(data) < self.wanted_bytes:
+            self.keep(data, self.wanted_bytes)
+            return b""
+        data = b"".join([*self._kept, data])
+        self._kept = []
+        self.kept_bytes = self.wanted_bytes = 0
+        return data
+
+    def write(self, data: bytes) -> None:
+        """Sends frames, or parts of them, in the order of the calls."""
+        if self.corked or self.transport is None:
+            if data and not self.ended:
+                self._unsent.append(data)
+                self.unsent_bytes += len(data)
+        else:
+            self.flush(data)
+
+    def flush(self, data: bytes) -> None:
+        """Sends the buffered output and ``data`` in one write, if the socket is open."""
+        self.corked = False
+        transport, parts = self.transport, None
+        if transport is None:
+            self.write(data)
+            return
+        length = self.unsent_bytes + len(data)
+        if self.ended or not length:
+            return
+        if self.unsent_bytes:
+            parts, self._unsent, self.unsent_bytes = self._unsent, [], 0
+            if data:
+                parts.append(data)
+            if length < _JOINED_BYTES_MAX or len(parts) == 1:
+                data, parts = b"".join(parts), None
+        if self._is_client:
+            self._counters.client_bytes_out += length
+        else:
+            self._counters.broker_bytes_out += length
+        try:
+            if parts is None:
+                transport.write(data)
+            else:
+                transport.writelines(parts)
+        except RuntimeError:
+            if not transport.is_closing():
+                raise
+            # uvloop has noticed that the connection is closed, and is about to call `connection_lost`.
+
+    def end(self) -> None:
+        """Sends the buffered output, and nothing after it."""
+        self.flush(b"")
+        self.ended, self._unsent, self.unsent_bytes = True, [], 0
+
+
+class Relay:
+    """Relays between one client and its own broker.
+
+    Attributes:
+        request_left: the bytes of the request being streamed that have not arrived.
+        behind: requests to send after that one.
+        suspended: no request is processed, because a long one is being read in pieces.
+        watched: the dispatcher hears of all progress, because the client is paused or about to be closed.
+        has_responded: the broker has sent data.
+        looks_for_state: the dispatcher gets every response whose header can have a ConsistencyState.
+        takes_tokens: the broker sends raw SASL tokens instead of responses.
+    """
+
+    def __init__(self, counters: Counters, frame_bytes_max: int, clock_ms: Callable[[], float]) -> None:
+        self.client = Side(counters, True)
+        self.frame_bytes_max = frame_bytes_max
+        self.request_left = 0
+        self.behind: list[bytes] = []
+        self.suspended = self.watched = False
+        self._counters = counters
+        self._clock_ms = clock_ms
+        self._known: dict[int, Known] = {}
+        self._skipper = Skipper()
+
+    def open(self, connection: ClientConnection, dispatcher: "Dispatcher") -> None:
+        """Begins to relay; a client that is refused instead is `Side.ended`."""
+        self._connection = connection
+        self._dispatcher = dispatcher
+        self._exchanges = connection.exchanges
+        self._relayed = connection.relayed
+        self._in_flight_max = connection.in_flight_max
+
+    def new_broker(self) -> Side:
+        """Returns the side of a new upstream connection, which replaces the former one."""
+        self.broker = Side(self._counters, False)
+        self.looks_for_state = True
+        self.has_responded = self.takes_tokens = False
+        self._response_left = self._collected_bytes = 0
+        self.tail: bytes | None = None
+        return self.broker
+
+    def release(self) -> None:
+        """Drops the reference to the dispatcher, once the client is closed."""
+        self._dispatcher = None  # type: ignore[assignment]  # no more data arrives
+
+    # Requests
+
+    def from_client(self, data: bytes) -> None:
+        """Processes data from the client."""
+        self._counters.client_bytes_in += len(data)
+        if self.client.ended:
+            return
+        room = self._requests(self.client.take(data) if self.client.kept_bytes else data)
+        if room <= 0 or self.watched or self.broker.transport is None:
+            self._dispatcher.requests_relayed()
+
+    def go_on(self) -> bool:
+        """Processes the client's kept data again; returns whether there was progress."""
+        kept_bytes = self.client.kept_bytes
+        if kept_bytes:
+            self._requests(self.client.take(b""))
+        return self.client.kept_bytes != kept_bytes
+
+    def remember(self, api: int, known: Known) -> None:
+        """Replaces the known request of an API and version, given as one 32-bit number."""
+        if len(known.decisive) <= DECISIVE_BYTES_MAX and (api in self._known or len(self._known) < KNOWN_MAX):
+            self._known[api] = known
+
+    def forget(self) -> None:
+        """Forgets the known requests, so that the dispatcher sees all that the client sends next."""
+        self._known.clear()
+
+    def forward(self, known: Known, correlation_id: int, size: int, arrived_ms: float) -> None:
+        """Forwards the plain request at the present position, as its bytes arrive."""
+        self.request_left = 4 + size
+        if known.is_silent:
+            self._counters.requests[known.api_key, "silent"] += 1
+            return
+        self._counters.plain_requests[known.api_key] += 1
+        self._relayed.append((known, correlation_id, arrived_ms))
+        upstream = self._connection.upstream
+        if upstream is not None:
+            upstream.load.in_flight += 1
+
+    def send(self, request: bytes) -> None:
+        """Sends the frame of a request to the broker, after the one that is being streamed if there is one."""
+        if self.request_left:
+            self.behind.append(request)
+        else:
+            self.broker.write(request)
+
+    def _requests(self, data: bytes) -> int:
+        """Forwards, dispatches or keeps all of ``data``; returns for how many more requests there is room."""
+        broker, length, arrived_ms = self.broker, len(data), self._clock_ms()
+        unwritten = position = size = 0
+        correlation_id = 0
+        broker.corked = True
+        room = self._room()
+        while position < length:
+            if self.request_left:
+                step = min(self.request_left, length - position)
+                position += step
+                self.request_left -= step
+                if self.behind and not self.request_left:
+                    broker.write(b"".join([data[unwritten:position], *self.behind]))
+                    unwritten, self.behind = position, []
+                continue
+            if room <= 0:
+                self.client.keep(data[position:], 0)
+                break
+            known = None
+            if length - position >= 12:
+                size, api, correlation_id = _request_start(data, position)
+                known = self._find(api, data, position, size)
+            if known is not None:
+                if size > length - position - 4 and (size < STREAM_BYTES_MIN or not known.is_plain):
+                    self.client.keep(data[position:], 4 + size)
+                    break
+                if known.is_plain:
+                    self.forward(known, correlation_id, size, arrived_ms)
+                    room -= not known.is_silent
+                    continue
+            if unwritten < position:
+                broker.write(data[unwritten:position])
+            if known is None:
+                position = self._dispatcher.request(data, position)
+            else:
+                self._dispatcher.gated(known.request, correlation_id, data[position : position + 4 + size], arrived_ms)
+                position += 4 + size
+            unwritten, room = position, self._room()
+            if self.client.ended:
+                break
+        broker.flush(data if position - unwritten == length else data[unwritten:position])
+        return room
+
+    def _room(self) -> int:
+        if self.suspended:
+            return 0
+        return self._connection.room() if self._exchanges else self._in_flight_max - len(self._relayed)
+
+    def _find(self, api: int, data: bytes, position: int, size: int) -> Known | None:
+        """Returns the known request that the frame at ``position`` repeats, if its size is allowed."""
+        known = self._known.get(api)
+        if known is None or size > self.frame_bytes_max:
+            return None
+        if size > UNAUTHENTICATED_BYTES_MAX and self._connection.awaits_login:
+            return None
+        compared = 8 + len(known.decisive)
+        fits = size >= compared if known.is_plain else size == compared
+        return known if fits and data.startswith(known.decisive, position + 12) else None
+
+    # Responses
+
+    def from_broker(self, data: bytes) -> None:
+        """Processes data from the broker."""
+        if self.broker.ended:
+            return
+        self._counters.broker_bytes_in += len(data)
+        self.client.corked = True
+        in_flight = len(self._exchanges) + len(self._relayed) if self.watched else -1
+        try:
+            self._responses(self.broker.take(data) if self.broker.kept_bytes else data)
+        except CodecError as error:
+            self._dispatcher.malformed_response(data, error)
+            return
+        if not self.has_responded:
+            self.has_responded = True
+            self._dispatcher.first_response()
+        if self.watched and in_flight != len(self._exchanges) + len(self._relayed):
+            self._dispatcher.responses_relayed()
+
+    def respond(self, payload: bytes) -> None:
+        """Sends a response to the client."""
+        client, corked = self.client, self.client.corked
+        client.corked = True
+        client.write(_pack_size(len(payload)))
+        client.corked = corked
+        client.write(payload)
+
+    def collect(self, begun: bytes) -> None:
+        """Buffers the response whose frame has ``begun``, and dispatches it once it is complete."""
+        # Without the size, which could be removed from megabytes only by a second copy.
+        self._collected_bytes = _size(begun)[0]
+        self.broker.keep(begun[4:], self._collected_bytes)
+
+    def stream(self, known: Known, begun: bytes) -> None:
+        """Streams the response whose frame has ``begun``."""
+        self._streamed, self._response_left = known, _size(begun)[0]
+        if known.program is not None:
+            self._skipper.start(known.program)
+        self._stream(begun, 4)
+
+    def _responses(self, data: bytes) -> None:
+        """Forwards, dispatches or keeps all of ``data``.
+
+        Raises:
+            codec.CodecError: it does not match the requests in flight; the responses ahead of that are sent.
+        """
+        client, broker, length, arrived_ms = self.client, self.broker, len(data), self._clock_ms()
+        unwritten = position = 0
+        try:
+            if self._response_left:
+                unwritten = position = self._stream(data, 0)
+            elif self._collected_bytes and length:
+                unwritten = position = self._collected_bytes
+                self._collected_bytes = 0
+                self._dispatcher.response(_size(data)[0], data[:position], arrived_ms)
+            while position < length and not broker.ended:
+                if self.takes_tokens:
+                    unwritten = position = position + self._dispatcher.broker_tokens(data[position:])
+                    continue
+                if length - position < 8:
+                    if length - position >= 4:
+                        self._check_size(_size(data, position)[0])
+                    broker.keep(data[position:], 0)
+                    break
+                size, correlation_id = _response_start(data, position)
+                self._check_size(size)
+                start, end = position, position + 4 + size
+                known = self._passing(correlation_id)
+                if known is not None and end <= length and self._is_unchanged(known, data, start + 4, end):
+                    self._complete(arrived_ms)
+                    position = end
+                    continue
+                if unwritten < start:
+                    client.write(data[unwritten:start])
+                unwritten = position = min(end, length)
+                if end <= length:
+                    self._dispatcher.response(correlation_id, data[start + 4 : end], arrived_ms)
+                elif known is None:
+                    self._dispatcher.response_begun(correlation_id, data[start:], size)
+                elif size < STREAM_BYTES_MIN:
+                    broker.keep(data[start:], 4 + size)
+                else:
+                    self.stream(known, data[start:])
+        finally:
+            client.flush(data if position - unwritten == length else data[unwritten:position])
+
+    def _check_size(self, size: int) -> None:
+        if not 4 <= size <= self.frame_bytes_max:
+            raise CodecError(0, "frame.size", f"{size} bytes; the limit is {self.frame_bytes_max}")
+
+    def _passing(self, correlation_id: int) -> Known | None:
+        """Returns the request of the next response, if only its partitions could make that need a decision."""
+        if self._exchanges or not self._relayed:
+            return None
+        known: Known
+        known, expected_id, _ = self._relayed[0]
+        if correlation_id != expected_id or (self.looks_for_state and known.can_carry_state):
+            return None
+        return known if known.response_may_pass else None
+
+    def _is_unchanged(self, known: Known, data: bytes, start: int, end: int) -> bool:
+        """Returns whether a response has no partition with an error, and nothing in its tail, like nearly all."""
+        if known.program is None:
+            return True
+        self._skipper.start(known.program)
+        tail_start = self._skipper.feed(data, start, end)
+        return (
+            tail_start == end - len(known.empty_tail)
+            and not self._skipper.error_codes
+            and data.startswith(known.empty_tail, tail_start)
+        )
+
+    def _complete(self, arrived_ms: float) -> None:
+        """Removes the oldest relayed request: its response is forwarded."""
+        known, _, sent_ms = self._relayed.pop(0)
+        upstream = self._connection.upstream
+        if upstream is not None:
+            upstream.load.in_flight -= 1
+        # `Histogram.observe`, which is interpreted.
+        seconds, histogram = (arrived_ms - sent_ms) / 1000.0, self._counters.forwarded_seconds[known.api_key]
+        histogram.counts[bisect_left(BUCKETS, seconds)] += 1
+        histogram.total += seconds
+
+    def _stream(self, data: bytes, start: int) -> int:
+        """Forwards the part of a large response whose payload goes on at ``start``; returns where that part ends.
+
+        The tail after the partitions is held back, because it has the addresses of new leaders.
+        """
+        known = self._streamed
+        passed = end = min(len(data), start + self._response_left)
+        self._response_left -= end - start
+        if self.tail is not None:
+            passed, self.tail = 0, self.tail + data[:end]
+        elif known.program is not None and (tail_start := self._skipper.feed(data, start, end)) >= 0:
+            passed, self.tail = tail_start, data[tail_start:end]
+        tail = self.tail or b""
+        if len(tail) > TAIL_BYTES_MAX:
+            raise CodecError(passed, "tail", f"more than {TAIL_BYTES_MAX} bytes after the partitions")
+        if self._response_left:
+            self.client.write(data[:passed])
+            return end
+        if known.program is not None and self.tail is None:
+            raise Truncated(end, "partitions", "the response ends within them")
+        self.tail = None
+        if self._exchanges or tail != known.empty_tail or (known.program is not None and self._skipper.error_codes):
+            self._dispatcher.response_streamed(data[:passed], tail, frozenset(self._skipper.error_codes))
+        else:
+            self.client.write(data[:end] if passed else tail)
+            self._complete(self._clock_ms())
+        return end
