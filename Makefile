@@ -1,6 +1,10 @@
 # `make run` and `make test` are all that a newcomer needs; CONTRIBUTING.md explains the rest.
 PYTHON ?= python3
 BIN := .venv/bin
+# Most modules are never imported, and compiling them all takes longer than the rest of the installation.
+INSTALL := $(BIN)/pip install -q --disable-pip-version-check --no-compile
+BUILT_FROM := pyproject.toml $(wildcard setup.py codec/skipper.p* sidecar/net/relay.p*)
+SLOW := slow or kafka
 # Real Kafka leaves its jars here: one download for all runs.
 export TIDEGATE_KAFKA_DIR ?= $(CURDIR)/.kafka
 # Tests meet the same order of sets, of tests and of examples in every run; at night in every run of one day.
@@ -9,23 +13,34 @@ SEED ?= $(shell date +%Y%m%d)
 # Without byte code on disk, each process would compile and rewrite some hundred test modules anew, for ten seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test check lint bench nightly soak compare sbom dist lock format clean
+.PHONY: run test test-slow coverage check lint bench nightly soak compare sbom dist lock format clean
 
-# The demo; with BOOTSTRAP=HOST:PORT the sidecar in front of that Kafka.
+# The demo, which ends by itself where nobody can press Ctrl-C; with BOOTSTRAP=HOST:PORT the sidecar in front of that Kafka.
 run: .venv/runtime
-	$(BIN)/tidegate $(if $(BOOTSTRAP),run --bootstrap $(BOOTSTRAP),demo)
+ifdef BOOTSTRAP
+	$(BIN)/tidegate run --bootstrap $(BOOTSTRAP)
+else
+	@if [ -t 1 ]; then exec $(BIN)/tidegate demo; else exec $(BIN)/tidegate demo --seconds 10; fi
+endif
 
 test: .venv/dev
-	$(BIN)/pytest -p no:cacheprovider -n 2 --cov --cov-report=term-missing:skip-covered --cov-fail-under=85 $(PYTEST)
+	$(BIN)/pytest -q -n logical --maxprocesses 8 -m "not ($(SLOW))" $(PYTEST)
+
+# Two processes on any machine, because each has a Kafka cluster.
+test-slow: .venv/dev
+	$(BIN)/pytest -q -n 2 -m "$(SLOW)" $(PYTEST)
+
+coverage: .venv/dev
+	TIDEGATE_INTERPRETED=1 $(BIN)/pytest -q -n 2 --cov --cov-fail-under=85 $(PYTEST)
 
 lint: .venv/dev
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/mypy
+	$(BIN)/mypy --platform linux
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 	$(BIN)/lint-imports
 
-check: lint
-	$(BIN)/pytest -q -n 2 -m "not kafka and not slow" --ignore=tests/integration $(PYTEST)
+check: lint test
 
 bench: .venv/dev
 	$(BIN)/python -m tests.benchmarks $(BENCH)
@@ -64,15 +79,16 @@ lock: .venv/dev
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Tidegate needs Python 3.11 or later; name one with PYTHON=")'
 	$(PYTHON) -m venv .venv
 
-.venv/runtime: .venv/bin/python requirements/backend.lock pyproject.toml
+.venv/runtime: .venv/bin/python requirements/backend.lock $(BUILT_FROM)
 	@test -e .venv/dev || echo "Installing Tidegate's packages into .venv, once; this takes up to a minute."
-	@test -e .venv/dev || $(BIN)/pip install -q --disable-pip-version-check --require-hashes -r requirements/backend.lock
-	$(BIN)/pip install -q --disable-pip-version-check --no-deps --no-build-isolation -e .
+	@test -e .venv/dev || $(INSTALL) --require-hashes -r requirements/backend.lock
+	$(INSTALL) --no-deps --no-build-isolation -e .
 	@touch $@
 
-.venv/dev: .venv/bin/python requirements/dev.lock pyproject.toml
-	$(BIN)/pip install -q --disable-pip-version-check --require-hashes -r requirements/dev.lock
-	$(BIN)/pip install -q --disable-pip-version-check --no-deps --no-build-isolation -e .
+.venv/dev: .venv/bin/python requirements/dev.lock $(BUILT_FROM)
+	@echo "Installing the packages of the tests into .venv; this takes about a minute."
+	$(INSTALL) --require-hashes -r requirements/dev.lock
+	$(INSTALL) --no-deps --no-build-isolation -e .
 	@touch $@ .venv/runtime
 
 clean:

@@ -1,6 +1,6 @@
 """Debian's kcat, with an old librdkafka, directly and through the sidecar: the same commands, the same output.
 
-Nightly, because kcat must be installed (`apt-get install kcat`). With both versions of Kafka, and once with SASL.
+SASL and older versions of Kafka at night.
 """
 
 import re
@@ -16,12 +16,13 @@ from confluent_kafka.admin import AdminClient
 from tests.support import raw_topics
 from tests.support.kafka import KafkaCluster
 from tests.support.matrix import every_kafka
+from tests.support.programs import program
 from tests.support.raw_client import PlainLogin
 from tests.support.routes import Route, both_routes
 from tests.support.sidecar import SidecarProcess
 from tests.support.workload.spread import login_settings
 
-pytestmark = [pytest.mark.kafka, pytest.mark.nightly, every_kafka]
+pytestmark = [pytest.mark.kafka, every_kafka]
 
 TIMEOUT_S = 120.0
 RECORDS = 3000
@@ -38,7 +39,7 @@ def kcat(route: Route, *args: str, stdin: str = "", settings: dict[str, str]) ->
     """Returns the output of kcat, with placeholders for the expected addresses; others stay readable."""
     properties = [word for name, value in settings.items() for word in ("-X", f"{name}={value}")]
     done = subprocess.run(
-        ["kcat", "-b", route.bootstrap, *properties, *args],
+        [program("kcat", "kcat"), "-b", route.bootstrap, *properties, *args],
         input=stdin,
         capture_output=True,
         text=True,
@@ -104,5 +105,6 @@ def sasl_routes(kafka: KafkaCluster, tmp_path: Path) -> Iterator[tuple[Route, Ro
         yield replace(direct, bootstrap=kafka.sasl_bootstrap, nodes=kafka.sasl_brokers), through
 
 
+@pytest.mark.nightly
 def test_kcat_with_sasl(kafka: KafkaCluster, sasl_routes: Iterable[Route], topic_name: str) -> None:
     check(through_kcat(kafka, route, f"{topic_name}-{route.name}", LOGIN) for route in sasl_routes)

@@ -1,6 +1,6 @@
 """franz-go, sarama, kafkajs and @platformatic/kafka, directly and through the sidecar: the same results.
 
-Nightly, because Go and npm download the clients (`go/go.sum`, `js/package.json`). With both versions of Kafka.
+Go and npm download the clients (`go/go.sum`, `js/package.json`). Older versions of Kafka at night.
 """
 
 import pytest
@@ -12,7 +12,7 @@ from tests.support.script import run_script
 from tests.support.sidecar import SidecarProcess
 from tests.support.steady_work import GO, JS, build_others, start_program
 
-pytestmark = [pytest.mark.kafka, pytest.mark.nightly, every_kafka]
+pytestmark = [pytest.mark.kafka, every_kafka]
 
 LAG_MS = 400.0
 RECORDS = 3000
