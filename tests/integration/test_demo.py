@@ -1,14 +1,19 @@
 """`tidegate demo` as a user starts it: results, output and exit code."""
 
 import json
+import re
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
+
+from tests.support.programs import program
+from tests.support.recipes import ROOT
 
 COMMAND = (sys.executable, "-P", "-m", "tidegate", "demo")
 READS_MIN = 50
@@ -60,8 +65,14 @@ def test_signal_stops_the_demo_with_exit_code_0(signum: signal.Signals) -> None:
         # After a pause of a second, the process reports that it could not confirm the head.
         unexpected = [line for line in errors.splitlines() if not line.startswith("the guarantee is ")]
         assert (process.returncode, unexpected) == (0, [])
-    last = out.splitlines()[-1]
-    assert " 0 stale" in last.partition("through the sidecar")[2]
+    assert re.search(r"^through the sidecar +\d+ +0 ", out, re.MULTILINE)
+
+
+@pytest.mark.slow
+def test_make_run_ends_with_the_table_without_a_terminal():
+    command = [program("make", "make"), "-o", ".venv/runtime", "run", f"BIN={Path(sys.executable).parent}"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT_S, check=True)
+    assert re.search(r"^direct +\d+ +[1-9].*\nthrough the sidecar +[1-9]\d* +0 ", ended.stdout, re.MULTILINE)
 
 
 @pytest.mark.parametrize(

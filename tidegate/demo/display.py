@@ -47,7 +47,7 @@ def page(snapshot: Snapshot) -> Group:
             f"Broker {snapshot.lagging} applies every change {results.lag_ms} ms late.\n"
             "Each change, once acknowledged, is read back at once through every broker.\n"
         ),
-        _reads(results),
+        reads(results),
         Text("\nThrough the sidecar, a read waits until a broker has the change.", style="dim"),
         Text("\nMetadata records behind the head"),
         _bars(snapshot.lags),
@@ -75,7 +75,8 @@ def opening(snapshot: Snapshot) -> str:
     )
 
 
-def _reads(results: Results) -> Table:
+def reads(results: Results) -> Table:
+    """Return the table that compares both routes."""
     table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 0))
     table.add_column("")
     for name in ("reads", "stale", "", "p50 ms", "failed"):

@@ -92,7 +92,7 @@ def _command() -> str:
 
 
 async def _show(console: Console, environment: Environment, results: Callable[[str], Results], *, quiet: bool) -> None:
-    """Print the table on a terminal, otherwise a line a second, or with `quiet` only the first line."""
+    """Print the table on a terminal, otherwise a line a second and then the table; with `quiet` one line only."""
 
     def snapshot() -> display.Snapshot:
         return display.Snapshot(
@@ -121,4 +121,4 @@ async def _show(console: Console, environment: Environment, results: Callable[[s
             await asyncio.sleep(LINE_S)
             click.echo(display.line(snapshot()))
     finally:
-        click.echo(display.line(snapshot()))
+        console.print("", display.reads(snapshot().results))
