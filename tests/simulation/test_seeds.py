@@ -8,6 +8,7 @@ import pytest
 
 from tests.simulation.scenario import KINDS
 from tests.simulation.world import World
+from tidegate.sidecar.net.admin.counters import CAUSES, DECISIONS, OUTCOMES
 
 pytestmark = pytest.mark.timeout(900)
 """A machine may be slow."""
@@ -72,6 +73,8 @@ def test_no_seed_breaks_an_invariant(chunk: int) -> None:
             raise
         counts += world.counts
     assert {name: counts[name] for name, least in COUNTS_MIN.items() if counts[name] < least} == {}
+    for verb, labels in (("closed ", CAUSES), ("decided ", DECISIONS), ("released ", OUTCOMES)):
+        assert {name.removeprefix(verb) for name in counts if name.startswith(verb)} <= labels, "metrics say 'other'"
 
 
 def test_the_same_seed_gives_the_same_trace() -> None:

@@ -11,14 +11,11 @@ from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, HeadReceived, PositionReceived, ProbeOpened
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.messages.disposition import Disposition
-from tidegate.sidecar.core.routing.fallback import STALLED
-from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
-from tidegate.sidecar.core.routing.write_barrier import GIVEN_UP
+from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 from tidegate.sidecar.core.sidecar import Sidecar
 from tidegate.sidecar.net.admin import reports
-from tidegate.sidecar.net.admin.counters import BUCKETS, CAUSES, DECISIONS, OUTCOMES, Counters, Histogram
+from tidegate.sidecar.net.admin.counters import BUCKETS, Counters, Histogram
 from tidegate.sidecar.net.admin.metrics import Metrics, SidecarCollector
 
 ROOT = Path(__file__).parents[5]
@@ -210,8 +207,9 @@ def test_unknown_api_keys_share_one_name() -> None:
     assert value(text, "request_seconds_count", api="Unknown") == 2
 
 
-def test_unknown_label_values_become_other() -> None:
+def test_unknown_label_values_become_other(counted) -> None:
     counters = Counters()
+    counted.remove(counters)
     counters.requests[ApiKey.FETCH, "whim"] = 1
     counters.closed["client", "whim"] = 1
     counters.closed["client", "fancy"] = 1
@@ -219,31 +217,6 @@ def test_unknown_label_values_become_other() -> None:
     assert "whim" not in text
     assert value(text, "requests_total", api="Fetch", decision="other") == 1
     assert value(text, "connections_closed_total", side="client", cause="other") == 2
-
-
-def words(pattern: str) -> set[str]:
-    """Returns the causes, decisions and outcomes that occur in the source code."""
-    sources = [path.read_text() for path in (ROOT / "sidecar").rglob("*.py")]
-    return {word for source in sources for word in re.findall(pattern, source)}
-
-
-def test_every_cause_in_the_source_is_in_the_set() -> None:
-    found = words(r'(?:\bclose|drain|\breject|BrokerUnavailable|CloseClient)\((?:[\w.]+, )?"(\w+)"')
-    assert {"oversized", "wait_timeout", "resolve", "drained", "protocol"} <= found
-    assert found <= CAUSES
-
-
-def test_every_decision_in_the_source_is_in_the_set() -> None:
-    found = words(r'(?:Decided\(exchange, |\bsend\(exchange, [\w.]+, )"(\w+)"')
-    found |= {disposition.value for disposition in (Disposition.PLAIN, Disposition.SILENT, Disposition.LOCAL)}
-    assert {"hold", "write", "unproven"} <= found
-    assert found <= DECISIONS
-
-
-def test_every_outcome_in_the_source_is_in_the_set() -> None:
-    found = words(r'\brelease\(\w+, "(\w+)"')
-    assert {"proven", "client_left"} <= found
-    assert found | {STALLED, GIVEN_UP, *(ending.value for ending in OnTimeout)} == OUTCOMES
 
 
 def test_histograms_add_up() -> None:
