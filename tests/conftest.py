@@ -21,6 +21,7 @@ from hypothesis.internal.conjecture import providers
 from tests.support import slow_machine, watchdog
 from tests.support.kafka.jars import FIXTURES, VERSIONS, missing
 from tests.support.kafka.slot import SLOT
+from tidegate.sidecar import descriptors
 
 REQUIRE = "TIDEGATE_REQUIRE_KAFKA"
 NIGHTLY = "TIDEGATE_NIGHTLY"
@@ -28,6 +29,7 @@ SLOW = "TIDEGATE_SLOW_MACHINE"
 NAMED_BY_MAX = 500
 
 watchdog.end_with_me()
+descriptors.raise_limit()
 if os.environ.get(SLOW):
     slow_machine.install()
 

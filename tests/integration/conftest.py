@@ -4,8 +4,10 @@
 """
 
 import gc
+import os
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from zlib import crc32
 
 import pytest
@@ -17,6 +19,15 @@ from tests.support.routes import Route, both_routes
 from tests.support.sidecar import SidecarProcess
 
 TOPIC_NAME_MAX = 200
+
+
+@pytest.fixture
+def as_macos(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python processes that the test starts lack what macOS lacks."""
+    folder = Path(__file__).parents[1] / "support" / "as_macos"
+    monkeypatch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+    # The sidecar of a `Factory` gets this path instead.
+    monkeypatch.syspath_prepend(folder)
 
 
 @pytest.fixture

@@ -9,9 +9,11 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import psutil
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
@@ -159,8 +161,7 @@ def test_credentials_stay_in_memory() -> None:
         security = {"protocol": "SASL_PLAINTEXT", "sasl": sasl}
         with Factory(ConsistencyContextStore(), cluster.bootstrap, security=security) as factory:
             (pid,) = sidecars()
-            for file in ("cmdline", "environ"):
-                assert b"root-secret" not in Path(f"/proc/{pid}/{file}").read_bytes()
+            assert "root-secret" not in f"{psutil.Process(pid).cmdline()} {psutil.Process(pid).environ()}"
             login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "root"}
             admin = factory.admin({**login, "sasl.password": "root-secret"})
             assert admin.list_topics(timeout=PATIENCE_S).brokers
@@ -201,14 +202,14 @@ def test_factories_leak_nothing(cluster: BackendThread, number: int) -> None:
 
     use()
     gc.collect()
-    before = len(os.listdir("/proc/self/fd")), threading.active_count()
+    before = psutil.Process().num_fds(), threading.active_count()
     for _ in range(number):
         use()
     gc.collect()
     assert threading.active_count() <= before[1]
     assert sidecars() == []
     # The cluster, which runs here too, has yet to notice that the last sidecar is gone.
-    until(lambda: len(os.listdir("/proc/self/fd")) <= before[0])
+    until(lambda: psutil.Process().num_fds() <= before[0])
 
 
 def test_unreachable_brokers_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -278,24 +279,19 @@ def until(holds: Callable[[], bool]) -> None:
         time.sleep(0.05)
 
 
-def sidecars(pid: int | str = "self") -> list[int]:
+def sidecars(pid: int | None = None) -> list[int]:
     """The sidecars that are children of this process, or of another."""
-    tasks = list(Path(f"/proc/{pid}/task").iterdir())
-    children = [int(child) for task in tasks for child in text_of(task / "children").split()]
-    return [child for child in children if "child_sidecar" in text_of(Path(f"/proc/{child}/cmdline"))]
-
-
-def text_of(file: Path) -> str:
-    """What a file below /proc says; nothing if its process or thread has just ended."""
-    try:
-        return file.read_text()
-    except (FileNotFoundError, ProcessLookupError):
-        return ""
+    found = []
+    for child in psutil.Process(pid).children():
+        with suppress(psutil.NoSuchProcess):
+            if "tidegate.child_sidecar" in child.cmdline():
+                found.append(child.pid)
+    return found
 
 
 def is_running(pid: int) -> bool:
     """Whether a process has not ended."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
         return False

@@ -10,8 +10,8 @@ import random
 import re
 import struct
 from collections.abc import AsyncIterator
-from pathlib import Path
 
+import psutil
 import pytest
 import pytest_asyncio
 from kio.schema.metadata.v12 import MetadataResponse
@@ -21,6 +21,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
+from tests.support.systems import OTHER_HOST, needs_other_host
 from tests.support.workload.topics import metadata_of
 from tidegate.sidecar.net.admin.log_throttle import HOST_LINES_MAX
 
@@ -31,8 +32,6 @@ CLOSE_TIMEOUT_S = 30.0
 RANDOM_CONNECTIONS = 200
 RANDOM_BYTES = 2048
 SEED = 20260
-OTHER_HOST = "127.0.0.2"
-"""Its many lines must not hide those about other hosts."""
 MEMORY_ROUNDS = 4
 MEMORY_GROWTH_KB_MAX = 4096
 
@@ -199,6 +198,7 @@ async def test_incomplete_request_is_counted_when_the_client_disconnects(door: D
 
 
 @pytest.mark.row("5.7")
+@needs_other_host
 async def test_random_bytes_close_only_their_connections(door: Door) -> None:
     choice = random.Random(SEED)
     shots = [choice.randbytes(RANDOM_BYTES) for _ in range(RANDOM_CONNECTIONS)]
@@ -236,5 +236,4 @@ async def test_invalid_connections_leave_no_memory_behind(door: Door) -> None:
 
 
 def resident_kb(pid: int) -> int:
-    (line,) = (line for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith("VmRSS:"))
-    return int(line.split()[1])
+    return psutil.Process(pid).memory_info().rss // 1024

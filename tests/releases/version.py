@@ -20,7 +20,19 @@ from tests.support.kafka.ports import HOST, free_ports
 from tests.support.waiting import PATIENCE_S
 
 HERE = Path(__file__).parent
-ROUTES = "/ /livez /readyz /metrics /brokers /head /sessions /held /recent /config /token".split()  # noqa: SIM905
+ROUTES = (
+    "/",
+    "/livez",
+    "/readyz",
+    "/metrics",
+    "/brokers",
+    "/head",
+    "/sessions",
+    "/held",
+    "/recent",
+    "/config",
+    "/token",
+)
 LAG_MS = 200
 
 

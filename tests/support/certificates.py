@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.programs import openssl
 from tests.support.waiting import PATIENCE_S
 
 LOOPBACK = "127.0.0.1"
@@ -93,5 +94,5 @@ def _key(file: Path) -> None:
 
 
 def _openssl(*arguments: str | Path) -> str:
-    command = ["openssl", *map(str, arguments)]
+    command = [openssl(), *map(str, arguments)]
     return subprocess.run(command, check=True, capture_output=True, text=True, timeout=PATIENCE_S).stdout

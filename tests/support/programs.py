@@ -2,6 +2,8 @@
 
 import os
 import shutil
+import subprocess
+from functools import cache
 from typing import Final
 
 import pytest
@@ -23,4 +25,13 @@ def program(name: str, package: str) -> str:
         if name in os.environ.get(REQUIRE, "").split():
             pytest.fail(f"{reason}, or take it out of {REQUIRE}", pytrace=False)
         pytest.skip(reason)
+    return found
+
+
+@cache
+def openssl() -> str:
+    """Returns the path of OpenSSL's command, as `program`."""
+    found = program("openssl", "OpenSSL")
+    if subprocess.run([found, "version"], capture_output=True, check=True).stdout.startswith(b"LibreSSL"):
+        pytest.skip("this openssl is LibreSSL, which has other options: install OpenSSL")
     return found

@@ -1,33 +1,24 @@
-"""Reads the TCP connections of a process from the kernel. Linux only.
+"""Reads the TCP connections of a process from the kernel.
 
 Polls, so it may miss short connections, such as those to bootstrap servers. Connections to the brokers in metadata
 responses last long enough.
 """
 
-import contextlib
-import os
 import threading
-from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
+
+import psutil
 
 INTERVAL_S: Final = 0.02
 
 
 def remote_ports(pid: int) -> set[int]:
     """Returns the remote ports of all TCP connections of a process; empty if it has exited."""
-    own: set[str] = set()
-    ports: set[int] = set()
-    with contextlib.suppress(OSError):
-        for descriptor in Path(f"/proc/{pid}/fd").iterdir():
-            with contextlib.suppress(OSError):
-                own.add(os.readlink(descriptor))
-        for table in ("tcp", "tcp6"):
-            for row in Path(f"/proc/{pid}/net/{table}").read_text().splitlines()[1:]:
-                fields = row.split()
-                if f"socket:[{fields[9]}]" in own:
-                    ports.add(int(fields[2].rpartition(":")[2], 16))
-    return ports - {0}
+    try:
+        return {each.raddr.port for each in psutil.Process(pid).net_connections("tcp") if each.raddr}
+    except (psutil.Error, OSError):
+        return set()
 
 
 class ConnectionWatch:

@@ -12,6 +12,7 @@ from typing import Any, Final, Self
 
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.java import end_group
+from tests.support.programs import program
 from tests.support.routes import Route
 
 Start = Callable[[KafkaCluster, Route, str], "subprocess.Popen[str]"]
@@ -40,8 +41,10 @@ def start_program(*command: str) -> "subprocess.Popen[str]":
 
 def build_others() -> None:
     """Builds the Go programs and downloads the packages of the Node programs; fast if that was done before."""
-    subprocess.run(["go", "build", "-o", "build/clients", "."], cwd=GO, check=True, timeout=BUILD_TIMEOUT_S)
-    npm = ["npm", "install", "--no-package-lock", "--silent"]
+    subprocess.run(
+        [program("go", "Go"), "build", "-o", "build/clients", "."], cwd=GO, check=True, timeout=BUILD_TIMEOUT_S
+    )
+    npm = [program("npm", "Node.js"), "install", "--no-package-lock", "--silent"]
     subprocess.run(npm, cwd=JS, check=True, timeout=BUILD_TIMEOUT_S)
 
 

@@ -1,21 +1,18 @@
 """Kills all processes that a test run has started, also if the run itself is killed.
 
 All descendants of a process inherit its environment, so a variable marks them. The watchdog is a separate process. When
-its standard input ends, however the parent has ended, it kills all marked processes, which it finds in /proc, and
-deletes the folders that it has read, one a line. Without /proc it only deletes. A plain script that uses the standard
-library only.
+its standard input ends, however the parent has ended, it kills all marked processes and deletes the folders that it
+has read, one a line.
 """
 
 import atexit
 import contextlib
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import uuid
 from functools import cache
-from pathlib import Path
 
 MARK = "TIDEGATE_STARTED_BY"
 
@@ -39,7 +36,7 @@ def _watchdog() -> subprocess.Popen[str]:
     # Without the mark, so that the watchdog of a parent process, as with xdist, does not kill this one.
     unmarked = {name: value for name, value in os.environ.items() if name != MARK}
     process = subprocess.Popen(
-        [sys.executable, "-I", "-S", __file__, mark],
+        [sys.executable, "-I", __file__, mark],
         stdin=subprocess.PIPE,
         text=True,
         start_new_session=True,
@@ -52,12 +49,13 @@ def _watchdog() -> subprocess.Popen[str]:
 
 def main(mark: str) -> None:
     """Reads the names of folders until the parent is gone, then cleans up."""
+    import psutil
+
     folders = sys.stdin.read().splitlines()
-    entry = f"{MARK}={mark}".encode()
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            if entry in (process / "environ").read_bytes().split(b"\0"):
-                os.kill(int(process.name), signal.SIGKILL)
+    for process in psutil.process_iter():
+        with contextlib.suppress(psutil.Error, OSError):
+            if process.environ().get(MARK) == mark:
+                process.kill()
     for folder in folders:
         shutil.rmtree(folder, ignore_errors=True)
 

@@ -38,9 +38,10 @@ def backend(ctx: click.Context, config_file: str) -> None:
     config = load_for_server(load_backend, config_file)
 
     from tidegate.backend import app
-    from tidegate.sidecar import logs, memory
+    from tidegate.sidecar import descriptors, logs, memory
 
     logs.configure(config.logging.level, config.logging.format, sys.stderr)
+    descriptors.raise_limit()
     # Otherwise each full garbage collection visits all that was imported, which stops the nodes for 10 ms and more.
     memory.release_startup_memory()
     ctx.exit(app.run(config))

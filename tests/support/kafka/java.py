@@ -15,6 +15,7 @@ from typing import IO
 
 from tests.support.kafka.errors import KafkaHarnessError
 from tests.support.kafka.jars import jars, kafka_dir
+from tests.support.programs import program
 
 JVM_FLAGS = ("-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xshare:auto")
 # An archive of another JVM is not used; the warning about it would go to standard output.
@@ -117,7 +118,7 @@ class Java:
         classes = self._folder / f"classes-{source.stem}-{digest}-{self.version}"
         if not classes.exists():
             paths = ["-d", str(classes), "-cp", f"{self._libs}/*", "-sourcepath", str(source.parent)]
-            command = ["javac", "-nowarn", "-implicit:class", *paths, str(source)]
+            command = [program("javac", "a JDK"), "-nowarn", "-implicit:class", *paths, str(source)]
             compiled = subprocess.run(command, capture_output=True, text=True, timeout=TOOL_TIMEOUT_S, check=False)
             if compiled.returncode:
                 raise KafkaHarnessError(f"{source.name} does not compile:\n{compiled.stderr}")
@@ -138,6 +139,7 @@ class Java:
 
 def end_group(process: subprocess.Popen[str]) -> None:
     """Kills a process and its group, also if suspended, and waits for it."""
-    with contextlib.suppress(ProcessLookupError):
+    # macOS refuses a group whose processes have all ended.
+    with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait(30)

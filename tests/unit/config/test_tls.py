@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.certificates import Authority, Identity, encrypted
+from tests.support.programs import openssl
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context, files_of, first_expiration, server_context
@@ -62,11 +63,11 @@ def test_the_first_expiration_of_a_chain_counts(tmp_path: Path, own: Identity) -
     """From 2050 on, certificates have another form of time."""
     late = tmp_path / "late.pem"
     key, subject = str(own.key_file), "/CN=late"
-    command = ["openssl", "req", "-x509", "-key", key, "-out", str(late), "-days", "20000", "-subj", subject]
+    command = [openssl(), "req", "-x509", "-key", key, "-out", str(late), "-days", "20000", "-subj", subject]
     subprocess.run(command, check=True, capture_output=True, timeout=60)
     ends = {}
     for file in (late, own.cert_file):
-        shown = subprocess.run(["openssl", "x509", "-noout", "-enddate", "-in", file], capture_output=True, check=True)
+        shown = subprocess.run([openssl(), "x509", "-noout", "-enddate", "-in", file], capture_output=True, check=True)
         ends[file] = ssl.cert_time_to_seconds(shown.stdout.decode().strip().removeprefix("notAfter="))
         assert first_expiration(file.read_text()) == ends[file]
     assert first_expiration(late.read_text() + own.cert_file.read_text()) == ends[own.cert_file]

@@ -1,7 +1,10 @@
 """Memory freed by large responses is used again, with glibc."""
 
+import platform
 import subprocess
 import sys
+
+import pytest
 
 from tests.support.waiting import PATIENCE_S
 
@@ -25,6 +28,7 @@ print(faults() - before)
 """
 
 
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc is tuned")
 def test_freed_chunks_are_reused() -> None:
     ended = subprocess.run(
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=PATIENCE_S, check=True

@@ -1,11 +1,13 @@
 """Closes are delayed the longer the more often a broker has failed, and connections use TCP keepalive."""
 
+import errno
 import socket
 import sys
+from unittest.mock import Mock
 
 import pytest
 
-from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, BACKOFF_S_MIN, REMEMBERED_MAX, Backoff, enable_keepalive
+from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, BACKOFF_S_MIN, REMEMBERED_MAX, Backoff, enable_keepalive, reset
 
 
 @pytest.mark.row("6.4")
@@ -38,3 +40,12 @@ def test_accepted_connections_inherit_tcp_keepalive() -> None:
                 assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) == 1
                 idle = socket.TCP_KEEPALIVE if sys.platform == "darwin" else socket.TCP_KEEPIDLE
                 assert accepted.getsockopt(socket.IPPROTO_TCP, idle) == 60
+
+
+def test_a_connection_that_macos_has_seen_reset_is_still_closed():
+    transport = Mock()
+    connection = transport.get_extra_info.return_value
+    connection.setsockopt.side_effect = OSError(errno.EINVAL, "Invalid argument")
+    enable_keepalive(connection)
+    reset(transport)
+    transport.abort.assert_called_once()

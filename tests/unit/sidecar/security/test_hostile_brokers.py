@@ -9,6 +9,7 @@ import pytest
 from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.systems import needs_other_host
 from tests.support.waiting import until
 from tests.unit.sidecar.security.hostile import (
     ECHO,
@@ -79,6 +80,7 @@ async def test_a_broker_advertised_at_the_sidecars_own_port_is_refused(
     assert f"broker 2 is not used: {remedy}" in caplog.messages
 
 
+@needs_other_host
 async def test_a_host_that_is_not_allowed_gets_no_connection(
     cluster: FakeCluster, caplog: pytest.LogCaptureFixture
 ) -> None:

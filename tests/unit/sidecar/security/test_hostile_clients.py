@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.systems import needs_other_host
 from tests.support.waiting import until
 from tests.unit.sidecar.security.hostile import (
     ECHO,
@@ -92,6 +93,7 @@ async def test_silent_connections_are_closed(cluster: FakeCluster, monkeypatch: 
         await used.receive_frame()
 
 
+@needs_other_host
 async def test_a_single_host_cannot_take_all_connections(cluster: FakeCluster) -> None:
     async with (
         before(cluster, limits={"connections": 20, "drain_timeout_ms": 0}) as sidecar,

@@ -13,6 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
+import psutil
 import pytest
 from kio.schema.metadata.v12 import MetadataResponse
 
@@ -103,8 +104,7 @@ async def honest_clients(cluster: FakeCluster, sidecar: ServingSidecar) -> Async
 
 
 def resident_mb() -> float:
-    pages = int(Path("/proc/self/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE") / (1 << 20)
+    return psutil.Process().memory_info().rss / (1 << 20)
 
 
 def balanced(sidecar: ServingSidecar) -> bool:

@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.programs import openssl
 from tests.support.waiting import PATIENCE_S
 from tidegate.backend.net.listener.certificates import BadCertificate, subject_of
 
 
 def certificate(folder: Path, subject: str) -> bytes:
     pem = folder / "cert.pem"
-    command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-utf8"]
+    command = [openssl(), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-utf8"]
     command += ["-keyout", str(folder / "key.pem"), "-out", str(pem), "-days", "2", "-subj", subject]
     subprocess.run([*command, "-multivalue-rdn"], check=True, capture_output=True, timeout=PATIENCE_S)
     return ssl.PEM_cert_to_DER_cert(pem.read_text())

@@ -9,9 +9,11 @@ import pytest
 import uvloop
 
 from tests.support.fake_broker import FakeCluster
+from tests.support.systems import needs_other_host
 from tidegate.sidecar.net.brokers.host_addresses import open_connection
 
 
+@needs_other_host
 async def test_all_addresses_of_a_host_are_tried(monkeypatch: pytest.MonkeyPatch) -> None:
     async def getaddrinfo(host: str, port: int, **_: Any) -> list[Any]:
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (ip, port)) for ip in ("127.0.0.2", "127.0.0.1")]

@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
 from tests.support.sidecar_app import serving
+from tests.support.systems import needs_other_host
 from tests.support.waiting import until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import Address, ChannelClosed, ProbeClosed
@@ -45,9 +46,10 @@ async def test_a_link_to_a_former_address_reports_nothing() -> None:
         await old.stop()
 
 
+@needs_other_host
 async def test_a_broker_is_found_at_any_address_of_its_host(monkeypatch: pytest.MonkeyPatch) -> None:
     async def resolve(host: str, port: int) -> list[tuple[str, int]]:
-        return [("127.0.0.2", port), ("127.0.0.3", port), ("127.0.0.1", port)]
+        return [("127.0.0.2", port), ("127.0.0.2", port), ("127.0.0.1", port)]
 
     monkeypatch.setattr("tidegate.sidecar.net.brokers.advertised_hosts.resolve", resolve)
     async with FakeCluster(2) as cluster, serving(str(cluster.brokers[1].address)) as sidecar:
