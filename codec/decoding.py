@@ -93,10 +93,8 @@ def _field(field: Field, version: int, flexible: bool, path: str) -> _Read:
         case Struct():
             decode = _struct(field.type, version, flexible, path)
             return _nullable_struct(decode, path) if nullable else decode
-        case Scalar.STRING:
-            return _string_decoder(flexible, nullable, path)
-        case Scalar.BYTES | Scalar.RECORDS:
-            return _bytes_decoder(flexible, nullable, path)
+        case Scalar.STRING | Scalar.BYTES | Scalar.RECORDS:
+            return _blob_decoder(field.type, flexible, nullable, path)
         case _:
             return _fixed_decoder(field.type, path)
 
@@ -147,7 +145,7 @@ def _fixed_decoder(of: Scalar, path: str) -> _Read:
     return decode
 
 
-def _length_reader(flexible: bool, width: struct.Struct, path: str) -> Callable[[bytes, int], tuple[int, int]]:
+def length_reader(flexible: bool, path: str, width: struct.Struct = _INT32) -> Callable[[bytes, int], tuple[int, int]]:
     """Reads a length or count; negative means null. Compact ones are varints of the length plus one."""
     if flexible:
 
@@ -168,36 +166,23 @@ def _length_reader(flexible: bool, width: struct.Struct, path: str) -> Callable[
     return plain
 
 
-def _string_decoder(flexible: bool, nullable: bool, path: str) -> _Read:
-    read_length = _length_reader(flexible, _INT16, path)
+def _blob_decoder(of: Scalar, flexible: bool, nullable: bool, path: str) -> _Read:
+    text = of is Scalar.STRING
+    read_length = length_reader(flexible, path, _INT16 if text else _INT32)
 
-    def decode(buffer: bytes, offset: int, budget: Budget) -> tuple[str | None, int]:
+    def decode(buffer: bytes, offset: int, budget: Budget) -> tuple[str | bytes | None, int]:
         length, start = read_length(buffer, offset)
         if length < 0:
             _check_null(nullable, offset, path)
             return None, start
         end = slice_end(buffer, start, length, path)
-        return decode_utf8(buffer, start, end, path), end
-
-    return decode
-
-
-def _bytes_decoder(flexible: bool, nullable: bool, path: str) -> _Read:
-    read_length = _length_reader(flexible, _INT32, path)
-
-    def decode(buffer: bytes, offset: int, budget: Budget) -> tuple[bytes | None, int]:
-        length, start = read_length(buffer, offset)
-        if length < 0:
-            _check_null(nullable, offset, path)
-            return None, start
-        end = slice_end(buffer, start, length, path)
-        return bytes(buffer[start:end]), end
+        return decode_utf8(buffer, start, end, path) if text else bytes(buffer[start:end]), end
 
     return decode
 
 
 def _array_decoder(of: Array, version: int, flexible: bool, nullable: bool, path: str) -> _Read:
-    read_count = _length_reader(flexible, _INT32, path)
+    read_count = length_reader(flexible, path)
     read_elements = _elements_decoder(of.element, version, flexible, path)
     element_size_min = minimum_size(of.element, version, flexible)
     assert element_size_min > 0, f"{path}: an element without bytes has no bound"
@@ -224,15 +209,10 @@ def _elements_decoder(
     if isinstance(of, Scalar) and of in FORMAT:
         return _fixed_elements_decoder(of)
 
-    credit = 0
-    match of:
-        case Struct():
-            decode = _struct(of, version, flexible, path)
-            credit = max(0, -element_charge(of, version, flexible))
-        case Scalar.STRING:
-            decode = _string_decoder(flexible, False, path)
-        case _:
-            decode = _bytes_decoder(flexible, False, path)
+    if isinstance(of, Struct):
+        decode, credit = _struct(of, version, flexible, path), max(0, -element_charge(of, version, flexible))
+    else:
+        decode, credit = _blob_decoder(of, flexible, False, path), 0
 
     def each(buffer: bytes, offset: int, count: int, budget: Budget) -> tuple[list[Any], int]:
         values = []

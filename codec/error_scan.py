@@ -1,33 +1,32 @@
-"""Collects the error codes of a response at any depth, without decoding it: that would take seconds for a long one."""
+"""Finds the error codes of a response without decoding it: that would take seconds for a long one.
 
-from functools import cache
+Both functions raise `CodecError` if the response is malformed as far as they read it, or the version is unknown.
+"""
 
-from tidegate.codec.compiled import check_version
-from tidegate.codec.elements import skip_with_pauses
+from tidegate.codec.fields import response_fields
 from tidegate.codec.pausing import Pausing
-from tidegate.codec.registry import response_table
-from tidegate.codec.skipping import Program, skip_program
+from tidegate.codec.skipping import skip_with_pauses
 
 
 def error_codes(payload: bytes, api_key: int, api_version: int, body_offset: int) -> Pausing[set[int]]:
-    """The error codes of the response other than 0.
-
-    Args:
-        payload: The response.
-        api_key: API key of the request; must have a table.
-        api_version: API version of the request.
-        body_offset: Offset of the response body.
-
-    Raises:
-        CodecError: The response is malformed, or the version is unknown.
-    """
+    """The error codes of the response other than 0, at any depth."""
     found: set[int] = set()
-    yield from skip_with_pauses(payload, body_offset, _program(api_key, api_version), found, "error_code")
+    yield from skip_with_pauses(
+        payload, body_offset, response_fields(api_key, api_version).program, found, "error_code"
+    )
     return found
 
 
-@cache
-def _program(api_key: int, api_version: int) -> Program:
-    table = response_table(api_key)
-    check_version(table, api_version)
-    return skip_program(table.body.fields, api_version, table.is_flexible(api_version), tags=False, watch=True)
+def first_error(payload: bytes, api_key: int, api_version: int, body_offset: int, items: str | None) -> int:
+    """The error of a response that refuses a whole request, else 0.
+
+    Some APIs have it at the top level. The others repeat it in every element of the array `items`: the first is read.
+    """
+    for name, field in response_fields(api_key, api_version).items():
+        if name == "error_code" and (code := field.read(payload, body_offset)):
+            return int(code)
+        if name == items:
+            count, first = field.read_count(payload, field.offset(payload, body_offset))
+            if count > 0:
+                return int(field.element["error_code"].read(payload, first))
+    return 0

@@ -4,6 +4,7 @@ The lower bounds let a decoder reject an impossible count before it allocates. S
 from the tables.
 """
 
+import struct
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -22,17 +23,7 @@ FORMAT: Final[dict[Scalar, str]] = {
 }
 """`struct` format characters of the scalars of fixed size."""
 
-SIZE: Final[dict[Scalar, int]] = {
-    Scalar.BOOL: 1,
-    Scalar.INT8: 1,
-    Scalar.INT16: 2,
-    Scalar.UINT16: 2,
-    Scalar.INT32: 4,
-    Scalar.UINT32: 4,
-    Scalar.INT64: 8,
-    Scalar.FLOAT64: 8,
-    Scalar.UUID: 16,
-}
+SIZE: Final = {scalar: struct.calcsize(">" + character) for scalar, character in FORMAT.items()}
 """Sizes in bytes of the scalars of fixed size."""
 
 

@@ -5,17 +5,11 @@ reported errors for partitions with offline replicas. They are not added here: n
 of Kafka dropped them.
 """
 
-from functools import cache
-from itertools import pairwise
-from typing import Final, NamedTuple, final
+from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.decoding import Decode, field_decoder
-from tidegate.codec.elements import Elements, elements_of, offsets, split_at
-from tidegate.codec.encoding import Encode, field_encoder
+from tidegate.codec.fields import response_fields
 from tidegate.codec.pausing import Pace, Pausing
-from tidegate.codec.registry import response_table
-from tidegate.codec.skipping import Program, skip, skip_program
 
 SOURCE_VERSION: Final = 4
 """The version of the response before the conversion."""
@@ -35,19 +29,18 @@ def older_metadata(payload: bytes, body_offset: int, api_version: int) -> Pausin
     if pace.is_due(len(payload)):
         # Copying takes long too.
         yield
-    view, brokers_start, plan = memoryview(payload), body_offset + _THROTTLE_BYTES, _plan()
+    view, brokers_start = memoryview(payload), body_offset + _THROTTLE_BYTES
     pieces: list[bytes | memoryview] = [view[:body_offset]]
     if api_version == 2:
         return b"".join((*pieces, view[brokers_start:]))
-    brokers, brokers_end = plan.decode_brokers(payload, brokers_start)
-    controller = skip(payload, brokers_end, plan.cluster_id, set(), "cluster_id")
+    fields = response_fields(ApiKey.METADATA, SOURCE_VERSION)
+    brokers, brokers_end = fields["brokers"].decode(payload, brokers_start)
+    _, controller = fields["cluster_id"].decode(payload, brokers_end)
     if api_version == 1:
         return b"".join((*pieces, view[brokers_start:brokers_end], view[controller:]))
-    without_racks = bytearray()
-    plan.encode_brokers(brokers, without_racks)
-    pieces.append(memoryview(without_racks))
+    pieces.append(response_fields(ApiKey.METADATA, 0)["brokers"].encode(brokers))
     copied = controller + 4
-    for start, end in pairwise(offsets(payload, body_offset, plan.topics)):
+    for start, end in fields["topics"].spans(payload, body_offset):
         name_bytes = int.from_bytes(payload[start + _ERROR_CODE_BYTES : start + _ERROR_CODE_BYTES + 2], "big")
         is_internal = start + _ERROR_CODE_BYTES + 2 + name_bytes
         pieces.append(view[copied:is_internal])
@@ -55,25 +48,3 @@ def older_metadata(payload: bytes, body_offset: int, api_version: int) -> Pausin
         if pace.is_due(end):
             yield
     return b"".join((*pieces, view[copied:]))
-
-
-@final
-class _Plan(NamedTuple):
-    """How to find and change the fields that some older version lacks."""
-
-    decode_brokers: Decode
-    encode_brokers: Encode
-    cluster_id: Program
-    topics: Elements
-
-
-@cache
-def _plan() -> _Plan:
-    body = response_table(ApiKey.METADATA).body
-    (_, brokers), (_, cluster_id) = split_at(body, "brokers"), split_at(body, "cluster_id")
-    return _Plan(
-        decode_brokers=field_decoder(brokers, SOURCE_VERSION, False, ""),
-        encode_brokers=field_encoder(brokers, 0, False, ""),
-        cluster_id=skip_program((cluster_id,), SOURCE_VERSION, False, tags=False),
-        topics=elements_of(body, "topics", SOURCE_VERSION, flexible=False),
-    )

@@ -1,22 +1,19 @@
-"""Reads a body element by element, with pauses: validated like `codec.compiled`.
+"""Reads a body element by element, with pauses: the decoder of `codec.compiled`, called for one at a time.
 
 For messages with up to ten thousand elements, of which the sidecar often needs very little. A single element may be as
 long as the message, such as a resource with all its configs, so arrays inside of elements are read in the same way.
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from functools import cache
 from itertools import count
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final
 
-from tidegate.codec.compiled import check_version
-from tidegate.codec.decoding import Decode, field_decoder, struct_decoder
-from tidegate.codec.elements import read_count
 from tidegate.codec.errors import CodecError
+from tidegate.codec.fields import FieldCodec, Fields, fields_of
 from tidegate.codec.layout import SIZE
 from tidegate.codec.pausing import Pace, Pausing
-from tidegate.codec.schema import Array, Scalar, Struct, Table
+from tidegate.codec.schema import Array, Table
 
 ELEMENTS_MAX: Final = 65_536
 """More of them in one array would take seconds, however short they are."""
@@ -42,98 +39,44 @@ def read_piecewise(
     Raises:
         CodecError: The body is malformed, or the table does not describe this version.
     """
-    check_version(table, version)
-    plan = _plan(table.body, version, table.is_flexible(version))
-    return _read(buffer, offset, plan, Pace(offset), count(), on_element)
-
-
-@final
-class _Part(NamedTuple):
-    """A field.
-
-    Attributes:
-        decode: Reads the field, or one element if it is an array.
-        nullable: Whether the array may be null; None if it is none.
-        element: How to read an element that has arrays itself; None if `decode` does.
-    """
-
-    name: str
-    decode: Decode
-    nullable: bool | None
-    element: "_Plan | None"
-
-
-@final
-class _Plan(NamedTuple):
-    """The untagged fields of a struct, and in flexible versions the decoder of its tagged section."""
-
-    parts: tuple[_Part, ...]
-    tags: Decode | None
+    return _read(buffer, offset, fields_of(table, version), Pace(offset), count(), on_element)
 
 
 def _read(
     buffer: bytes,
     offset: int,
-    plan: _Plan,
+    fields: Fields,
     pace: Pace,
     numbers: Iterator[int],
     on_element: Callable[[Any], None] | None,
 ) -> Pausing[tuple[dict[str, Any], int]]:
-    """Read a struct.
-
-    Args:
-        numbers: Counts the elements of all arrays of the message.
-    """
+    """Read a struct; `numbers` counts the elements of all arrays of the message."""
     value: dict[str, Any] = {}
-    for name, decode, nullable, inner in plan.parts:
-        if nullable is None:
-            value[name], offset = decode(buffer, offset)
-            continue
-        length, start = read_count(buffer, offset, plan.tags is not None, name)
-        if length < 0 and not nullable:
-            raise CodecError(offset, name, "null, which this version does not allow")
+    for name, part in fields.items():
+        is_array = isinstance(part.field.type, Array)
+        length, start = part.read_count(buffer, offset) if is_array else (0, offset)
         if length > ELEMENTS_MAX:
             raise CodecError(offset, name, f"{length} elements; the limit is {ELEMENTS_MAX}")
-        offset = start
-        elements: list[Any] = []
-        take = elements.append if on_element is None else on_element
-        for _ in range(length):
-            if inner is None:
-                element, offset = decode(buffer, offset)
-            else:
-                element, offset = yield from _read(buffer, offset, inner, pace, numbers, None)
-            take(element)
-            if pace.is_due(offset + next(numbers) * _ELEMENT_BYTES):
-                yield
-        if on_element is None:
-            value[name] = elements if length >= 0 else None
+        if length <= 0:
+            value[name], offset = part.decode(buffer, offset)
         else:
+            value[name], offset = [], start
+            take, is_long = on_element or value[name].append, _has_long_arrays(part)
+            for _ in range(length):
+                if is_long:
+                    element, offset = yield from _read(buffer, offset, part.element, pace, numbers, None)
+                else:
+                    element, offset = part.decode_element(buffer, offset)
+                take(element)
+                if pace.is_due(offset + next(numbers) * _ELEMENT_BYTES):
+                    yield
+        if is_array and on_element:
             value[name] = offset
-    if plan.tags is not None:
-        tagged, offset = plan.tags(buffer, offset)
-        value |= tagged
-    return value, offset
+    tagged, offset = fields.decode_tags(buffer, offset)
+    return value | tagged, offset
 
 
 @cache
-def _plan(struct: Struct, version: int, flexible: bool) -> _Plan:
-    parts = []
-    for field in struct.untagged(version):
-        nullable = element = None
-        decode = field_decoder(field, version, flexible, "")
-        if isinstance(field.type, Array):
-            nullable = field.nullable_in(version)
-            decode = field_decoder(replace(field, type=field.type.element, nullable=None), version, flexible, "")
-            if isinstance(field.type.element, Struct) and _has_long_arrays(field.type.element, version):
-                element = _plan(field.type.element, version, flexible)
-        parts.append(_Part(field.name, decode, nullable, element))
-    tags = struct_decoder(Struct(tuple(struct.tagged(version))), version, True, "") if flexible else None
-    return _Plan(tuple(parts), tags)
-
-
-def _has_long_arrays(struct: Struct, version: int) -> bool:
-    """Whether a struct has arrays that take long; those of numbers are read at once."""
-    return any(
-        isinstance(field.type, Array) and not (isinstance(field.type.element, Scalar) and field.type.element in SIZE)
-        for field in struct.untagged(version)
-    )
+def _has_long_arrays(array: FieldCodec) -> bool:
+    """Whether the elements have arrays that take long; those of numbers are read at once."""
+    return any(isinstance(of := part.field.type, Array) and of.element not in SIZE for part in array.element.values())

@@ -77,9 +77,9 @@ RECORDS: Final = Scalar.RECORDS
 
 
 @final
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Struct:
-    """Fields in wire order. In flexible versions a tagged section follows them."""
+    """Fields in wire order. In flexible versions a tagged section follows them. Compared by identity, as a key."""
 
     fields: tuple["Field", ...]
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from tidegate.codec.errors import Truncated
 from tidegate.codec.layout import SIZE
+from tidegate.codec.pausing import PAUSE_BYTES, Pausing
 from tidegate.codec.schema import Array, Field, Scalar, Struct, Type
 from tidegate.codec.skipper import (
     ARRAY,
@@ -24,8 +25,6 @@ from tidegate.codec.skipper import (
     Program,
     Skipper,
 )
-
-__all__ = ["Program", "feed_rest", "skip", "skip_program"]
 
 _WATCHED: Final = frozenset({"error_code", "acknowledge_error_code"})
 
@@ -95,6 +94,21 @@ def skip(buffer: bytes, offset: int, program: Program, error_codes: set[int], fi
     skipper = Skipper(field)
     skipper.start(program)
     end = feed_rest(skipper, buffer, offset, field)
+    error_codes |= skipper.error_codes
+    return end
+
+
+def skip_with_pauses(buffer: bytes, offset: int, program: Program, error_codes: set[int], field: str) -> Pausing[int]:
+    """Like `skip`, with pauses."""
+    skipper = Skipper(field)
+    skipper.start(program)
+    while len(buffer) - offset > PAUSE_BYTES:
+        if (end := skipper.feed(buffer, offset, offset + PAUSE_BYTES)) >= 0:
+            break
+        offset += PAUSE_BYTES
+        yield
+    else:
+        end = feed_rest(skipper, buffer, offset, field)
     error_codes |= skipper.error_codes
     return end
 

@@ -6,24 +6,21 @@ the end. The walk follows the length prefixes to that tail and collects the part
 `replace_node_endpoints` then changes only the tail. Everything else, unknown tagged fields included, is copied byte for
 byte.
 
-This module needs the whole response; `codec.chunked_walk` finds the same tail in a response that arrives in chunks, and
+This module needs the whole response; `codec.skipper` finds the same tail in a response that arrives in chunks, and
 passes it to `walk_tail`. Which addresses to write is decided by `sidecar.core.messages.addresses`.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
 from functools import cache
-from typing import Any, Final, Literal, NamedTuple, final
+from typing import Any, Final, NamedTuple, final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.compiled import check_version
-from tidegate.codec.decoding import Decode, field_decoder
-from tidegate.codec.encoding import Encode, field_encoder
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.errors import CodecError
+from tidegate.codec.fields import response_fields
 from tidegate.codec.registry import response_table
-from tidegate.codec.schema import INT32, Field, Message, field, struct
-from tidegate.codec.skipping import Program, skip, skip_program
+from tidegate.codec.schema import INT32, field, struct
+from tidegate.codec.skipping import skip, skip_program
 from tidegate.codec.tags import read_tag_section, with_tag
 
 LEADER_CHANGE_ERRORS: Final = frozenset(
@@ -103,7 +100,7 @@ def has_no_errors_or_endpoints(payload: bytes, api_key: int, api_version: int) -
 
 
 def walk_tail(tail: bytes, api_key: int, api_version: int, error_codes: frozenset[int]) -> Walk:
-    """Walk over the part that `codec.chunked_walk` left: the response from its tail on.
+    """Walk over the part that `codec.skipper` left: the response from its tail on.
 
     Pass the result to `replace_node_endpoints` together with that tail.
 
@@ -126,17 +123,15 @@ def replace_node_endpoints(payload: bytes, walk: Walk, endpoints: Iterable[Mappi
     """
     plan = plan_of(walk.api_key, walk.api_version)
     wanted = list(endpoints)
-    if plan.place == "nowhere":
+    if plan.endpoints is None:
         if wanted:
             raise CodecError(0, _NODE_ENDPOINTS, f"version {walk.api_version} has none")
         return payload
-    content = bytearray()
-    plan.encode(wanted, content)
-    if plan.place == "array":
-        _, end = plan.decode(payload, walk.tail_start)
-        return b"".join((payload[: walk.tail_start], content, payload[end:]))
+    content, tag = plan.endpoints.encode(wanted), plan.endpoints.field.tag
+    if tag is None:
+        return b"".join((payload[: walk.tail_start], content, payload[tags_start(payload, walk) :]))
     section = read_tag_section(payload, walk.tail_start, plan.name)
-    return with_tag(payload, section, plan.tag, bytes(content) if wanted else None)
+    return with_tag(payload, section, tag, content if wanted else None)
 
 
 def tags_start(payload: bytes, walk: Walk) -> int:
@@ -146,41 +141,34 @@ def tags_start(payload: bytes, walk: Walk) -> int:
         CodecError: The version is not flexible.
     """
     plan = plan_of(walk.api_key, walk.api_version)
-    if not plan.flexible:
+    if not plan.fields.flexible:
         raise CodecError(0, plan.name, f"version {walk.api_version} has no tagged fields")
-    return plan.decode(payload, walk.tail_start)[1] if plan.place == "array" else walk.tail_start
+    in_array = plan.fields.get(_NODE_ENDPOINTS)
+    return in_array.decode(payload, walk.tail_start)[1] if in_array else walk.tail_start
 
 
 @final
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     """How to walk over one API's response in one version.
 
     Attributes:
-        api_key: The API.
-        api_version: The version.
         name: The response's name in errors.
-        before: The program that skips everything before the tail.
+        before: The program that skips the body up to the tail.
         header_and_before: The same with the response header.
-        flexible: Whether a tagged section ends the body.
-        place: Where the endpoints are.
-        tag: Their tag, or -1.
-        decode: Decodes them.
-        encode: Encodes them.
+        endpoints: None if this version has none.
         empty_tail: The tail of a response that has neither endpoints nor tagged fields.
     """
 
-    api_key: int
-    api_version: int
-    name: str
-    before: Program
-    header_and_before: Program
-    flexible: bool
-    place: Literal["tag", "array", "nowhere"]
-    tag: int
-    decode: Decode
-    encode: Encode
-    empty_tail: bytes
+    def __init__(self, api_key: int, api_version: int) -> None:
+        self.api = (api_key, api_version)
+        self.name = response_table(api_key).title
+        self.fields = fields = response_fields(api_key, api_version)
+        others = tuple(part.field for name, part in fields.items() if name != _NODE_ENDPOINTS)
+        self.before = skip_program(others, api_version, fields.flexible, tags=False)
+        self.header_and_before = skip_program((_HEADER, *others), api_version, fields.flexible, tags=False)
+        in_array = fields.get(_NODE_ENDPOINTS)
+        self.endpoints = in_array or fields.tagged.get(_NODE_ENDPOINTS)
+        self.empty_tail = (in_array.encode([]) if in_array else b"") + b"\0" * fields.flexible
 
 
 @cache
@@ -192,61 +180,18 @@ def plan_of(api_key: int, api_version: int) -> Plan:
     """
     if api_key not in WALKED:
         raise CodecError(0, "api_key", f"no walk for API key {api_key}")
-    table = response_table(api_key)
-    check_version(table, api_version)
-    flexible = table.is_flexible(api_version)
-    endpoints = _endpoints_field(table)
-    place: Literal["tag", "array", "nowhere"] = "array" if endpoints.tag is None else "tag"
-    fields = tuple(field for field in table.body.fields if field is not endpoints)
-    before = skip_program(fields, api_version, flexible, tags=False)
-    encode = field_encoder(endpoints, api_version, flexible, "")
-    empty_tail = bytearray()
-    if place == "array" and api_version in endpoints.versions:
-        encode([], empty_tail)
-    if flexible:
-        empty_tail += b"\0"
-    header_and_before = skip_program((_HEADER, *fields), api_version, flexible, tags=False)
-    return Plan(
-        api_key=api_key,
-        api_version=api_version,
-        name=f"{table.api_key.name} response",
-        before=before,
-        header_and_before=header_and_before,
-        flexible=flexible,
-        place=place if api_version in endpoints.versions else "nowhere",
-        tag=-1 if endpoints.tag is None else endpoints.tag,
-        decode=field_decoder(endpoints, api_version, flexible, ""),
-        encode=encode,
-        empty_tail=bytes(empty_tail),
-    )
+    return Plan(api_key, api_version)
 
 
 def _walk_tail(payload: bytes, start: int, plan: Plan, error_codes: frozenset[int]) -> Walk:
-    end = start
-    endpoints: Sequence[dict[str, Any]] = ()
-    if plan.place == "array":
-        endpoints, end = plan.decode(payload, end)
-    if plan.flexible:
-        if payload[end : end + 1] == b"\0":
-            end += 1
-        else:
-            tagged, end = _read_tags(payload, end, plan)
-            endpoints = endpoints or tagged
+    in_array = plan.fields.get(_NODE_ENDPOINTS)
+    endpoints, end = in_array.decode(payload, start) if in_array else ((), start)
+    if plan.fields.flexible:
+        # This limits the number of tagged fields, which the decoder does not.
+        read_tag_section(payload, end, plan.name)
+    tagged, end = plan.fields.decode_tags(payload, end)
     if end != len(payload):
         raise CodecError(end, plan.name, f"{len(payload) - end} bytes left over")
-    return Walk(plan.api_key, plan.api_version, error_codes, tuple(endpoints), start if plan.flexible else -1)
-
-
-def _endpoints_field(table: Message) -> Field:
-    return next(field for field in table.body.fields if field.name == _NODE_ENDPOINTS)
-
-
-def _read_tags(payload: bytes, offset: int, plan: Plan) -> tuple[tuple[dict[str, Any], ...], int]:
-    section = read_tag_section(payload, offset, plan.name)
-    entry = section.find(plan.tag) if plan.place == "tag" else None
-    if entry is None:
-        return (), section.end
-    endpoints, end = plan.decode(payload, entry.content_start)
-    if end != entry.end:
-        raise CodecError(end, _NODE_ENDPOINTS, f"the tagged field ends at byte {entry.end}")
-    return tuple(endpoints), section.end
+    return Walk(
+        *plan.api, error_codes, tuple(tagged.get(_NODE_ENDPOINTS, endpoints)), start if plan.fields.flexible else -1
+    )

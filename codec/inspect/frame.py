@@ -27,15 +27,17 @@ from tidegate.codec.schema import INT16, INT32, INT64, STRING, Struct, field
 from tidegate.codec.schema import struct as struct_field
 
 _SIZE: Final = struct.Struct(">i")
-_START: Final = (field("api_key", INT16), field("api_version", INT16), field("correlation_id", INT32))
-_CLIENT_ID: Final = field("client_id", STRING, nullable=True)
-_RESPONSE_START: Final = (field("correlation_id", INT32),)
+_START: Final = Struct((field("api_key", INT16), field("api_version", INT16), field("correlation_id", INT32)))
+_CLIENT_ID: Final = Struct((field("client_id", STRING, nullable=True),))
+_RESPONSE_START: Final = Struct((field("correlation_id", INT32),))
 _STATE: Final = struct_field(
     "consistency_state",
     field("cluster_id", STRING, nullable=True, default=None),
     field("consistency_token", INT64, default=-1),
     tag=0,
 )
+_WITH_STATE: Final = Struct((_STATE,))
+_NO_FIELDS: Final = Struct(())
 _PLAIN: Final = BodyReader(0, flexible=False)
 _FLEXIBLE: Final = BodyReader(0, flexible=True)
 PREFIXES: Final = {"tls_hello": "a TLS handshake", "tls_alert": "a TLS alert", "http": "HTTP"}
@@ -126,26 +128,26 @@ def _request(frame: bytes) -> Entries:
     offset = yield from _size(frame)
     yield Entry(offset, offset, 0, "header", is_parts=True)
     start = offset
-    for entry in _PLAIN.struct(Struct(_START), frame, offset, path="header", depth=1):
+    for entry in _PLAIN.struct(_START, frame, offset, path="header", depth=1):
         note = api_name(entry.value) if entry.name == "api_key" else ""
         yield Entry(entry.start, entry.end, entry.depth, entry.name, entry.value, note)
         offset = entry.end
     api = Api(*struct.unpack_from(">hh", frame, start))
     header_version = request_header_version(*api)
     if header_version >= 1:
-        offset = yield from _PLAIN.struct(Struct((_CLIENT_ID,)), frame, offset, path="header", depth=1)
+        offset = yield from _PLAIN.struct(_CLIENT_ID, frame, offset, path="header", depth=1)
     if header_version >= 2:
-        tagged = (_STATE,) if header_version == 2 else ()
-        offset = yield from _FLEXIBLE.struct(Struct(tagged), frame, offset, path="header", depth=1)
+        tagged = _WITH_STATE if header_version == 2 else _NO_FIELDS
+        offset = yield from _FLEXIBLE.struct(tagged, frame, offset, path="header", depth=1)
     return (yield from _body(frame, offset, api, "request"))
 
 
 def _response(frame: bytes, api: Api) -> Entries:
     offset = yield from _size(frame)
     yield Entry(offset, offset, 0, "header", is_parts=True)
-    offset = yield from _PLAIN.struct(Struct(_RESPONSE_START), frame, offset, path="header", depth=1)
+    offset = yield from _PLAIN.struct(_RESPONSE_START, frame, offset, path="header", depth=1)
     if response_header_version(*api) == 1:
-        offset = yield from _FLEXIBLE.struct(Struct((_STATE,)), frame, offset, path="header", depth=1)
+        offset = yield from _FLEXIBLE.struct(_WITH_STATE, frame, offset, path="header", depth=1)
     if api.api_key == ApiKey.API_VERSIONS and frame[offset : offset + 2] == _UNSUPPORTED:
         # This error is always encoded as v0, whatever version was requested (KIP-511).
         api = Api(api.api_key, 0)

@@ -8,9 +8,9 @@ from typing import Final
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.elements import read_count
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.error_scan import error_codes
+from tidegate.codec.fields import fields_of
 from tidegate.codec.headers import peek_request, request_body_offset, response_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing
 from tidegate.codec.registry import request_table
@@ -37,8 +37,8 @@ def may_be_refused(request: bytes, response: bytes) -> bool:
     api_key, api_version, _ = peek_request(request)
     if api_key != ApiKey.METADATA:
         return True
-    flexible = request_table(api_key).is_flexible(api_version)
-    return read_count(request, request_body_offset(request), flexible, "topics")[0] > 0
+    topics = fields_of(request_table(api_key), api_version)["topics"]
+    return topics.read_count(request, request_body_offset(request))[0] > 0
 
 
 def is_refused(response: bytes, api_key: int, api_version: int) -> Pausing[bool]:

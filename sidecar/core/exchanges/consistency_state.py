@@ -14,7 +14,7 @@ from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.first_error import first_error
+from tidegate.codec.error_scan import first_error
 from tidegate.codec.headers import response_body_offset, response_state
 from tidegate.codec.registry import request_header_version, response_header_version
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET

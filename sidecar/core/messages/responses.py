@@ -5,18 +5,18 @@ Only responses with broker addresses, and those to ApiVersions, change. All othe
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import Any, Final
 
-from tidegate.codec import Truncated, decode_response, encode_response
+from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.elements import skip_with_pauses, split_at
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.fields import response_fields
 from tidegate.codec.headers import ResponseHeader, encode_response_header, response_body_offset
 from tidegate.codec.older_metadata import older_metadata
 from tidegate.codec.pausing import Pausing
-from tidegate.codec.registry import known_versions, response_table
-from tidegate.codec.skipping import Program, skip_program
+from tidegate.codec.registry import known_versions
+from tidegate.codec.skipping import skip_with_pauses
 from tidegate.codec.splice import replace_brokers, replace_coordinators
 from tidegate.codec.topics import any_has_error, without_leaders
 from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
@@ -200,14 +200,13 @@ def throttle_time_ms(payload: bytes, api_key: int, api_version: int) -> Pausing[
     Raises:
         codec.CodecError: the response is malformed.
     """
-    before = _before_throttle(api_key, api_version)
-    if before is None:
+    is_known = api_version in (known_versions(api_key) or ())
+    throttle = response_fields(api_key, api_version).get(_THROTTLE) if is_known else None
+    if throttle is None:
         return 0
     start = response_body_offset(payload, api_key, api_version)
-    start = yield from skip_with_pauses(payload, start, before, set(), _THROTTLE)
-    if len(payload) < start + 4:
-        raise Truncated(start, _THROTTLE, "the response ends before it")
-    return int.from_bytes(payload[start : start + 4], "big", signed=True)
+    start = yield from skip_with_pauses(payload, start, throttle.before, set(), _THROTTLE)
+    return int(throttle.decode(payload, start)[0])
 
 
 def refusal(
@@ -233,15 +232,3 @@ def refusal(
         return None
     header = ResponseHeader(correlation_id=exchange.correlation_id)
     return encode_response_header(header, api_key, api_version) + encode_response(api_key, api_version, value)
-
-
-@cache
-def _before_throttle(api_key: int, api_version: int) -> Program | None:
-    """Returns what to skip before the throttle time, usually nothing; None if the response has no such field."""
-    if api_version not in (known_versions(api_key) or ()):
-        return None
-    table = response_table(api_key)
-    if _THROTTLE not in [field.name for field in table.body.untagged(api_version)]:
-        return None
-    before, _ = split_at(table.body, _THROTTLE)
-    return skip_program(before, api_version, table.is_flexible(api_version), tags=False)

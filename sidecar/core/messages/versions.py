@@ -10,19 +10,16 @@ narrowed once, and cached by its bytes.
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, final
 
 from tidegate.codec import CodecError, Truncated, encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.compiled import check_version
-from tidegate.codec.decoding import Decode, field_decoder
-from tidegate.codec.elements import split_at
-from tidegate.codec.encoding import Encode, field_encoder
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.fields import response_fields
 from tidegate.codec.headers import ResponseHeader, encode_response_header
-from tidegate.codec.registry import known_versions, response_table
+from tidegate.codec.registry import known_versions
 from tidegate.codec.tags import read_tag_section
 from tidegate.codec.walk import WALKED
 from tidegate.sidecar.core.sessions.apis import GATED_READS
@@ -130,15 +127,15 @@ class _Offered(NamedTuple):
 
 def _offered(payload: bytes, version: int, start: int) -> tuple[_Offered, int]:
     """Returns the list that begins at ``start``, and where it ends."""
-    plan = _plan(version)
+    fields = response_fields(ApiKey.API_VERSIONS, version)
     # Where it ends if no entry has tagged fields, as in every release so far; if that is wrong, reading fails.
-    if plan.flexible:
+    if fields.flexible:
         end = start + 1 + (payload[start] - 1) * 7 if start < len(payload) else start
     else:
         end = start + 4 + int.from_bytes(payload[start : start + 4], "big") * 6
     with suppress(CodecError):
         return _read_list(payload[start:end], version), end
-    _, end = plan.decode(payload, start)
+    _, end = fields["api_keys"].decode(payload, start)
     return _read_list(payload[start:end], version), end
 
 
@@ -149,21 +146,20 @@ def _read_list(listed: bytes, version: int) -> _Offered:
     Raises:
         codec.CodecError: the bytes are not exactly one list.
     """
-    plan = _plan(version)
-    api_keys, end = plan.decode(listed, 0)
+    field = response_fields(ApiKey.API_VERSIONS, version)["api_keys"]
+    api_keys, end = field.decode(listed, 0)
     if end != len(listed):
         raise CodecError(end, "api_keys", f"{len(listed) - end} bytes left over")
     versions = {api["api_key"]: (api["min_version"], api["max_version"]) for api in api_keys}
-    narrowed = bytearray()
-    plan.encode(_narrow(api_keys), narrowed)
-    return _Offered(MappingProxyType(versions), None if narrowed == listed else bytes(narrowed))
+    narrowed = field.encode(_narrow(api_keys))
+    return _Offered(MappingProxyType(versions), None if narrowed == listed else narrowed)
 
 
 def _position(payload: bytes, version: int, offset: int) -> int | None:
     """Returns ``finalized_features_epoch`` from the fields after the list; None in versions without it."""
     offset += _THROTTLE_BYTES if version >= 1 else 0
     position = None
-    if _plan(version).flexible:
+    if response_fields(ApiKey.API_VERSIONS, version).flexible:
         section = read_tag_section(payload, offset, "api_versions.tags")
         entry = section.find(_POSITION_TAG)
         offset, position = section.end, -1
@@ -174,26 +170,6 @@ def _position(payload: bytes, version: int, offset: int) -> int | None:
     if offset != len(payload):
         raise CodecError(min(offset, len(payload)), "api_versions", "the response ends elsewhere")
     return position
-
-
-@final
-class _Plan(NamedTuple):
-    """How to decode and encode the list in one version."""
-
-    flexible: bool
-    decode: Decode
-    encode: Encode
-
-
-@cache
-def _plan(version: int) -> _Plan:
-    table = response_table(ApiKey.API_VERSIONS)
-    check_version(table, version)
-    flexible = table.is_flexible(version)
-    _, api_keys = split_at(table.body, "api_keys")
-    return _Plan(
-        flexible, field_decoder(api_keys, version, flexible, ""), field_encoder(api_keys, version, flexible, "")
-    )
 
 
 def _narrow(api_keys: list[dict[str, Any]]) -> list[dict[str, Any]]:

@@ -71,7 +71,10 @@ def test_only_the_array_changes(api: tuple[ApiKey, int], data: st.DataObject) ->
 
     spliced = splice(*api, payload, body_offset, rewrite)
     elements = elements_of(*api, value)
-    assert seen == (distinct(elements) if api[0] == ApiKey.FIND_COORDINATOR else elements)
+    if api[0] == ApiKey.FIND_COORDINATOR:
+        # Tagged fields are copied, not decoded.
+        elements = [{name: one[name] for name in one if name != "unknown_tags"} for one in distinct(elements)]
+    assert seen == elements
     array = value.get("coordinators" if api[0] == ApiKey.FIND_COORDINATOR else "brokers")
     to_loopback([value] if array is None else array)
     assert spliced == answer(*api, value)[0]
