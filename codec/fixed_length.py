@@ -26,8 +26,8 @@ def fit_node_endpoints(tail: bytes, walk: Walk, endpoints: Iterable[Mapping[str,
     """The tail with as many of these NodeEndpoints as fit, in exactly the same number of bytes.
 
     Args:
-        tail: The tail that `codec.chunked_walk` left of the response.
-        walk: The result of `ChunkedWalk.finish`, with at least one endpoint.
+        tail: The tail that `codec.skipper` left of the response.
+        walk: The result of `walk_tail`, with at least one endpoint.
         endpoints: Mappings with `node_id host port rack`.
 
     Raises:

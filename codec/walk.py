@@ -6,8 +6,8 @@ the end. The walk follows the length prefixes to that tail and collects the part
 `replace_node_endpoints` then changes only the tail. Everything else, unknown tagged fields included, is copied byte for
 byte.
 
-This module needs the whole response; `codec.skipper` finds the same tail in a response that arrives in chunks, and
-passes it to `walk_tail`. Which addresses to write is decided by `sidecar.core.messages.addresses`.
+This module needs the whole response; the relay runs the same `Plan` over one that arrives in chunks, and
+passes the tail to `walk_tail`. Which addresses to write is decided by `sidecar.core.messages.addresses`.
 """
 
 from collections.abc import Iterable, Mapping
@@ -83,20 +83,6 @@ def node_endpoints(payload: bytes, api_key: int, api_version: int, body_offset: 
     error_codes: set[int] = set()
     end = skip(payload, body_offset, plan.before, error_codes, plan.name)
     return _walk_tail(payload, end, plan, frozenset(error_codes))
-
-
-def has_no_errors_or_endpoints(payload: bytes, api_key: int, api_version: int) -> bool:
-    """Whether a response has neither a partition with an error nor anything in its tail, like nearly all.
-
-    Otherwise `node_endpoints` must look closer: errors and tagged fields may have nothing to do with leaders.
-
-    Raises:
-        CodecError: The response is malformed, or the version is unknown.
-    """
-    plan = plan_of(api_key, api_version)
-    error_codes: set[int] = set()
-    end = skip(payload, 0, plan.header_and_before, error_codes, plan.name)
-    return not error_codes and payload[end:] == plan.empty_tail
 
 
 def walk_tail(tail: bytes, api_key: int, api_version: int, error_codes: frozenset[int]) -> Walk:

@@ -13,8 +13,9 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.headers import ResponseHeader, encode_response_header
 from tidegate.codec.registry import known_versions, response_table
+from tidegate.codec.skipper import Skipper
 from tidegate.codec.walk import WALKED as WALKED_APIS
-from tidegate.codec.walk import Walk, has_no_errors_or_endpoints, node_endpoints, replace_node_endpoints
+from tidegate.codec.walk import Walk, node_endpoints, plan_of, replace_node_endpoints, walk_tail
 
 WALKED: Final = [(key, version) for key in sorted(WALKED_APIS) for version in known_versions(key) or ()]
 ADDRESSED: Final = (
@@ -62,13 +63,17 @@ def test_walk_equals_decoding(api: tuple[ApiKey, int], data: st.DataObject) -> N
 
 @settings(max_examples=200, deadline=None)
 @given(st.sampled_from(WALKED), st.data())
-def test_has_no_errors_or_endpoints(api: tuple[ApiKey, int], data: st.DataObject) -> None:
+def test_plan_finds_the_same_tail_in_chunks(api: tuple[ApiKey, int], data: st.DataObject) -> None:
     value = data.draw(values(response_table(api[0]), api[1]))
     payload, found = walk(*api, value)
     without_tail = value | {"node_endpoints": [], "unknown_tags": {}}
     whole, _ = answer(*api, without_tail)
-    assert has_no_errors_or_endpoints(whole, *api) == (not found.error_codes)
-    assert has_no_errors_or_endpoints(payload, *api) == (not found.error_codes and payload == whole)
+    plan, skipper = plan_of(*api), Skipper()
+    skipper.start(plan.header_and_before)
+    end = next(end for at in range(len(payload)) if (end := skipper.feed(payload, at, at + 1)) >= 0)
+    assert whole[end:] == plan.empty_tail
+    in_chunks = walk_tail(payload[end:], *api, frozenset(skipper.error_codes))
+    assert (in_chunks.error_codes, in_chunks.endpoints) == (found.error_codes, found.endpoints)
 
 
 @settings(max_examples=150, deadline=None)
