@@ -13,7 +13,7 @@ from tidegate.backend.net.controller.controller import TopicDefaults
 from tidegate.backend.net.listener.node_tls import NodeTls
 from tidegate.backend.net.listener.security import Security
 from tidegate.config.backend import BackendConfig, BackendSecurity, Quorum
-from tidegate.config.files import read_secret
+from tidegate.config.files import read_signing_key
 from tidegate.config.rules import is_tls
 from tidegate.config.tls import client_context, server_context
 from tidegate.config.users import read_users
@@ -61,7 +61,7 @@ def security_of(config: BackendSecurity) -> Security:
         tls=tls_of(config),
         passwords={} if config.users_file is None else read_users(config.users_file),
         session_lifetime_ms=config.session_lifetime_ms,
-        tokens=None if secret_file is None else TokenSettings(secret=read_secret(secret_file)),
+        tokens=None if secret_file is None else TokenSettings(secret=read_signing_key(secret_file)),
         authorizer=authorizer,
     )
 

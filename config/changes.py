@@ -18,6 +18,7 @@ _RELOADABLE: Final[tuple[Pattern, ...]] = tuple(
     tuple(pattern.split("."))
     for pattern in (
         "cluster.bootstrap_servers",
+        "cluster.command_config",
         "cluster.allowed_hosts",
         "cluster.security.ssl.*",
         "cluster.security.sasl.*",
@@ -61,8 +62,8 @@ def changes(old: SidecarConfig, new: SidecarConfig) -> Changes:
     Raises:
         RestartRequired: the text says which constraint the combined configuration violates.
     """
-    tree = old.model_dump(mode="json")
-    before, after = dict(_flatten((), tree)), dict(_flatten((), new.model_dump(mode="json")))
+    tree = old.model_dump()
+    before, after = dict(_flatten((), tree)), dict(_flatten((), new.model_dump()))
     differing = [path for path in {**before, **after} if before.get(path) != after.get(path)]
     if len(old.listeners) != len(new.listeners):
         differing = [("listeners",), *(path for path in differing if path[0] != "listeners")]

@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+import re
 import ssl
-from typing import Annotated, TypeAlias
+from typing import Annotated, Final, TypeAlias
 
 from pydantic import AfterValidator
 
 from tidegate.config.values import Text
+
+OF_TLS_1_3: Final = frozenset({"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"})
+"""Python cannot turn any of them off."""
+
+
+def openssl_name(name: str) -> str:
+    """Return OpenSSL's name for a cipher suite of TLS 1.2 that is named as in Java; other names as they are."""
+    if not name.startswith("TLS_"):
+        return name
+    return re.sub(r"^TLS_(RSA_WITH_)?|_WITH|_CBC|(?<=AES)_|(?<=POLY1305)_SHA256", "", name).replace("_", "-")
 
 
 def _known(name: str) -> str:

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Final, TypeAlias
+
+SHOWN_MAX: Final = 20
 
 KeyPath: TypeAlias = tuple[str | int, ...]
 """A key's place in a document: `("listeners", 0, "bind")`."""
@@ -36,11 +38,14 @@ class Fault:
 
 
 class ConfigError(Exception):
-    """The configuration is invalid; `faults` are sorted by line and never empty."""
+    """The configuration is invalid; `faults` are sorted by line and never empty, and the text has the first."""
 
     def __init__(self, faults: Iterable[Fault]) -> None:
         self.faults = sorted(faults, key=lambda fault: fault.line or 0)
-        super().__init__("\n".join(map(str, self.faults)))
+        lines = [str(fault) for fault in self.faults[:SHOWN_MAX]]
+        if others := self.faults[SHOWN_MAX:]:
+            lines.append(f"{others[0].name}: and {len(others)} more")
+        super().__init__("\n".join(lines))
 
 
 def dotted(path: KeyPath) -> str:

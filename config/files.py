@@ -5,58 +5,109 @@ Sizes are limited, and every failure is a `ConfigError` with the name of the fil
 
 from __future__ import annotations
 
+import codecs
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias, final
 
 from tidegate.config.faults import ConfigError, Fault
 
 DOCUMENT_BYTES_MAX: Final = 1 << 20
 SECRET_BYTES_MAX: Final = 65_536
+_MARKS: Final = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
+"""Windows' editors write byte order marks, and `>` in PowerShell writes UTF-16."""
 
 
-def read_text(path: str | Path) -> str:
-    """Return the text of a configuration file in UTF-8, at most 1 MiB, without a byte order mark.
+@final
+class Inline:
+    """A secret or a certificate that was given in the place of a file; as text, it says only where.
+
+    Not a dataclass, which pydantic would dump with its content.
+    """
+
+    def __init__(self, place: str, text: str) -> None:
+        self._place = place
+        self.content = text.encode(errors="surrogatepass")
+
+    def __repr__(self) -> str:
+        return self._place
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Inline) and self.content == other.content
+
+    def __hash__(self) -> int:
+        return hash(self.content)
+
+
+Source: TypeAlias = Path | Inline
+
+
+def read_text(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX) -> str:
+    """Return the text of a file in UTF-8, or as its byte order mark says.
 
     Raises:
         ConfigError: the file cannot be read, is too large, or is not UTF-8.
     """
-    return _decoded(path, _read(path, DOCUMENT_BYTES_MAX)).removeprefix("\ufeff")
+    return text_of(path, read_bytes(path, bytes_max))
 
 
-def read_secret(path: str | Path) -> str:
-    """Return the secret in a file: its text in UTF-8, at most 64 KiB, without a trailing newline.
+def read_secret(path: str | Source) -> str:
+    """Return the password in a file of at most 64 KiB, without line ends after it; blanks may be part of it.
 
     Raises:
         ConfigError: the file cannot be read, is empty, too large, or is not UTF-8.
     """
-    text = _decoded(path, _read(path, SECRET_BYTES_MAX))
-    secret = text.removesuffix("\n").removesuffix("\r") if text.endswith("\n") else text
-    if not secret:
-        raise _error(path, "is empty; it must hold a secret")
-    return secret
+    return _not_empty(path, read_text(path, SECRET_BYTES_MAX).rstrip("\r\n"))
 
 
-def _read(path: str | Path, bytes_max: int) -> bytes:
+def read_token(path: str | Source) -> str:
+    """Return the bearer token in a file, without blanks around it; raises as `read_secret`."""
+    return _not_empty(path, read_text(path, SECRET_BYTES_MAX).strip())
+
+
+def read_signing_key(path: str | Path) -> str:
+    """Return all of a file but its last line end: what the key has signed must stay valid. Raises as `read_secret`."""
+    content = read_bytes(path, SECRET_BYTES_MAX)
+    text = ("\ufeff" if content.startswith(codecs.BOM_UTF8) else "") + text_of(path, content)
+    return _not_empty(path, text[:-1].removesuffix("\r") if text.endswith("\n") else text)
+
+
+def read_bytes(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX) -> bytes:
+    """Return the content of a file; raises `ConfigError` if it cannot be read, or is too large."""
+    if isinstance(path, Inline):
+        return path.content
     try:
         with open(path, "rb") as file:
             content = file.read(bytes_max + 1)
     except OSError as error:
-        raise _error(path, f"cannot be read: {error.strerror or type(error).__name__}") from error
+        raise file_error(path, f"cannot be read: {error.strerror or type(error).__name__}") from error
     except ValueError as error:
-        raise _error(path, "cannot be read: not a file name") from error
+        raise file_error(path, "cannot be read: not a file name") from error
     if len(content) > bytes_max:
-        raise _error(path, f"must be at most {bytes_max} bytes")
+        raise file_error(path, f"must be at most {bytes_max} bytes")
     return content
 
 
-def _decoded(path: str | Path, content: bytes) -> str:
+def decode(content: bytes, encoding: str, errors: str = "replace") -> str:
+    """Return the text in this encoding, unless a byte order mark names another."""
+    return content.decode(next((name for mark, name in _MARKS.items() if content.startswith(mark)), encoding), errors)
+
+
+def text_of(path: str | Source, content: bytes) -> str:
+    """Return the text of a file that has been read; raises as `read_text`."""
     try:
-        return content.decode()
+        return decode(content, "utf-8", "strict")
     except UnicodeDecodeError as error:
         at = error.start
     # Raised outside the handler: the decoding error contains the secret, and would appear in a traceback.
-    raise _error(path, f"must be UTF-8 text; the byte at offset {at} is not")
+    raise file_error(path, f"must be UTF-8 text; the byte at offset {at} is not")
 
 
-def _error(path: str | Path, reason: str) -> ConfigError:
+def file_error(path: str | Source, reason: str) -> ConfigError:
+    """Return the error for a fault of a whole file."""
     return ConfigError([Fault(name=str(path), reason=reason)])
+
+
+def _not_empty(path: str | Source, secret: str) -> str:
+    if not secret:
+        raise file_error(path, "is empty; it must hold a secret")
+    return secret

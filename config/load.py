@@ -1,6 +1,7 @@
 """Loads a validated configuration from YAML or command line arguments, or reports all faults at once.
 
-`document` parses the YAML, and the models in `sidecar` and `backend` validate it. Files with secrets are not opened.
+`document` parses the YAML, and the models in `sidecar` and `backend` validate it. Of the files that a
+configuration names, only `cluster.command_config` is opened.
 """
 
 from __future__ import annotations
@@ -9,15 +10,15 @@ import logging
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from pydantic import BaseModel
 
 from tidegate.config import retired
 from tidegate.config.document import Document, Plain, read_document
 from tidegate.config.faults import ConfigError, Fault, KeyPath
-from tidegate.config.files import read_text
-from tidegate.config.sidecar import ClusterSecurity, Section, SidecarConfig
+from tidegate.config.files import file_error, read_bytes, read_text, text_of
+from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Section, SidecarConfig
 from tidegate.config.validation import validate
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("listeners", 0, "bind"): "--listen",
     ("listeners", 0, "advertised_host"): "--listen",
     ("listeners", 0, "node_ports"): "--node-ports",
+    ("listeners", 0, "identity"): "--identity",
     ("admin", "bind"): "--admin",
     ("consistency", "level"): "--level",
     ("consistency", "write_barrier"): "--write-barrier",
@@ -40,6 +42,7 @@ _OPTIONS: Final[Mapping[KeyPath, str]] = {
 
 
 class _CommandCluster(Section):
+    allowed_hosts: AllowedHosts = ()
     security: ClusterSecurity = ClusterSecurity()
 
 
@@ -55,7 +58,17 @@ def load_sidecar(path: str | Path) -> SidecarConfig:
     Raises:
         ConfigError: with all faults of the file, sorted by line.
     """
-    return parse_sidecar(read_text(path), str(path))
+    text = read_text(path)
+    try:
+        return parse_sidecar(text, str(path))
+    except ConfigError:
+        from tidegate.config.properties import are_properties
+
+        if are_properties(text.encode()):
+            raise file_error(
+                path, "has a client's properties: name it with --command-config, or in cluster.command_config"
+            ) from None
+        raise
 
 
 def parse_sidecar(text: str, name: str, environment: Mapping[str, str] | None = None) -> SidecarConfig:
@@ -84,34 +97,71 @@ def parse_backend(text: str, name: str, environment: Mapping[str, str] | None = 
     return _parse(BackendConfig, read_document(text, name, os.environ if environment is None else environment))
 
 
-def load_any(path: str | Path) -> SidecarConfig | BackendConfig:
+def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     """Load either kind of configuration: the one that has more of the file's top-level keys, otherwise a sidecar's.
 
-    Raises as `load_sidecar`.
+    Of client properties, which need not name servers, return the section `cluster`. Raises as `load_sidecar`.
     """
     from tidegate.config.backend import BackendConfig
 
-    document = read_document(read_text(path), str(path), os.environ)
+    content = read_bytes(path)
+    if (keys := _from_properties(path, content)) is not None:
+        return Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
+    document = read_document(text_of(path, content), str(path), os.environ)
     if _fits_better(BackendConfig, SidecarConfig, document):
         return _parse(BackendConfig, document)
     return _parse(SidecarConfig, document)
 
 
 def load_security(path: str | Path | None) -> ClusterSecurity:
-    """Load the section `cluster.security` from a `--command-config` file; None: its defaults.
+    """Load the section `cluster.security` from a file as `read_command_config` reads it; None: its defaults."""
+    return ClusterSecurity.model_validate({} if path is None else read_command_config(path)["security"])
 
-    The file may have it at its usual path (`cluster: {security: ...}`), below `security`, or at the top level. It may
-    also be the whole configuration of a sidecar.
+
+def read_command_config(path: str | Path) -> dict[str, Any]:
+    """Return the keys of the section `cluster` that a `--command-config` file sets.
+
+    It has a client's properties, or YAML: the section `security` at its usual path (`cluster: {security: ...}`), below
+    `security`, or at the top level; or the whole configuration of a sidecar.
 
     Raises:
         ConfigError: with all faults of the file, sorted by line.
     """
-    if path is None:
-        return ClusterSecurity()
-    document = read_document(read_text(path), str(path), os.environ)
+    content = read_bytes(path)
+    if (keys := _from_properties(path, content)) is None:
+        cluster = _command_cluster(read_document(text_of(path, content), str(path), os.environ))
+        keys = {key: value for key, value in cluster if key in ("bootstrap_servers", "allowed_hosts", "security")}
+    return {**keys, "command_config": Path(path)}
+
+
+def _from_properties(path: str | Path, content: bytes) -> dict[str, Any] | None:
+    """Return the keys of `cluster` for a client's properties; None if the file has something else."""
+    # Imported here: a sidecar without such a file starts sooner.
+    from tidegate.config.client_settings import cluster_keys
+    from tidegate.config.properties import are_properties, read_properties
+
+    return cluster_keys(read_properties(content, str(path))) if are_properties(content) else None
+
+
+def _with_command_config(document: Document) -> Any:
+    """Return the value of a sidecar's document, with the keys that its `cluster.command_config` sets."""
+    at = ("cluster", "command_config")
+    match document.value:
+        case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
+            if validate(ClusterSecurity, cast(Plain, cluster.pop("security", None)))[0] != ClusterSecurity():
+                raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
+            if (keys := _from_properties(path, read_bytes(path))) is None:
+                raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
+            return {**sections, "cluster": {**keys, **cluster, "command_config": path}}
+        case other:
+            return other
+
+
+def _command_cluster(document: Document) -> Section:
     tree: Plain = document.value
-    if isinstance(tree, dict) and isinstance(cluster := tree.get("cluster"), dict) and "bootstrap_servers" in cluster:
-        return _parse(SidecarConfig, document).cluster.security
+    match tree:
+        case {"cluster": {"bootstrap_servers": _} | {"command_config": _}}:
+            return _parse(SidecarConfig, document).cluster
     around: KeyPath = ("cluster", "security")
     if isinstance(tree, dict) and "cluster" in tree:
         around = ()
@@ -119,29 +169,31 @@ def load_security(path: str | Path | None) -> ClusterSecurity:
         around = ("cluster",)
     for key in reversed(around):
         tree = {str(key): tree}
-    return _from_document(_CommandConfig, document, tree, depth=len(around)).cluster.security
+    return _from_document(_CommandConfig, document, tree, depth=len(around)).cluster
 
 
 def from_arguments(
     *,
-    bootstrap: str,
+    bootstrap: str | None = None,
     listen: str | None = None,
     node_ports: str | None = None,
     admin: str | None = None,
     command_config: str | Path | None = None,
     level: str | None = None,
     write_barrier: str | None = None,
+    identity: str | None = None,
 ) -> SidecarConfig:
     """Return the configuration for the options of `tidegate run --bootstrap ...`; None selects the default.
 
     Args:
-        bootstrap: `HOST:PORT`, or several with commas.
+        bootstrap: `HOST:PORT`, or several with commas; by default those of `command_config`.
         listen: `HOST:PORT` of the bootstrap port.
         node_ports: `FIRST-LAST`.
         admin: `HOST:PORT`.
-        command_config: a file as `load_security` reads it.
+        command_config: a file as `read_command_config` reads it.
         level: `consistency.level`.
         write_barrier: `consistency.write_barrier`.
+        identity: that of the listener.
 
     Raises:
         ConfigError: with all faults; those of arguments have the name of their option, such as `--listen`.
@@ -151,12 +203,17 @@ def from_arguments(
         listener["bind"] = listen
     if node_ports is not None:
         listener["node_ports"] = node_ports
-    cluster: dict[str, Any] = {"bootstrap_servers": bootstrap}
+    if identity is not None:
+        listener["identity"] = identity
+    cluster: dict[str, Any] = {} if bootstrap is None else {"bootstrap_servers": bootstrap}
     faults: list[Fault] = []
-    try:
-        cluster["security"] = load_security(command_config)
-    except ConfigError as error:
-        faults = error.faults
+    if command_config is not None:
+        try:
+            cluster = read_command_config(command_config) | cluster
+        except ConfigError as error:
+            if bootstrap is None:
+                raise
+            faults = error.faults
     tree: dict[str, Any] = {"cluster": cluster, "listeners": [listener]}
     if admin is not None:
         tree["admin"] = {"bind": admin}
@@ -179,7 +236,7 @@ def _option_fault(path: KeyPath, reason: str) -> Fault:
 
 def _parse(model: type[Model], document: Document) -> Model:
     try:
-        return _from_document(model, document, document.value)
+        return _from_document(model, document, _with_command_config(document))
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
         Listener,
         ListenerSecurity,
         Probe,
+        Sasl,
         SecurityProtocol,
         SidecarConfig,
         Ssl,
@@ -54,20 +55,44 @@ def security_faults(security: ClusterSecurity) -> Iterator[Violation]:
     """Check that a SASL mechanism has all its keys, and that no SASL key would be ignored."""
     yield from ssl_faults(security.ssl, security.protocol)
     sasl = security.sasl
+    given = [key for key, value in sasl if value]
     if not security.protocol.startswith("SASL_"):
-        for key in ("mechanism", "username", "password_file", "token_file"):
-            if getattr(sasl, key) is not None:
-                yield ("sasl", key), needs_sasl(security.protocol)
+        for key in given:
+            yield ("sasl", key), needs_sasl(security.protocol)
         return
     if sasl.mechanism is None:
         yield ("sasl", "mechanism"), f"required with protocol {security.protocol}"
         return
-    needed = ("token_file",) if sasl.mechanism == "OAUTHBEARER" else ("username", "password_file")
-    for key in ("username", "password_file", "token_file"):
-        if key in needed and getattr(sasl, key) is None:
-            yield ("sasl", key), f"required with mechanism {sasl.mechanism}"
-        elif key not in needed and getattr(sasl, key) is not None:
-            yield ("sasl", key), f"has no effect with mechanism {sasl.mechanism}; leave it out"
+    cause, needed, optional = _keys_of_login(sasl)
+    for key in type(sasl).model_fields:
+        if key in needed and key not in given:
+            others = ", or token_endpoint or token_command" if key == "token_file" else ""
+            yield ("sasl", key), f"required with {cause}{others}"
+        elif key in given and key not in ("mechanism", cause, *needed, *optional):
+            yield ("sasl", key), f"has no effect with {cause}; leave it out"
+
+
+def _keys_of_login(sasl: Sasl) -> tuple[str, tuple[str, ...], tuple[str, ...]]:
+    """Return what selects the kind of login, the keys that it requires, and those that it may have."""
+    mechanism = f"mechanism {sasl.mechanism}"
+    match sasl.mechanism:
+        case "OAUTHBEARER" if sasl.token_endpoint:
+            trust = ("token_endpoint_ca_file", "token_endpoint_ca_password_file")
+            return "token_endpoint", ("client_id", "client_secret_file"), ("scope", "extensions", *trust)
+        case "OAUTHBEARER" if sasl.token_command:
+            return "token_command", (), ("extensions",)
+        case "OAUTHBEARER":
+            return mechanism, ("token_file",), ("extensions",)
+        case "AWS_MSK_IAM" if sasl.aws_role_arn:
+            return "aws_role_arn", (), ("aws_region", "aws_role_session_name")
+        case "AWS_MSK_IAM":
+            return mechanism, (), ("aws_region", "aws_profile")
+        case "PLAIN" if sasl.token_command:
+            return "token_command", ("username",), ()
+        case "PLAIN":
+            return mechanism, ("username", "password_file"), ()
+        case _:
+            return mechanism, ("username", "password_file"), ("extensions",)
 
 
 def ssl_faults(ssl: Ssl, protocol: SecurityProtocol) -> Iterator[Violation]:
@@ -77,7 +102,10 @@ def ssl_faults(ssl: Ssl, protocol: SecurityProtocol) -> Iterator[Violation]:
         for key, field in type(ssl).model_fields.items():
             if getattr(ssl, key) != field.default:
                 yield ("ssl", key), f"has no effect with protocol {protocol}; set protocol {remedy}"
-    elif ssl.cert_file is None:
+        return
+    if ssl.ca_file is None and ssl.ca_password_file is not None:
+        yield ("ssl", "ca_password_file"), "has no effect without ca_file; name the trust store too"
+    if ssl.cert_file is None:
         for key in ("key_file", "key_password_file"):
             if getattr(ssl, key) is not None:
                 yield ("ssl", key), "has no effect without cert_file; name the certificate too"

@@ -23,7 +23,10 @@ _NUMBER_AS_TEXT: Final = r"^[+-]?[0-9]+$|\$\{[A-Za-z_][A-Za-z0-9_]*\}"
 
 def sidecar_schema() -> Schema:
     """Return the JSON Schema (draft 2020-12) of the sidecar's configuration."""
-    return _SchemaBuilder(SidecarConfig).schema("Tidegate sidecar configuration")
+    schema = _SchemaBuilder(SidecarConfig).schema("Tidegate sidecar configuration")
+    cluster = schema["properties"]["cluster"]
+    cluster["if"], cluster["else"] = {"required": ["command_config"]}, {"required": cluster.pop("required")}
+    return schema
 
 
 def backend_schema() -> Schema:

@@ -6,34 +6,44 @@ add, never rename. Constraints between keys are in `rules`.
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Literal, TypeAlias
 
-from pydantic import BaseModel, ConfigDict, model_validator
+from pydantic import BaseModel, ConfigDict, ValidationInfo, field_serializer, field_validator, model_validator
 
 from tidegate.config import rules
 from tidegate.config.cipher_suites import CipherSuite
 from tidegate.config.values import (
+    ANY_CASE,
+    SERVERS_MAX,
     SPLIT_AT_COMMAS,
     Address,
     Entries,
+    Extension,
     File,
+    FileOrInline,
     Flag,
     HostPattern,
     HostPort,
     PortRange,
     Ports,
     ReachableHost,
+    Server,
     Text,
+    Url,
     Whole,
 )
 
-SecurityProtocol: TypeAlias = Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
+SecurityProtocol: TypeAlias = Annotated[Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"], ANY_CASE]
 ClientAuth: TypeAlias = Literal["none", "optional", "required"]
-SaslMechanism: TypeAlias = Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
+SaslMechanism: TypeAlias = Annotated[
+    Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM"], ANY_CASE
+]
 Level: TypeAlias = Literal["eventual", "session", "linearizable"]
 Scope: TypeAlias = Literal["connection", "client_id", "service"]
 WriteBarrier: TypeAlias = Literal["none", "visible", "effective"]
 OnTimeout: TypeAlias = Literal["error", "freshest", "stale", "close"]
+AllowedHosts: TypeAlias = Annotated[tuple[HostPattern, ...], Entries(0, 1000), SPLIT_AT_COMMAS]
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
@@ -46,20 +56,28 @@ class Section(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True, validate_default=False)
 
+    @model_validator(mode="before")
+    @classmethod
+    def _may_be_empty(cls, keys: object) -> object:
+        """In YAML, a section with only comments is null."""
+        return {} if keys is None else keys
+
 
 class Ssl(Section):
     """TLS settings."""
 
-    ca_file: File | None = None
-    """PEM file with the trusted certificate authorities; for brokers, null trusts those of the system."""
+    ca_file: FileOrInline | None = None
+    """Trusted certificate authorities, as PEM, DER, PKCS12 or JKS; for brokers, null trusts those of the system."""
+    ca_password_file: FileOrInline | None = None
+    """File with the password of `ca_file`, if that is PKCS12 or JKS."""
     crl_file: File | None = None
     """PEM file with the revocation lists of all authorities that sign peers; null: none are checked."""
-    cert_file: File | None = None
-    """PEM file with the certificate chain to present."""
-    key_file: File | None = None
-    """PEM file with the private key of the certificate; null if it is in `cert_file`."""
-    key_password_file: File | None = None
-    """File with the password of the private key."""
+    cert_file: FileOrInline | None = None
+    """Certificate chain to present, as PEM or DER, or with its key as PKCS12 or JKS."""
+    key_file: FileOrInline | None = None
+    """File with the private key of the certificate; null if it is in `cert_file`."""
+    key_password_file: FileOrInline | None = None
+    """File with the password of the private key, or of its store."""
     verify_hostname: Flag = True
     """Whether a broker's certificate must match its host name."""
     min_version: Literal["TLSv1.2", "TLSv1.3"] = "TLSv1.2"
@@ -75,10 +93,39 @@ class Sasl(Section):
     """SASL mechanism; required with a SASL protocol."""
     username: Text | None = None
     """User name for PLAIN and SCRAM."""
-    password_file: File | None = None
+    password_file: FileOrInline | None = None
     """File with the password for PLAIN and SCRAM; a trailing newline is ignored."""
-    token_file: File | None = None
+    token_file: FileOrInline | None = None
     """File with the token for OAUTHBEARER; read again for every authentication."""
+    token_command: Annotated[tuple[Text, ...], Entries(0, 100)] = ()
+    """Program and arguments that print a token, for OAUTHBEARER or as the password of PLAIN."""
+    token_endpoint: Url | None = None
+    """URL at which the sidecar gets tokens for OAUTHBEARER, with OAuth's client credentials."""
+    token_endpoint_ca_file: FileOrInline | None = None
+    """Authorities that are trusted for `token_endpoint`; null: those of the system."""
+    token_endpoint_ca_password_file: FileOrInline | None = None
+    """File with the password of `token_endpoint_ca_file`, if that is PKCS12 or JKS."""
+    client_id: Text | None = None
+    """Client id at `token_endpoint`."""
+    client_secret_file: FileOrInline | None = None
+    """File with the client secret at `token_endpoint`."""
+    scope: Text | None = None
+    """Scope that is requested at `token_endpoint`."""
+    extensions: Annotated[tuple[Extension, ...], Entries(0, 100), SPLIT_AT_COMMAS] = ()
+    """SASL extensions of OAUTHBEARER or SCRAM, such as `logicalCluster=lkc-1` or `tokenauth=true`."""
+    aws_region: Text | None = None
+    """Region for AWS_MSK_IAM; null: the one in the names of the bootstrap servers, or else `AWS_REGION`."""
+    aws_profile: Text | None = None
+    """Profile for AWS_MSK_IAM; null: AWS's default credentials."""
+    aws_role_arn: Text | None = None
+    """Role that is assumed for AWS_MSK_IAM, with the default credentials."""
+    aws_role_session_name: Text | None = None
+    """Name of the session of `aws_role_arn`; null: `tidegate`."""
+
+    @field_serializer("token_command", when_used="json")
+    def _without_arguments(self, command: tuple[str, ...]) -> tuple[str, ...]:
+        """They may have secrets, which /config must not show."""
+        return command[:1]
 
 
 class ClusterSecurity(Section):
@@ -108,12 +155,26 @@ class Probe(Section):
 class Cluster(Section):
     """The Kafka cluster behind the sidecar."""
 
-    bootstrap_servers: Annotated[tuple[Address, ...], Entries(1, 100), SPLIT_AT_COMMAS]
+    bootstrap_servers: Annotated[tuple[Server, ...], Entries(1, SERVERS_MAX), SPLIT_AT_COMMAS]
     """Brokers for the initial connection, as Kafka's `bootstrap.servers`: a list, or a text with commas; required."""
-    allowed_hosts: Annotated[tuple[HostPattern, ...], Entries(0, 1000), SPLIT_AT_COMMAS] = ()
+    command_config: File | None = None
+    """A client's properties file, instead of `security`, and of `bootstrap_servers` if it has `bootstrap.servers`."""
+    allowed_hosts: AllowedHosts = ()
     """Hosts of brokers besides `bootstrap_servers`, such as `*.kafka.example`; empty: see "Hosts of brokers"."""
     security: ClusterSecurity = ClusterSecurity()
     probe: Probe = Probe()
+
+    @field_validator("security")
+    @classmethod
+    def _with_region(cls, security: ClusterSecurity, info: ValidationInfo) -> ClusterSecurity:
+        """Like AWS's Java library, take the region from the name of a broker."""
+        if security.sasl.mechanism == "AWS_MSK_IAM" and security.sasl.aws_region is None:
+            for server in info.data.get("bootstrap_servers", ()):
+                if found := re.search(r"\.kafka[a-z-]*\.([a-z0-9-]+)\.(amazonaws\.com|api\.aws)", server.host):
+                    return security.model_copy(
+                        update={"sasl": security.sasl.model_copy(update={"aws_region": found[1]})}
+                    )
+        return security
 
 
 class ListenerSecurity(Section):

@@ -19,6 +19,9 @@ _MISTAKES: Final = (
     (re.compile(r" *(?:- +)?[\w.-]+[:=][^\s\d/:]"), "write `key: value`, with a space after the colon"),
 )
 """What a line with a mistake looks like."""
+_COMMENT: Final = re.compile(r"""("[^"]*"|'[^']*')|(?:^| )#.*""")
+_LINE_LENGTH_MAX: Final = 5000
+"""The patterns take quadratic time; no valid line is longer."""
 _CONTEXTS: Final = {
     "while parsing a flow sequence": "`[` is not closed, or an entry lacks the comma after it",
     "while parsing a flow mapping": "`{` is not closed, or an entry lacks the comma after it",
@@ -33,7 +36,7 @@ def explain(error: yaml.MarkedYAMLError, text: str) -> tuple[int, str]:
     """Return the line of the mistake, counted from 1, and what to do about it."""
     mark = error.problem_mark or error.context_mark
     last = mark.line + 1 if mark else 1
-    lines = text.split("\n")[:last]
+    lines = [_COMMENT.sub(r"\1", line[:_LINE_LENGTH_MAX]) for line in text.splitlines()[:last]]
     for number in range(len(lines), 0, -1):
         for pattern, reason in _MISTAKES:
             if pattern.match(lines[number - 1]):

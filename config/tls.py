@@ -5,23 +5,28 @@ Passwords of private keys are read when needed and not stored.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+import os
 import re
 import ssl
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
+from typing import IO, TYPE_CHECKING, Final
 
-from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import read_secret, read_text
+from tidegate.config.faults import ConfigError
+from tidegate.config.files import Source, file_error, read_secret
 from tidegate.config.sidecar import ClientAuth, Ssl
+
+if TYPE_CHECKING:
+    from tidegate.config.key_stores import Label
 
 _CERTIFICATE: Final = "-----BEGIN CERTIFICATE-----"
 _END: Final = "-----END CERTIFICATE-----"
-_REVOCATION_LIST: Final = "-----BEGIN X509 CRL-----"
-_PRIVATE_KEY: Final = "PRIVATE KEY-----"
 _VALIDITY: Final = re.compile(rb"0.(?:\x17\r\d{12}|\x18\x0f\d{14})Z(?:\x17\r(\d{12})|\x18\x0f(\d{14}))Z", re.DOTALL)
-"""When a certificate begins and ends, in the two forms that RFC 5280 (4.1.2.5) allows."""
+"""When a certificate begins and ends, in the two forms that RFC 5280 (4.1.2.5) allows. A library of X.509 would
+take 15 MB for this one field."""
 _VERIFY: Final = {"none": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 
@@ -35,7 +40,7 @@ class TlsContext(ssl.SSLContext):
     """
 
     trusted: tuple[bytes, ...] = ()
-    presented: tuple[Path, float] | None = None
+    presented: tuple[Source, float] | None = None
 
 
 def client_context(files: Ssl) -> TlsContext:
@@ -48,6 +53,8 @@ def client_context(files: Ssl) -> TlsContext:
     """
     context = TlsContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = files.verify_hostname
+    # As in a trust store of Java, a trusted certificate need not be a root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if files.ca_file is None:
         context.load_default_certs()
     _load_common(context, files)
@@ -74,8 +81,15 @@ def server_context(files: Ssl, client_auth: ClientAuth) -> TlsContext:
 
 def files_of(files: Ssl) -> list[Path]:
     """Return the files that a context is created from, to watch them for changes."""
-    named = (files.ca_file, files.crl_file, files.cert_file, files.key_file, files.key_password_file)
-    return [file for file in named if file is not None]
+    named = (
+        files.ca_file,
+        files.ca_password_file,
+        files.crl_file,
+        files.cert_file,
+        files.key_file,
+        files.key_password_file,
+    )
+    return [file for file in named if isinstance(file, Path)]
 
 
 def _load_common(context: TlsContext, files: Ssl) -> None:
@@ -83,25 +97,27 @@ def _load_common(context: TlsContext, files: Ssl) -> None:
     if files.cipher_suites:
         context.set_ciphers(":".join(files.cipher_suites))
     if files.ca_file is not None:
-        authorities = _pem(files.ca_file, _CERTIFICATE, "certificate of an authority")
+        authorities = _pem(files.ca_file, "CERTIFICATE", "certificate of an authority", files.ca_password_file)
         context.trusted += (_hash(authorities),)
         try:
             context.load_verify_locations(cadata=authorities)
         except (ssl.SSLError, ValueError) as error:
-            raise _fault(files.ca_file, f"has a certificate that cannot be read ({_reason(error)})") from None
+            raise file_error(files.ca_file, f"has a certificate that cannot be read ({_reason(error)})") from None
     if files.crl_file is not None:
-        context.trusted += (_hash(_pem(files.crl_file, _REVOCATION_LIST, "revocation list")),)
+        revoked = _pem(files.crl_file, "X509 CRL", "revocation list")
+        context.trusted += (_hash(revoked),)
         context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
         try:
-            context.load_verify_locations(cafile=files.crl_file)
+            with _as_file(revoked) as path:
+                context.load_verify_locations(cafile=path)
         except (ssl.SSLError, OSError) as error:
-            raise _fault(files.crl_file, f"has a revocation list that cannot be read ({_reason(error)})") from None
+            raise file_error(files.crl_file, f"has a revocation list that cannot be read ({_reason(error)})") from None
 
 
-def _load_certificate(context: TlsContext, cert_file: Path, files: Ssl) -> None:
+def _load_certificate(context: TlsContext, cert_file: Source, files: Ssl) -> None:
     key_file = files.key_file or cert_file
-    certificates = _pem(cert_file, _CERTIFICATE, "certificate")
-    _pem(key_file, _PRIVATE_KEY, "private key")
+    certificates = _pem(cert_file, "CERTIFICATE", "certificate", files.key_password_file, own=True)
+    key = _pem(key_file, "PRIVATE KEY", "private key", files.key_password_file, own=True)
     password = None if files.key_password_file is None else read_secret(files.key_password_file)
     is_encrypted = False
 
@@ -112,7 +128,8 @@ def _load_certificate(context: TlsContext, cert_file: Path, files: Ssl) -> None:
         return password or ""
 
     try:
-        context.load_cert_chain(cert_file, files.key_file, password=password_callback)
+        with _as_file(certificates) as chain_path, _as_file(key) as key_path:
+            context.load_cert_chain(chain_path, key_path, password=password_callback)
     except (ssl.SSLError, OSError, ValueError) as error:
         fault = _key_fault(error, is_encrypted=is_encrypted, cert_file=cert_file, key_file=key_file, files=files)
     else:
@@ -134,21 +151,46 @@ def first_expiration(certificates: str) -> float:
     return min(end.timestamp() for end in ends)
 
 
-def _key_fault(error: Exception, *, is_encrypted: bool, cert_file: Path, key_file: Path, files: Ssl) -> ConfigError:
+def _key_fault(error: Exception, *, is_encrypted: bool, cert_file: Source, key_file: Source, files: Ssl) -> ConfigError:
     if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
-        return _fault(key_file, f"is not the private key of the first certificate in {cert_file}")
+        return file_error(key_file, f"is not the private key of the first certificate in {cert_file}")
     if is_encrypted and files.key_password_file is None:
-        return _fault(key_file, "is encrypted; name the file that holds its password in key_password_file")
+        return file_error(
+            key_file,
+            "is encrypted; name the file that holds its password in key_password_file, or set ssl.key.password",
+        )
     if is_encrypted:
-        return _fault(key_file, f"cannot be opened with the password in {files.key_password_file}")
-    return _fault(cert_file, f"or its private key in {key_file} cannot be read ({_reason(error)})")
+        return file_error(key_file, f"cannot be opened with the password in {files.key_password_file}")
+    return file_error(cert_file, f"or its private key in {key_file} cannot be read ({_reason(error)})")
 
 
-def _pem(path: Path, mark: str, what: str) -> str:
-    text = read_text(path)
-    if mark not in text:
-        raise _fault(path, f"holds no {what} in PEM (a block with {mark.removeprefix('-----BEGIN ').rstrip('-')})")
+def _pem(source: Source, label: Label, what: str, password_file: Source | None = None, *, own: bool = False) -> str:
+    # Imported here, like tempfile below: a sidecar without TLS starts without them.
+    from tidegate.config.key_stores import read_pem
+
+    if not (text := read_pem(source, label, password_file, own=own)):
+        raise file_error(source, f"holds no {what} in PEM (a block with {label}), DER, PKCS12 or JKS")
     return text
+
+
+@contextlib.contextmanager
+def _as_file(text: str) -> Iterator[str]:
+    """Python gives keys to OpenSSL only by a path. This one is the process's own, and can be read once."""
+    with _file_without_name() as file:
+        file.write(text.encode())
+        file.flush()
+        file.seek(0)  # On macOS, opening /dev/fd shares the position.
+        yield f"/dev/fd/{file.fileno()}"
+
+
+def _file_without_name() -> IO[bytes]:
+    import tempfile
+
+    with contextlib.suppress(AttributeError, OSError):
+        return open(os.memfd_create("tidegate"), "w+b")
+    with contextlib.suppress(OSError):
+        return tempfile.TemporaryFile(dir="/dev/shm")
+    return tempfile.TemporaryFile()
 
 
 def _hash(text: str) -> bytes:
@@ -157,7 +199,3 @@ def _hash(text: str) -> bytes:
 
 def _reason(error: Exception) -> str:
     return (isinstance(error, ssl.SSLError) and error.reason) or type(error).__name__
-
-
-def _fault(path: Path, reason: str) -> ConfigError:
-    return ConfigError([Fault(name=str(path), reason=reason)])

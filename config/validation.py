@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from difflib import get_close_matches
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from pydantic import BaseModel, ValidationError
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from tidegate.config.document import Plain
 
 Model = TypeVar("Model", bound=BaseModel)
-_SECRETS: Final = ("password", "key_password", "token")
+SECRETS: Final = ("password", "key_password", "ca_password", "token", "client_secret", "token_endpoint_ca_password")
 
 
 def validate(model: type[Model], value: Plain) -> tuple[Model | None, list[Violation]]:
@@ -63,7 +64,7 @@ def _reason(model: type[BaseModel], path: KeyPath, kind: str, context: dict[str,
     match kind:
         case "value_error":
             return f"{context['error']}{f', in {key.unit}' if key and key.bounds and key.unit else ''}"
-        case "extra_forbidden":
+        case "extra_forbidden" | "invalid_key":
             return _unknown(model, path)
         case "literal_error" if key:
             return f"must be {_listed(key.choices, 'or')}"
@@ -79,9 +80,9 @@ def _unknown(model: type[BaseModel], path: KeyPath) -> str:
     """Return the reason for an unknown key, and what may have been meant: the same name elsewhere, or a similar one."""
     name, section = str(path[-1]), key_at(model, path[:-1])
     assert section is not None, "only sections have keys"
-    if f"{name}_file" in section.entry_names and name in _SECRETS:
+    if f"{name}_file" in section.entry_names and name in SECRETS:
         return f"unknown key; secrets are read from files: use `{name}_file`"
-    named = [pattern for pattern in keys_of(model) if pattern[-1:] != (ANY,) and _is_called(name, pattern)]
+    named = _keys_by_letters(model).get(_letters(name), [])
     below = [pattern for pattern in named if pattern[: len(section.pattern)] == section.pattern]
     similar = [(*section.pattern, close) for close in get_close_matches(name, section.entry_names, n=1)]
     if meant := [f"`{format_pattern(pattern)}`" for pattern in below or named or similar]:
@@ -89,9 +90,15 @@ def _unknown(model: type[BaseModel], path: KeyPath) -> str:
     return f"unknown key; there are {_listed(section.entry_names, 'and')}"
 
 
-def _is_called(name: str, pattern: Pattern) -> bool:
-    """Whether a key may be called so, also as `security.protocol`, `securityProtocol` or `security-protocol`."""
-    return any(_letters(name) == _letters("".join(pattern[start:])) for start in range(len(pattern)))
+@cache
+def _keys_by_letters(model: type[BaseModel]) -> dict[str, list[Pattern]]:
+    """Return the keys by what they may be called: also `security.protocol`, `securityProtocol`, `security-protocol`."""
+    keys: dict[str, list[Pattern]] = {}
+    for pattern in keys_of(model):
+        if pattern[-1:] != (ANY,):
+            for letters in {_letters("".join(pattern[start:])) for start in range(len(pattern))}:
+                keys.setdefault(letters, []).append(pattern)
+    return keys
 
 
 def _letters(name: str) -> str:

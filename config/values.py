@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, Self, TypeAlias
@@ -23,12 +24,17 @@ from pydantic import (
 )
 from pydantic_core import CoreSchema, core_schema
 
+from tidegate.config.files import Inline, Source
+
 PORT_MAX = 65535
+BROKER_PORT = 9092
+SERVERS_MAX = 100
 HOST_LENGTH_MAX = 253
 TEXT_LENGTH_MAX = 4096
 _PORTS_FORM = "must be FIRST-LAST, for example 19101-19199"
 _HOST_NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?\.?")
 _HOST_PATTERN = re.compile(r"[A-Za-z0-9_.:*?-]+")
+_LISTENER_NAME = re.compile(r"^(?!https?:)[\w.+-]+://", re.IGNORECASE)
 _PORT = re.compile(r"[0-9]{1,5}")
 _WHOLE_NUMBER = re.compile(r"[+-]?[0-9]{1,19}")
 
@@ -112,6 +118,25 @@ class PortRange:
         return f"{self.first}-{self.last}"
 
 
+def parse_server(text: str, default_port: int = BROKER_PORT) -> HostPort:
+    """Parse an entry of `bootstrap.servers`; as in clients, a prefix such as `SSL://` is ignored.
+
+    Raises:
+        ValueError: with a message for users.
+    """
+    text = _LISTENER_NAME.sub("", text.strip())
+    has_no_port = text.endswith("]") or not (":" in text or text.isdigit())
+    return HostPort.parse(f"{text}:{default_port}" if has_no_port else text)
+
+
+def parse_servers(servers: str | Iterable[str | HostPort], default_port: int = BROKER_PORT) -> tuple[HostPort, ...]:
+    """Parse `bootstrap.servers`, a text with commas or several; raises ValueError with the reason."""
+    text = servers if isinstance(servers, str) else ",".join(map(str, servers))
+    parts = [part for part in text.removeprefix("\ufeff").split(",") if part.strip()]
+    Entries(1, SERVERS_MAX).check(parts)
+    return tuple(parse_server(part, default_port) for part in parts)
+
+
 def parse_port(text: str) -> int:
     """Parse a port from 1 to 65535; raises ValueError with the reason."""
     if not _PORT.fullmatch(text) or not 1 <= int(text) <= PORT_MAX:
@@ -165,7 +190,7 @@ class Whole:
 
     def check(self, value: object) -> int:
         """Return the number; raises ValueError with the reason."""
-        if isinstance(value, str) and _WHOLE_NUMBER.fullmatch(value):
+        if isinstance(value, str) and _WHOLE_NUMBER.fullmatch(value.strip(" \t\r\n")):
             value = int(value)
         if not isinstance(value, int) or isinstance(value, bool) or not self.minimum <= value <= self.maximum:
             raise ValueError(f"must be a whole number from {self.minimum} to {self.maximum}")
@@ -238,8 +263,12 @@ def _text(value: object) -> str:
     return value
 
 
+def _trimmed(value: object) -> str:
+    return _text(value.strip() if isinstance(value, str) else value)
+
+
 def _flag(value: object) -> bool:
-    match value:
+    match value.strip().lower() if isinstance(value, str) else value:
         case True | "true":
             return True
         case False | "false":
@@ -251,21 +280,42 @@ def _flag(value: object) -> bool:
 def _address(value: object) -> HostPort:
     if isinstance(value, int):
         raise ValueError("must be HOST:PORT")
-    return value if isinstance(value, HostPort) else HostPort.parse(_text(value))
+    return value if isinstance(value, HostPort) else HostPort.parse(_trimmed(value))
+
+
+def _server(value: object) -> HostPort:
+    return parse_server(_trimmed(value)) if isinstance(value, str) else _address(value)
 
 
 def _ports(value: object) -> PortRange:
     if isinstance(value, int | list):
         raise ValueError(_PORTS_FORM)
-    return value if isinstance(value, PortRange) else PortRange.parse(_text(value))
+    return value if isinstance(value, PortRange) else PortRange.parse(_trimmed(value))
 
 
 def _file(value: object) -> Path:
     return value if isinstance(value, Path) else Path(_text(value))
 
 
+def _source(value: object) -> Source:
+    return value if isinstance(value, Inline) else _file(value)
+
+
+def _url(text: str) -> str:
+    if not (url := re.fullmatch(r"https?://([^/@]+)(/[!-~]*)?", text)):
+        raise ValueError("must be https://HOST[:PORT]/PATH, without user and password")
+    parse_server(url[1])
+    return text
+
+
+def _extension(text: str) -> str:
+    if not re.fullmatch(r"(?!auth=)[A-Za-z]+=[ -~]+", text):
+        raise ValueError("must be NAME=VALUE, with a name of letters other than `auth`")
+    return text
+
+
 def _reachable_host(value: object) -> str:
-    return parse_reachable_host(_text(value))
+    return parse_reachable_host(_trimmed(value))
 
 
 def _host_pattern(text: str) -> str:
@@ -277,6 +327,9 @@ def _host_pattern(text: str) -> str:
     return text
 
 
+ANY_CASE = BeforeValidator(lambda value: value.strip().upper() if isinstance(value, str) else value)
+"""Accepts a protocol or a mechanism in any letter case, as clients do."""
+
 Text: TypeAlias = Annotated[str, PlainValidator(_text), WithJsonSchema({"type": "string", "minLength": 1})]
 Principal: TypeAlias = Annotated[
     str, PlainValidator(_principal), WithJsonSchema({"type": "string", "pattern": "^[^:]+:.+$"})
@@ -287,6 +340,20 @@ File: TypeAlias = Annotated[
     PlainValidator(_file),
     PlainSerializer(str),
     WithJsonSchema({"type": "string", "minLength": 1}),
+]
+FileOrInline: TypeAlias = Annotated[
+    Source,
+    PlainValidator(_source),
+    # A reload dumps and validates again, and must keep the content; JSON, as at /config, must not have it.
+    PlainSerializer(
+        lambda source, info: source if isinstance(source, Inline) and info.mode == "python" else str(source)
+    ),
+    WithJsonSchema({"type": "string", "minLength": 1}),
+]
+Url: TypeAlias = Annotated[Text, AfterValidator(_url)]
+Extension: TypeAlias = Annotated[Text, AfterValidator(_extension)]
+Server: TypeAlias = Annotated[
+    HostPort, PlainValidator(_server), PlainSerializer(str), WithJsonSchema({"type": "string", "minLength": 1})
 ]
 ReachableHost: TypeAlias = Annotated[
     str, PlainValidator(_reachable_host), WithJsonSchema({"type": "string", "minLength": 1})

@@ -336,6 +336,7 @@ class App:
         driver.links.close()
         await drain.wait_for_connections(driver)
         driver.audit = None
+        self._access.close()
         await self._audit.close()
         driver.log_throttle.close()
         await self._admin.close()

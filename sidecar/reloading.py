@@ -8,13 +8,14 @@ Open connections keep their TLS context and credentials, and are closed if their
 """
 
 import logging
+import os
 from collections.abc import Iterable, MutableMapping
 from pathlib import Path
 from typing import Final, Protocol
 
 from tidegate.config.changes import Changes, RestartRequired, changes
 from tidegate.config.faults import ConfigError
-from tidegate.config.files import read_secret
+from tidegate.config.files import read_token
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
@@ -75,7 +76,7 @@ def admin_token(config: SidecarConfig) -> str | None:
         ConfigError: its file cannot be used.
     """
     file = config.admin.token_file
-    return None if file is None else read_secret(file)
+    return None if file is None else read_token(file)
 
 
 def audit_file(config: SidecarConfig) -> AuditFile | None:
@@ -118,11 +119,11 @@ class Reloader:
         """Reloads everything, and logs the changes, the keys that need a restart, or the errors."""
         app, ended = self._app, "refused"
         try:
-            found = app.config if self._source is None else _load(self._source)
+            found = _load(app.config, self._source)
             outcome = changes(app.config, found)
             security = SecurityFiles(outcome.config, app.config)
         except ConfigError as error:
-            for fault in error.faults:
+            for fault in str(error).splitlines():
                 log.error("reload failed, the previous configuration stays in use: %s", fault)
         except RestartRequired as error:
             log.error("reload failed, the previous configuration stays in use: the new one needs a restart (%s)", error)
@@ -130,8 +131,9 @@ class Reloader:
             app.reconfigure(outcome.config, security)
             ended = "needs_restart" if outcome.restart else "done"
             _log_changes(why, outcome)
-        self._counts[ended] += 1
-        self._file_states, self._unsettled = self._read_file_states(), None
+        finally:
+            self._counts[ended] += 1
+            self._file_states, self._unsettled = self._read_file_states(), None
 
     def _read_file_states(self) -> dict[Path, _FileState | None]:
         return {file: _file_state(file) for file in watched_files(self._app.config, self._source)}
@@ -141,6 +143,8 @@ def watched_files(config: SidecarConfig, source: Path | None) -> Iterable[Path]:
     """Returns the files to watch; passwords and tokens for brokers are not among them: they are read when needed."""
     if source is not None:
         yield source
+    if (command_config := _command_config(config)) is not None:
+        yield command_config
     yield from files_of(config.cluster.security.ssl)
     for listener in config.listeners:
         yield from files_of(listener.security.ssl)
@@ -148,11 +152,23 @@ def watched_files(config: SidecarConfig, source: Path | None) -> Iterable[Path]:
         yield config.admin.token_file
 
 
-def _load(source: Path) -> SidecarConfig:
+def _command_config(config: SidecarConfig) -> Path | None:
+    """A pipe, as of `--command-config <(...)`, cannot be read again."""
+    file = config.cluster.command_config
+    return None if file is None or (os.path.exists(file) and not os.path.isfile(file)) else file
+
+
+def _load(config: SidecarConfig, source: Path | None) -> SidecarConfig:
+    if source is None and _command_config(config) is None:
+        return config
     # Imported by who has started the sidecar with a file; the others do without a parser of YAML.
+    from tidegate.config.cluster_arguments import load_cluster
     from tidegate.config.load import load_sidecar
 
-    return load_sidecar(source)
+    if source is not None:
+        return load_sidecar(source)
+    servers = config.cluster.bootstrap_servers
+    return config.model_copy(update={"cluster": load_cluster(servers, config.cluster.command_config)})
 
 
 def _file_state(file: Path) -> _FileState | None:

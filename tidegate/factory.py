@@ -15,6 +15,8 @@ from tidegate.sidecar_admin import SidecarAdmin
 from tidegate.store import ConsistencyContextStore
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     import aiokafka
     import aiokafka.admin
     import confluent_kafka
@@ -37,12 +39,16 @@ class Factory:
 
     Args:
         store: what the clients see and have seen; several factories may share one.
-        bootstrap: brokers, `HOST:PORT`, separated by commas or as a list.
+        bootstrap: brokers, `HOST:PORT`, separated by commas or as a list; by default the `bootstrap.servers` of
+            `command_config` or `security`.
         sidecar: instead of `bootstrap`, the admin address of a running sidecar: `http://HOST:PORT`.
         sidecar_token: the one in its `admin.token_file`, if it has one.
-        security: how a sidecar of the factory's own logs in to the brokers: the section `cluster.security` in
-            docs/configuration.md, with `password`, `token` and `key_password` in the place of files. The clients log in
-            themselves, with their own options.
+        command_config: how a sidecar of the factory's own logs in to the brokers: a file with the properties of a Java
+            or librdkafka client, or YAML with the section `cluster.security`.
+        security: instead of a file, such properties (`{"security.protocol": ...}`), or that section, with `password`,
+            `token`, `key_password` and `client_secret` in the place of files.
+        identity: `client`: the clients log in themselves, with their own options, and without TLS. `sidecar`: they need
+            no login, and every process on this machine can use the sidecar's.
         level: `consistency.level` of a sidecar of the factory's own; by default `session`.
         write_barrier: its `consistency.write_barrier`; by default `effective`: when a call that changes metadata
             returns, the change can be used.
@@ -65,31 +71,35 @@ class Factory:
         sidecar: str | None = None,
         sidecar_token: str | None = None,
         security: Mapping[str, Any] | None = None,
+        command_config: str | Path | None = None,
+        identity: Literal["client", "sidecar"] = "client",
         level: Literal["session", "linearizable"] | None = None,
         write_barrier: Literal["none", "visible", "effective"] | None = None,
     ) -> None:
-        if (bootstrap is None) == (sidecar is None):
+        names_brokers = bootstrap is not None or command_config is not None
+        if names_brokers if sidecar is not None else not (names_brokers or security):
             raise ValueError("pass either bootstrap, the brokers, or sidecar, the admin address of a sidecar")
         arguments: dict[str, str | None] = {"level": level, "write_barrier": write_barrier}
         consistency = {key: value for key, value in arguments.items() if value is not None}
-        if consistency and (sidecar is not None or not store.gates):
+        if (consistency or identity != "client") and (sidecar is not None or not store.gates):
             raise ValueError(
-                f"{next(iter(consistency))} is for a sidecar that the factory starts: "
+                f"{next(iter(consistency), 'identity')} is for a sidecar that the factory starts: "
                 "a running one has its own configuration, and an empty store has no sidecar"
             )
         if consistency.get("level") == "eventual":
             raise ValueError("at level eventual, clients ignore their store: pass ConsistencyContextStore.empty()")
+        servers = bootstrap if bootstrap is None or isinstance(bootstrap, str) else ",".join(bootstrap)
         with ExitStack() as resources:
-            if bootstrap is not None:
-                self.bootstrap = bootstrap if isinstance(bootstrap, str) else ",".join(bootstrap)
-                if store.gates:
-                    child = ChildSidecar(self.bootstrap, security, consistency)
-                    resources.callback(child.close)
-                    self.bootstrap, sidecar = child.bootstrap, child.admin
             if sidecar is not None:
                 admin = SidecarAdmin(sidecar, sidecar_token)
-                if bootstrap is None:
-                    self.bootstrap = _bootstrap_of(admin, store)
+                self.bootstrap = _bootstrap_of(admin, store)
+            elif store.gates:
+                child = ChildSidecar(servers, security, consistency, command_config=command_config, identity=identity)
+                resources.callback(child.close)
+                self.bootstrap, admin = child.bootstrap, SidecarAdmin(child.admin, sidecar_token)
+            else:
+                self.bootstrap = servers or _servers_in(command_config, security)
+            if store.gates:
                 store.add(admin)
                 resources.callback(store.remove, admin)
             self._is_closed = False
@@ -197,6 +207,17 @@ class Factory:
         closing.callback(close_producers, producers, interrupted=isinstance(error, KeyboardInterrupt))
         # Clients are told of an exception: a consumer may then leave the offset of its last record uncommitted.
         closing.__exit__(kind, error, trace)
+
+
+def _servers_in(command_config: str | Path | None, security: Mapping[str, Any] | None) -> str:
+    # Imported here: otherwise only the process of the sidecar reads a configuration.
+    from tidegate.config.cluster_arguments import load_cluster
+    from tidegate.config.faults import ConfigError
+
+    try:
+        return ",".join(map(str, load_cluster(None, command_config, security).bootstrap_servers))
+    except ConfigError as error:
+        raise ValueError(str(error)) from None
 
 
 def _bootstrap_of(admin: SidecarAdmin, store: ConsistencyContextStore) -> str:

@@ -6,8 +6,8 @@ They import what they need when they are called, so that `import tidegate` takes
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -19,12 +19,13 @@ TOPIC_NAME: Final = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}")
 
 
 def wait(
-    bootstrap: str | Iterable[str],
+    bootstrap: str | Iterable[str] | None = None,
     *,
     topics: Iterable[str] = (),
     effective: bool = False,
     timeout_s: float = 30.0,
     command_config: str | Path | None = None,
+    security: Mapping[str, Any] | None = None,
 ) -> CaughtUp:
     """Return when every live broker shows all metadata that was committed before the call.
 
@@ -32,11 +33,14 @@ def wait(
         tidegate.wait("kafka-1:9092", topics=["orders"])
 
     Args:
-        bootstrap: brokers for the initial connection, `HOST:PORT`, separated by commas or as a list.
+        bootstrap: brokers for the initial connection, `HOST:PORT`, separated by commas or as a list; by default
+            the `bootstrap.servers` of `command_config` or `security`.
         topics: also wait until these topics exist and can be written and read.
         effective: also wait until brokers act upon ACLs, credentials and quotas: half a second on an idle cluster.
         timeout_s: how long to wait, in seconds, also for a cluster that is still starting.
-        command_config: a YAML file with the section `cluster.security`, for clusters with TLS or SASL.
+        command_config: for TLS or SASL, a file with the properties of a Java or librdkafka client, or YAML with the
+            section `cluster.security`.
+        security: instead of a file, as for `Factory`.
 
     Returns:
         The offset that all brokers have reached, their node ids, and in `unproven` what the principal's privileges did
@@ -46,27 +50,34 @@ def wait(
         TimeoutError: something was still missing; the message says what.
         ConnectionError: no broker responded; the message has the reason for each server.
         ValueError: an address in `bootstrap` is invalid, or no topic can have one of the names.
-        tidegate.config.faults.ConfigError: `command_config` is invalid.
+        tidegate.config.faults.ConfigError: `command_config` or `security` is invalid.
         RuntimeError: an event loop runs in this thread; use `wait_async`.
     """
     import asyncio
 
     return asyncio.run(
-        wait_async(bootstrap, topics=topics, effective=effective, timeout_s=timeout_s, command_config=command_config)
+        wait_async(
+            bootstrap,
+            topics=topics,
+            effective=effective,
+            timeout_s=timeout_s,
+            command_config=command_config,
+            security=security,
+        )
     )
 
 
 async def wait_async(
-    bootstrap: str | Iterable[str],
+    bootstrap: str | Iterable[str] | None = None,
     *,
     topics: Iterable[str] = (),
     effective: bool = False,
     timeout_s: float = 30.0,
     command_config: str | Path | None = None,
+    security: Mapping[str, Any] | None = None,
 ) -> CaughtUp:
     """The same as `wait`, for programs with an event loop."""
-    from tidegate.config.load import load_security
-    from tidegate.config.values import HostPort
+    from tidegate.config.cluster_arguments import load_cluster
     from tidegate.sidecar.survey import surveying, wait_caught_up
 
     if isinstance(topics, str):
@@ -75,7 +86,6 @@ async def wait_async(
     for name in topics:
         if not TOPIC_NAME.fullmatch(name):
             raise ValueError(f"{name!r} cannot be the name of a topic")
-    names = bootstrap.split(",") if isinstance(bootstrap, str) else bootstrap
-    servers = [HostPort.parse(name.strip()) for name in names]
-    async with surveying(servers, load_security(command_config)) as surveyor:
+    cluster = load_cluster(bootstrap, command_config, security)
+    async with surveying(cluster.bootstrap_servers, cluster.security) as surveyor:
         return await wait_caught_up(surveyor, topics=topics, effective=effective, timeout_s=timeout_s)

@@ -29,6 +29,7 @@ quorum:
   fetch_timeout_ms: 2000                  # a follower that cannot reach the leader starts an election after this time
   ssl:                                    # mutual TLS between nodes; required unless controller_listen is on loopback
     ca_file: null                         # CA certificates for the certificates of nodes, PEM
+    ca_password_file: null                # file with the password of ca_file, for PKCS12 and JKS
     crl_file: null                        # revocation lists of all these CAs, PEM; null: none are checked
     cert_file: null                       # this process's certificate chain, PEM, for incoming and outgoing connections
     key_file: null                        # private key of the certificate, PEM; null: it is in cert_file
@@ -46,6 +47,7 @@ security:                                 # of the brokers' client ports
   protocol: PLAINTEXT                     # PLAINTEXT | SSL | SASL_PLAINTEXT | SASL_SSL
   ssl:                                    # with SSL and SASL_SSL
     ca_file: null                         # CA certificates for client certificates, PEM; required with client_auth
+    ca_password_file: null                # file with the password of ca_file, for PKCS12 and JKS
     crl_file: null                        # revocation lists of all these CAs, PEM; null: none are checked
     cert_file: null                       # the brokers' certificate chain, PEM; required with SSL and SASL_SSL
     key_file: null                        # private key of the certificate, PEM; null: it is in cert_file

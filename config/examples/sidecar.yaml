@@ -3,23 +3,37 @@
 
 cluster:
   bootstrap_servers: ["127.0.0.1:9092"]   # required: brokers from which all others are discovered
+  command_config: null                    # a client's properties file, instead of security
   allowed_hosts: []                       # hosts of other brokers ("*.kafka.example"); empty: see docs/configuration.md
   security:                               # of the sidecar's own connections, not those of clients
     protocol: PLAINTEXT                   # PLAINTEXT | SSL | SASL_PLAINTEXT | SASL_SSL
     ssl:                                  # with SSL and SASL_SSL
-      ca_file: null                       # trusted CA certificates, PEM; null: those of the system
-      crl_file: null                      # revocation lists of all CAs that sign brokers, PEM; null: none are checked
-      cert_file: null                     # the sidecar's certificate chain, PEM, if brokers require one
-      key_file: null                      # private key of the certificate, PEM; null: it is in cert_file
+      ca_file: null                       # trusted CA certificates; null: those of the system
+      ca_password_file: null              # file with the password of ca_file, for PKCS12 and JKS
+      crl_file: null                      # revocation lists of all CAs that sign brokers; null: none are checked
+      cert_file: null                     # the sidecar's certificate chain, if brokers require one
+      key_file: null                      # private key of the certificate; null: it is in cert_file
       key_password_file: null             # file with the password of the private key
       verify_hostname: true               # whether a broker's certificate must match its host name
       min_version: TLSv1.2                # TLSv1.2 | TLSv1.3
       cipher_suites: []                   # accepted with TLS 1.2, OpenSSL names; empty: those of OpenSSL
     sasl:                                 # with SASL_PLAINTEXT and SASL_SSL
-      mechanism: null                     # PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512 | OAUTHBEARER
+      mechanism: null                     # PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512 | OAUTHBEARER | AWS_MSK_IAM
       username: null                      # for PLAIN and SCRAM
       password_file: null                 # file with the password; a newline at its end is ignored
       token_file: null                    # file with the token for OAUTHBEARER; read for every login
+      token_command: []                   # program and arguments that print a token
+      token_endpoint: null                # URL for tokens, with OAuth's client credentials
+      token_endpoint_ca_file: null        # CAs that are trusted for it; null: those of the system
+      token_endpoint_ca_password_file: null # file with their password, for PKCS12 and JKS
+      client_id: null                     # at token_endpoint
+      client_secret_file: null            # file with the secret of client_id
+      scope: null                         # requested at token_endpoint
+      extensions: []                      # of OAUTHBEARER or SCRAM: NAME=VALUE
+      aws_region: null                    # for AWS_MSK_IAM; null: that in bootstrap_servers, or AWS_REGION
+      aws_profile: null                   # null: AWS's default credentials
+      aws_role_arn: null                  # role to assume
+      aws_role_session_name: null         # name of its session; null: tidegate
   probe:
     idle_interval_ms: 1000                # time between probes of a broker while no read waits
     min_interval_ms: 2                    # minimum time between probes of a broker while reads wait
@@ -34,10 +48,11 @@ listeners:                                # one or more
     security:
       protocol: PLAINTEXT                 # PLAINTEXT | SSL; clients can use SASL with either
       ssl:                                # with SSL
-        ca_file: null                     # CA certificates for client certificates, PEM; required with client_auth
-        crl_file: null                    # revocation lists of all these CAs, PEM; null: none are checked
-        cert_file: null                   # the sidecar's certificate chain, PEM; required with SSL
-        key_file: null                    # private key of the certificate, PEM; null: it is in cert_file
+        ca_file: null                     # CA certificates for client certificates; required with client_auth
+        ca_password_file: null            # file with the password of ca_file, for PKCS12 and JKS
+        crl_file: null                    # revocation lists of all these CAs; null: none are checked
+        cert_file: null                   # the sidecar's certificate chain; required with SSL
+        key_file: null                    # private key of the certificate; null: it is in cert_file
         key_password_file: null           # file with the password of the private key
         verify_hostname: true             # not used for clients
         min_version: TLSv1.2              # TLSv1.2 | TLSv1.3

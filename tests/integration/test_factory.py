@@ -217,7 +217,7 @@ def test_unreachable_brokers_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ConnectionError, match="the cluster has not been described yet"):
         Factory(ConsistencyContextStore(), "127.0.0.1:9")
     with pytest.raises(ValueError, match="bootstrap_servers"):
-        Factory(ConsistencyContextStore(), "nowhere")
+        Factory(ConsistencyContextStore(), "9092")
     assert sidecars() == []
 
 
@@ -230,8 +230,13 @@ def test_a_sidecar_starts_while_a_forked_process_has_its_pipe() -> None:
     with child:
         assert child.stdin is not None
         assert child.stdout is not None
-        sections = {"cluster": {"bootstrap_servers": "nowhere", "security": {}}}
-        order = {"parent": os.getpid(), "sections": sections, "timeout_s": 1, "first_port": None}
+        order = {
+            "parent": os.getpid(),
+            "cluster": {"bootstrap": "9092"},
+            "sections": {},
+            "timeout_s": 1,
+            "first_port": None,
+        }
         child.stdin.write(json.dumps(order).encode() + b"\n")
         child.stdin.flush()
         assert b"must be HOST:PORT" in child.stdout.readline()
@@ -242,7 +247,7 @@ def test_the_program_may_have_a_module_of_its_own_numbers(tmp_path: Path, monkey
     (tmp_path / "numbers.py").write_text("")
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(ValueError, match="must be HOST:PORT"):
-        Factory(ConsistencyContextStore(), "nowhere")
+        Factory(ConsistencyContextStore(), "9092")
 
 
 def test_only_text_is_a_password() -> None:

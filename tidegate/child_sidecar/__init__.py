@@ -29,9 +29,8 @@ class ChildSidecar:
     session waits for all that was committed before it began.
 
     Args:
-        bootstrap: the brokers, `HOST:PORT`, separated by commas.
-        security: how the sidecar logs in to them: the section `cluster.security` of its configuration, where
-            `password`, `token` and `key_password` can take the place of the files with these secrets.
+        bootstrap, security, command_config: the brokers and the login, as `config.cluster_arguments` takes them.
+        identity: that of its listener.
         consistency: the section `consistency` of its configuration.
 
     Attributes:
@@ -44,11 +43,26 @@ class ChildSidecar:
     """
 
     def __init__(
-        self, bootstrap: str, security: Mapping[str, Any] | None = None, consistency: Mapping[str, Any] | None = None
+        self,
+        bootstrap: str | None,
+        security: Mapping[str, Any] | None = None,
+        consistency: Mapping[str, Any] | None = None,
+        *,
+        command_config: str | os.PathLike[str] | None = None,
+        identity: str = "client",
     ) -> None:
-        cluster = {"bootstrap_servers": bootstrap, "security": dict(security or {})}
-        sections = {"cluster": cluster, "consistency": dict(consistency or {})}
-        self._settings = {"parent": os.getpid(), "sections": sections, "timeout_s": START_TIMEOUT_S, "first_port": None}
+        # A client's options may have callbacks and a logger, which cannot go through a pipe.
+        login = {key: value for key, value in (security or {}).items() if not callable(value) and key != "logger"}
+        file = None if command_config is None else os.path.abspath(command_config)
+        cluster = {"bootstrap": bootstrap, "security": login, "command_config": file}
+        sections = {"listeners": [{"identity": identity}], "consistency": dict(consistency or {})}
+        self._settings = {
+            "parent": os.getpid(),
+            "cluster": cluster,
+            "sections": sections,
+            "timeout_s": START_TIMEOUT_S,
+            "first_port": None,
+        }
         self._closed = threading.Event()
         self._changing = threading.Lock()
         self._process = self._spawn()

@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import sys
-import tempfile
 import threading
 import time
 from typing import Any, Final
@@ -12,6 +11,7 @@ from typing import Any, Final
 import uvloop
 
 from tidegate.child_sidecar.starting import Addresses, start
+from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.validation import validate
@@ -20,8 +20,6 @@ from tidegate.sidecar.app import StartError
 
 CHECK_INTERVAL_S: Final = 0.25
 """How often it checks whether the parent has ended."""
-MEMORY: Final = "/dev/shm"  # noqa: S108 - its files have no name
-"""Not every Python has `os.memfd_create`."""
 
 
 def main() -> None:
@@ -33,8 +31,12 @@ def main() -> None:
     threading.Thread(target=_end_with, args=(settings["parent"],), daemon=True).start()
     logs.configure("warning", "text", sys.stderr)
     try:
-        _keep_in_memory(settings["sections"]["cluster"]["security"])
-        uvloop.run(_run(settings["sections"], settings["timeout_s"], settings["first_port"]))
+        sections = {**settings["sections"], "cluster": load_cluster(**settings["cluster"])}
+    except (ConfigError, TypeError, ValueError) as error:
+        _report(error=str(error), is_invalid=True)
+        return
+    try:
+        uvloop.run(_run(sections, settings["timeout_s"], settings["first_port"]))
     except ConfigError as error:
         _report(error=str(error), is_invalid=True)
 
@@ -44,23 +46,6 @@ def _end_with(parent: int) -> None:
     while os.getppid() == parent:
         time.sleep(CHECK_INTERVAL_S)
     os._exit(0)
-
-
-def _keep_in_memory(settings: dict[str, Any]) -> None:
-    """Replaces secrets by the names of files in memory, which the sidecar can read as often as it likes."""
-    for key, value in list(settings.items()):
-        if value is None:
-            del settings[key]  # A password of None is missing; as text it would be a wrong one.
-        elif isinstance(value, dict):
-            _keep_in_memory(value)
-        elif key in ("password", "token", "key_password"):
-            try:
-                with tempfile.TemporaryFile(dir=MEMORY) as file:
-                    file.write(str(settings.pop(key)).encode())
-                    file.flush()
-                    settings[f"{key}_file"] = f"/proc/self/fd/{os.dup(file.fileno())}"
-            except OSError as error:
-                raise ConfigError([Fault(name=key, reason=f"needs Linux with {MEMORY}; use {key}_file")]) from error
 
 
 async def _run(sections: dict[str, Any], timeout_s: float, first_port: int | None) -> None:
@@ -75,7 +60,11 @@ async def _run(sections: dict[str, Any], timeout_s: float, first_port: int | Non
 
 def _config(sections: dict[str, Any], free: Addresses) -> SidecarConfig:
     listener = {"bind": str(free.bind), "node_ports": str(free.node_ports)}
-    tree: dict[str, Any] = {**sections, "listeners": [listener], "admin": {"bind": str(free.admin)}}
+    tree: dict[str, Any] = {
+        **sections,
+        "listeners": [sections["listeners"][0] | listener],
+        "admin": {"bind": str(free.admin)},
+    }
     config, violations = validate(SidecarConfig, tree)
     if config is None:
         raise ConfigError([Fault(name=dotted(at), reason=reason) for at, reason in violations])

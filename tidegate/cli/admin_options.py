@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 import click
 
-from tidegate.config.files import read_secret
+from tidegate.config.files import read_token
 from tidegate.sidecar_admin import SidecarAdmin
 
 Command: TypeAlias = Callable[..., None]
@@ -31,6 +31,6 @@ def admin_options(command: Command) -> Command:
 def sidecar_admin(ctx: click.Context, admin: str, token_file: str | None) -> SidecarAdmin:
     """Return the admin listener that the options name; exit if the address is invalid."""
     try:
-        return SidecarAdmin(admin, None if token_file is None else read_secret(token_file))
+        return SidecarAdmin(admin, None if token_file is None else read_token(token_file))
     except ValueError as error:
         raise click.BadParameter(str(error), ctx, param_hint="--admin") from error

@@ -28,7 +28,7 @@ from tidegate.sidecar.survey import ClusterUnreachable
 @click.command()
 @click.option(
     "--controllers",
-    type=BootstrapServers(),
+    type=BootstrapServers(default_port=9093),
     required=True,
     metavar="HOST:PORT[,...]",
     help="Controllers for the initial connection.",

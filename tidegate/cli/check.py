@@ -7,7 +7,7 @@ import click
 from tidegate.cli.backend_packages import require_backend_packages
 from tidegate.config.backend import BackendConfig
 from tidegate.config.load import load_any
-from tidegate.config.sidecar import SidecarConfig
+from tidegate.config.sidecar import Cluster, SidecarConfig
 
 
 @click.command()
@@ -17,8 +17,9 @@ from tidegate.config.sidecar import SidecarConfig
 def check(ctx: click.Context, file: str, files: bool) -> None:
     """Validate a configuration file.
 
-    FILE may be for the sidecar or for the backend; its keys tell. If it is not valid, the exit code is
-    2, and each error is printed on a line of standard error: `FILE:LINE: key.path: reason`.
+    FILE may be for the sidecar or for the backend, or a client's properties; its keys tell. If it is not
+    valid, the exit code is 2, and the first twenty errors are printed on standard error:
+    `FILE:LINE: key.path: reason`.
 
     \b
     Example:
@@ -27,11 +28,11 @@ def check(ctx: click.Context, file: str, files: bool) -> None:
     config = load_any(file)
     if files:
         _open_files(ctx, config)
-    kind = "backend" if isinstance(config, BackendConfig) else "sidecar"
+    kind = {BackendConfig: "backend", SidecarConfig: "sidecar", Cluster: "client"}[type(config)]
     click.echo(f"{file}: valid {kind} configuration")
 
 
-def _open_files(ctx: click.Context, config: SidecarConfig | BackendConfig) -> None:
+def _open_files(ctx: click.Context, config: SidecarConfig | BackendConfig | Cluster) -> None:
     """Open the files like the process that would run with this configuration; raise ConfigError as it would."""
     if isinstance(config, BackendConfig):
         require_backend_packages(ctx)
@@ -41,4 +42,6 @@ def _open_files(ctx: click.Context, config: SidecarConfig | BackendConfig) -> No
     else:
         from tidegate.sidecar.reloading import SecurityFiles
 
+        if isinstance(config, Cluster):
+            config = SidecarConfig.model_construct(cluster=config)
         SecurityFiles(config, former=config)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 import click
+from click.core import ParameterSource
 
-from tidegate.config.values import HostPort
-
-SERVERS_MAX: Final = 100
+from tidegate.config.values import BROKER_PORT, HostPort, parse_servers
 
 Servers: TypeAlias = tuple[HostPort, ...]
 
@@ -18,29 +17,35 @@ class BootstrapServers(click.ParamType[Servers]):
 
     name = "HOST:PORT[,...]"
 
+    def __init__(self, default_port: int = BROKER_PORT) -> None:
+        self._default_port = default_port
+
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Servers:
         """Return the addresses; anything else is a usage error."""
         if isinstance(value, tuple):
             return value
-        parts = str(value).split(",", SERVERS_MAX)
-        if len(parts) > SERVERS_MAX:
-            self.fail(f"must have at most {SERVERS_MAX} entries", param, ctx)
         try:
-            return tuple(HostPort.parse(part.strip()) for part in parts)
+            return parse_servers(str(value), self._default_port)
         except ValueError as error:
-            self.fail(f"{error}, or several of them with commas", param, ctx)
+            self.fail(str(error), param, ctx)
+
+
+def _required_without_file(ctx: click.Context, param: click.Parameter, servers: Servers | None) -> Servers | None:
+    if servers is None and ctx.get_parameter_source("command_config") is not ParameterSource.COMMANDLINE:
+        raise click.MissingParameter(ctx=ctx, param=param)
+    return servers
 
 
 bootstrap_option = click.option(
     "--bootstrap",
     "servers",
     type=BootstrapServers(),
-    required=True,
+    callback=_required_without_file,
     metavar="HOST:PORT[,...]",
-    help="Brokers for the initial connection.",
+    help="Brokers for the initial connection; by default those in --command-config.",
 )
 command_config_option = click.option(
     "--command-config",
     metavar="FILE",
-    help="YAML file with the section cluster.security, for clusters with TLS or SASL.",
+    help="For TLS or SASL: the properties of a Java or librdkafka client, or YAML with cluster.security.",
 )

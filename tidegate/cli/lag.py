@@ -16,7 +16,7 @@ from tidegate.cli.cluster_options import Servers, bootstrap_option, command_conf
 from tidegate.cli.exit_codes import DONE, UNREACHABLE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.cli.pages import create_console, refreshing
-from tidegate.config.load import load_security
+from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.survey import BrokerPosition, ClusterUnreachable, NoHead, Survey, Surveyor, surveying
@@ -31,7 +31,7 @@ _UNREACHABLE: Final[dict[str, Any]] = {"head": None, "reason": "no broker respon
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object, with --watch one a line.")
 @command_config_option
 @click.pass_context
-def lag(ctx: click.Context, servers: Servers, watch: bool, as_json: bool, command_config: str | None) -> None:
+def lag(ctx: click.Context, servers: Servers | None, watch: bool, as_json: bool, command_config: str | None) -> None:
     """Show how far each broker's metadata is behind.
 
     Asks the cluster itself; no sidecar is needed. The lag is the number of committed metadata records
@@ -42,9 +42,9 @@ def lag(ctx: click.Context, servers: Servers, watch: bool, as_json: bool, comman
     Example:
       tidegate lag --bootstrap 127.0.0.1:9092 --watch
     """
-    security = load_security(command_config)
+    cluster = load_cluster(servers, command_config)
     with until_ctrl_c() if watch else contextlib.nullcontext():
-        ctx.exit(asyncio.run(_run(servers, security, watch, as_json)))
+        ctx.exit(asyncio.run(_run(cluster.bootstrap_servers, cluster.security, watch, as_json)))
 
 
 async def _run(servers: Servers, security: ClusterSecurity, watch: bool, as_json: bool) -> int:

@@ -25,6 +25,11 @@ from tidegate.config.sidecar import SidecarConfig
     metavar="BARRIER",
     help="What metadata writes wait for: none, visible or effective.  [default: effective; none at level eventual]",
 )
+@click.option(
+    "--identity",
+    metavar="client|sidecar",
+    help="Who logs in: each client, or the sidecar for all, who then have its permissions.  [default: client]",
+)
 @command_config_option
 @click.argument("command", nargs=-1, metavar="[-- COMMAND...]")
 @click.pass_context
@@ -37,6 +42,7 @@ def run(
     admin: str | None,
     level: str | None,
     write_barrier: str | None,
+    identity: str | None,
     command_config: str | None,
     command: tuple[str, ...],
 ) -> None:
@@ -54,7 +60,7 @@ def run(
     \b
     Example:
       tidegate run --bootstrap 127.0.0.1:9092
-      tidegate run --bootstrap 127.0.0.1:9092 -- ./provision-topics.sh
+      tidegate run --command-config client.properties --identity sidecar -- ./provision-topics.sh
     """
     options = {
         "--bootstrap": bootstrap,
@@ -63,19 +69,21 @@ def run(
         "--admin": admin,
         "--level": level,
         "--write-barrier": write_barrier,
+        "--identity": identity,
         "--command-config": command_config,
     }
     if config_file is not None:
         if given := [option for option, value in options.items() if value is not None]:
             raise click.UsageError(f"{given[0]} cannot be combined with --config: set it in the file")
-    elif bootstrap is None:
-        raise click.UsageError("specify the cluster: --config FILE or --bootstrap HOST:PORT")
+    elif bootstrap is None and command_config is None:
+        raise click.UsageError("specify the cluster: --config FILE, --command-config FILE or --bootstrap HOST:PORT")
     from_options = partial(
         from_arguments,
-        bootstrap=bootstrap or "",
+        bootstrap=bootstrap,
         command_config=command_config,
         level=level,
         write_barrier=write_barrier,
+        identity=identity,
     )
 
     if command:

@@ -57,7 +57,7 @@ def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, 
 @click.pass_context
 def wait(
     ctx: click.Context,
-    servers: Servers,
+    servers: Servers | None,
     topics: tuple[str, ...],
     effective: bool,
     timeout_s: float,
@@ -78,7 +78,11 @@ def wait(
     """
     try:
         caught_up = wait_caught_up(
-            map(str, servers), topics=topics, effective=effective, timeout_s=timeout_s, command_config=command_config
+            map(str, servers) if servers else None,
+            topics=topics,
+            effective=effective,
+            timeout_s=timeout_s,
+            command_config=command_config,
         )
     except (NotCaughtUp, ClusterUnreachable) as error:
         lines = str(error).splitlines()

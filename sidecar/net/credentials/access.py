@@ -1,21 +1,24 @@
 """The TLS context and the SASL credentials of all connections to brokers.
 
 Certificates are read at the start and on a reload; passwords and tokens are read again for every authentication, so
-that a replaced one is used from then on.
+that a replaced one is used from then on. Tokens that the sidecar fetches itself are renewed by `token_renewal`.
 """
 
 import asyncio
 import logging
 import ssl
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from tidegate.config.faults import ConfigError
 from tidegate.config.rules import is_tls
-from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.sidecar import ClusterSecurity, Sasl
 from tidegate.config.tls import TlsContext, client_context
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.credentials.sasl import Credentials, Login
+
+if TYPE_CHECKING:
+    from tidegate.sidecar.net.credentials.token_renewal import TokenRenewal
 
 log = logging.getLogger("tidegate.access")
 
@@ -70,6 +73,17 @@ class LoadedSecurity:
     security: ClusterSecurity
     context: TlsContext | None
     credentials: Credentials | None
+    tokens: "TokenRenewal | None"
+
+
+def _token_renewal(sasl: Sasl) -> "TokenRenewal | None":
+    if not (sasl.token_endpoint or sasl.token_command or sasl.mechanism == "AWS_MSK_IAM"):
+        return None
+    # Imported here: other sidecars do without a client of HTTP.
+    from tidegate.sidecar.net.credentials.token_renewal import TokenRenewal
+    from tidegate.sidecar.net.credentials.token_sources import token_source
+
+    return TokenRenewal(token_source(sasl))
 
 
 class Access:
@@ -91,11 +105,23 @@ class Access:
             config.faults.ConfigError: a file cannot be used.
         """
         context = client_context(security.ssl) if is_tls(security.protocol) else None
-        return LoadedSecurity(security=security, context=context, credentials=Credentials.of(security))
+        tokens = _token_renewal(security.sasl)
+        return LoadedSecurity(
+            security=security, context=context, credentials=Credentials.of(security, tokens), tokens=tokens
+        )
 
     def replace(self, prepared: LoadedSecurity) -> None:
         """Replaces the settings for new connections; open ones are unaffected."""
+        if prepared.security.sasl == self._prepared.security.sasl:
+            prepared.tokens = self._prepared.tokens  # Its issuer may be down just now.
+        else:
+            self.close()
         self._prepared = prepared
+
+    def close(self) -> None:
+        """Ends the renewal of tokens."""
+        if self._prepared.tokens is not None:
+            self._prepared.tokens.close()
 
     def tls(self, host: str) -> ClientTls | None:
         """Returns the TLS settings of a connection to this host; None without TLS."""
@@ -125,7 +151,7 @@ class Access:
         """Returns the credentials currently in their file; the previous ones if it cannot be read."""
         prepared = self._prepared
         try:
-            credentials = Credentials.of(prepared.security)
+            credentials = Credentials.of(prepared.security, prepared.tokens)
         except ConfigError as error:
             if self._rejection != str(error):
                 self._rejection = str(error)

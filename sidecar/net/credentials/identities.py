@@ -46,6 +46,11 @@ RETRY_REFUSED_AFTER_MS: Final = 30_000.0
 """How long rejected credentials are not tried again: some brokers count failures."""
 
 _NEW_HANDSHAKE: Final = 1
+_BOUND_TO_HOST: Final = {
+    "AWS_MSK_IAM": "set sasl.mechanism=OAUTHBEARER with IAMOAuthBearerLoginCallbackHandler in the client",
+    "GSSAPI": "use SCRAM, PLAIN or OAUTHBEARER in the client",
+}
+"""Mechanisms whose login is valid only for the host that the client connects to, and what to do instead."""
 
 
 class IdentityDriver(Protocol):
@@ -173,6 +178,12 @@ class Identities:
             if version < _NEW_HANDSHAKE:
                 # Raw tokens follow, which are forwarded unread.
                 authentication.tracked = False
+            if remedy := _BOUND_TO_HOST.get(body["mechanism"]):
+                text = (
+                    f"a client logs in with {body['mechanism']}, which names the sidecar's host where brokers "
+                    f"expect their own; {remedy}, or let the sidecar log in for it (--identity sidecar)"
+                )
+                self._driver.log_throttle.log(log, logging.WARNING, text)
             return str(body["mechanism"])
         message = bytes(body["auth_bytes"])
         return message if len(message) <= MESSAGE_BYTES_MAX else None

@@ -10,29 +10,46 @@ Clients' own logins are forwarded, and do not use this module.
 
 import asyncio
 import base64
+import hashlib
+import hmac
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, Protocol, Self
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.config.files import read_secret
+from tidegate.config.files import read_secret, read_token
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.sidecar.core.cluster.error_names import error_name
 
+ITERATIONS_MIN: Final = 4096
+"""Kafka's minimum; with fewer, who poses as a broker could guess the password more cheaply."""
 ITERATIONS_MAX: Final = 65_536
 """Four times Kafka's maximum; more would keep a processor busy."""
 
 _HANDSHAKE_VERSION: Final = 1
-_TOKEN: Final = re.compile(r"[A-Za-z0-9\-._~+/]+=*")
+BEARER_TOKEN: Final = re.compile(r"[A-Za-z0-9\-._~+/]+=*")
 """A bearer token (RFC 6750); other characters could terminate the message early."""
-_SERVER_FIRST: Final = re.compile(rb"r=[^,]*,s=(?P<salt>[A-Za-z0-9+/=]+),i=(?P<iterations>\d{1,9})")
+_SERVER_FIRST: Final = re.compile(
+    rb"r=(?P<nonce>[^,]*),s=(?P<salt>(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?)"
+    rb",i=(?P<iterations>\d{1,9})(?:,.*)?"
+)
 _BROKER_TEXT_LENGTH_MAX: Final = 300
 
 Exchange = Callable[[bytes], Awaitable[bytes]]
 """Sends one message of a mechanism and returns the broker's."""
+
+
+class Tokens(Protocol):
+    """Tokens that the sidecar fetches itself."""
+
+    async def token(self) -> str:
+        """Returns one that has not expired; raises `LoginFailed` if there is none."""
+
+    def refused(self) -> None:
+        """Notes that a broker has refused it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,15 +60,19 @@ class Credentials:
         mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.
         username, password: for PLAIN and SCRAM.
         token: for OAUTHBEARER.
+        extensions: `NAME=VALUE`, for OAUTHBEARER and SCRAM.
+        tokens: instead of the token, or of the password of PLAIN.
     """
 
     mechanism: str
     username: str = ""
     password: str = field(default="", repr=False)
     token: str = field(default="", repr=False)
+    extensions: tuple[str, ...] = ()
+    tokens: Tokens | None = None
 
     @classmethod
-    def of(cls, security: ClusterSecurity) -> Self | None:
+    def of(cls, security: ClusterSecurity, tokens: Tokens | None = None) -> Self | None:
         """Returns the configured credentials; None without SASL.
 
         Raises:
@@ -61,12 +82,15 @@ class Credentials:
             return None
         sasl = security.sasl
         assert sasl.mechanism, "validated by the configuration"
-        if sasl.mechanism == "OAUTHBEARER":
-            assert sasl.token_file, "validated by the configuration"
-            return cls(mechanism=sasl.mechanism, token=read_secret(sasl.token_file))
-        assert sasl.username, "validated by the configuration"
-        assert sasl.password_file, "validated by the configuration"
-        return cls(mechanism=sasl.mechanism, username=sasl.username, password=read_secret(sasl.password_file))
+        return cls(
+            # The same port of MSK takes IAM's signature as a bearer token.
+            mechanism="OAUTHBEARER" if sasl.mechanism == "AWS_MSK_IAM" else sasl.mechanism,
+            username=sasl.username or "",
+            password="" if sasl.password_file is None else read_secret(sasl.password_file),
+            token="" if sasl.token_file is None else read_token(sasl.token_file),
+            extensions=sasl.extensions,
+            tokens=tokens,
+        )
 
     def current(self) -> Self:
         """Returns itself, as a constant `Login`."""
@@ -115,6 +139,17 @@ async def login(connection: SaslConnection, credentials: Credentials | Replayabl
     Raises:
         LoginFailed: with the broker's reason; the caller closes the connection.
     """
+    if isinstance(credentials, ReplayableLogin) or credentials.tokens is None:
+        return await _authenticate(connection, credentials)
+    token = await credentials.tokens.token()
+    try:
+        return await _authenticate(connection, replace(credentials, token=token, password=token))
+    except LoginFailed:
+        credentials.tokens.refused()
+        raise
+
+
+async def _authenticate(connection: SaslConnection, credentials: Credentials | ReplayableLogin) -> int:
     mechanism = credentials.mechanism
     await _handshake(connection, mechanism)
     version = connection.version(ApiKey.SASL_AUTHENTICATE) or 0
@@ -155,8 +190,7 @@ async def known_credential(connection: SaslConnection, mechanism: str, username:
         LoginFailed: the broker does not offer this mechanism; the caller closes the connection in any case.
     """
     await _handshake(connection, mechanism)
-    name = username.replace("=", "=3D").replace(",", "=2C")
-    message = f"n,,n={name},r={secrets.token_hex(16)}".encode()
+    message = b"n,," + _client_first_bare(username, secrets.token_hex(16))
     version = connection.version(ApiKey.SASL_AUTHENTICATE) or 0
     response = await connection.call(ApiKey.SASL_AUTHENTICATE, version, {"auth_bytes": message})
     found = _SERVER_FIRST.fullmatch(bytes(response["auth_bytes"]))
@@ -188,11 +222,10 @@ async def _plain(credentials: Credentials, exchange: Exchange) -> None:
 
 
 async def _oauthbearer(credentials: Credentials, exchange: Exchange) -> None:
-    if not _TOKEN.fullmatch(credentials.token):
+    if not BEARER_TOKEN.fullmatch(credentials.token):
         raise LoginFailed("SASL OAUTHBEARER: the token file holds no bearer token: letters, digits and -._~+/ only")
-    await _send_only_message(
-        f"n,,\x01auth=Bearer {credentials.token}\x01\x01".encode(), credentials.mechanism, exchange
-    )
+    pairs = "\x01".join((f"auth=Bearer {credentials.token}", *credentials.extensions))
+    await _send_only_message(f"n,,\x01{pairs}\x01\x01".encode(), credentials.mechanism, exchange)
 
 
 async def _send_only_message(message: bytes, mechanism: str, exchange: Exchange) -> None:
@@ -203,25 +236,34 @@ async def _send_only_message(message: bytes, mechanism: str, exchange: Exchange)
 
 
 async def _scram(credentials: Credentials, exchange: Exchange) -> None:
-    # Imported here because it loads an X.509 parser of 8 MB.
-    from scramp import ScramClient, ScramException
+    """Kafka's SCRAM, which libraries do not speak: any salt, extensions, and passwords without SASLprep."""
+    mechanism, nonce = credentials.mechanism, secrets.token_hex(16)
+    digest = mechanism.replace("SCRAM-SHA-", "sha")
+    unverified = LoginFailed(f"SASL {mechanism}: the broker's response does not verify")
+    client_first = _client_first_bare(credentials.username, nonce, *credentials.extensions)
+    server_first = await exchange(b"n,," + client_first)
+    found = _SERVER_FIRST.fullmatch(server_first)
+    if found is None or not found["nonce"].startswith(nonce.encode()) or int(found["iterations"]) < ITERATIONS_MIN:
+        raise unverified
+    salt, iterations = base64.b64decode(found["salt"]), int(found["iterations"])
+    if iterations > ITERATIONS_MAX:
+        raise LoginFailed(f"SASL {mechanism}: the broker requires more than {ITERATIONS_MAX} iterations")
+    # Takes milliseconds, or tens of them with many iterations.
+    salted = await asyncio.to_thread(hashlib.pbkdf2_hmac, digest, credentials.password.encode(), salt, iterations)
+    client_final = b"c=biws,r=" + found["nonce"]
+    messages = b",".join((client_first, server_first, client_final))
+    client_key, server_key = (hmac.digest(salted, name, digest) for name in (b"Client Key", b"Server Key"))
+    signature = hmac.digest(hashlib.new(digest, client_key).digest(), messages, digest)
+    proof = bytes(one ^ other for one, other in zip(client_key, signature, strict=True))
+    server_final = await exchange(client_final + b",p=" + base64.b64encode(proof))
+    expected = b"v=" + base64.b64encode(hmac.digest(server_key, messages, digest))
+    if not hmac.compare_digest(server_final.partition(b",")[0], expected):
+        raise unverified
 
-    mechanism = credentials.mechanism
-    try:
-        client = ScramClient([mechanism], credentials.username, credentials.password)
-        client_first: str = client.get_client_first()
-    except ScramException as error:
-        reason = "the user name or the password has characters that SCRAM does not allow"
-        raise LoginFailed(f"SASL {mechanism}: {reason}") from error
-    try:
-        client.set_server_first((await exchange(client_first.encode())).decode())
-        if int(client.iterations) > ITERATIONS_MAX:
-            raise LoginFailed(f"SASL {mechanism}: the broker requires more than {ITERATIONS_MAX} iterations")
-        # Takes milliseconds, or tens of them with many iterations.
-        client_final: str = await asyncio.get_running_loop().run_in_executor(None, client.get_client_final)
-        client.set_server_final((await exchange(client_final.encode())).decode())
-    except (ScramException, UnicodeDecodeError) as error:
-        raise LoginFailed(f"SASL {mechanism}: the broker's response does not verify") from error
+
+def _client_first_bare(username: str, nonce: str, *extensions: str) -> bytes:
+    name = username.replace("=", "=3D").replace(",", "=2C")
+    return ",".join((f"n={name}", f"r={nonce}", *extensions)).encode()
 
 
 def _printable(text: str) -> str:

@@ -152,7 +152,7 @@ async def test_unreachable_controllers_exit_3() -> None:
     ("arguments", "reason"),
     [
         ((), "Missing option '--controllers'"),
-        (("--controllers", "kafka"), "must be HOST:PORT, or several of them with commas"),
+        (("--controllers", "9093"), "must be HOST:PORT"),
         (("--controllers", "a:1", "--since", "-1"), "-1 is not in the range x>=0"),
         (("--controllers", "a:1", "--command-config", "/nowhere.yaml"), "/nowhere.yaml: cannot be read"),
     ],

@@ -37,7 +37,7 @@ def test_valid_file() -> None:
 
 def test_errors_are_printed_one_per_line(tmp_path: Path) -> None:
     path = tmp_path / "bad.yaml"
-    path.write_text("cluster:\n  bootstrap_servers: [kafka]\nadmim: {}\n")
+    path.write_text("cluster:\n  bootstrap_servers: [9092]\nadmim: {}\n")
     result = run("check", str(path))
     assert (result.exit_code, result.stdout) == (2, "")
     assert result.stderr.splitlines() == [

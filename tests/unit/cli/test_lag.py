@@ -165,8 +165,8 @@ async def test_missing_password_file_exits_2(tmp_path: Path) -> None:
     ("arguments", "reason"),
     [
         ((), "Missing option '--bootstrap'"),
-        (("--bootstrap", "kafka"), "must be HOST:PORT, or several of them with commas"),
-        (("--bootstrap", "a:1,,b:2"), "must be HOST:PORT"),
+        (("--bootstrap", "9092"), "must be HOST:PORT"),
+        (("--bootstrap", ","), "must have at least one entry"),
         (("--bootstrap", "a:1," * 101 + "b:2"), "must have at most 100 entries"),
     ],
 )

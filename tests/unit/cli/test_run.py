@@ -26,8 +26,11 @@ def run(*arguments: str) -> Result:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ((), "specify the cluster: --config FILE or --bootstrap HOST:PORT"),
-        (("--listen", "127.0.0.1:1"), "specify the cluster: --config FILE or --bootstrap HOST:PORT"),
+        ((), "specify the cluster: --config FILE, --command-config FILE or --bootstrap HOST:PORT"),
+        (
+            ("--listen", "127.0.0.1:1"),
+            "specify the cluster: --config FILE, --command-config FILE or --bootstrap HOST:PORT",
+        ),
         (("--config", "x", "--bootstrap", "b:1"), "--bootstrap cannot be combined with --config: set it in the file"),
         (("--config", "x", "--admin", "b:1"), "--admin cannot be combined with --config: set it in the file"),
     ],
@@ -39,7 +42,7 @@ def test_config_file_excludes_options(arguments: tuple[str, ...], message: str) 
 
 
 def test_errors_of_options_name_the_option() -> None:
-    result = run("--bootstrap", "kafka", "--node-ports", "9", "--level", "all", "--write-barrier", "all")
+    result = run("--bootstrap", "9092", "--node-ports", "9", "--level", "all", "--write-barrier", "all")
     assert (result.exit_code, result.stdout) == (2, "")
     assert result.stderr.splitlines() == [
         "--bootstrap: must be HOST:PORT",
@@ -51,7 +54,7 @@ def test_errors_of_options_name_the_option() -> None:
 
 def test_errors_of_a_file_have_line_numbers(tmp_path: Path) -> None:
     path = tmp_path / "sidecar.yaml"
-    path.write_text("cluster:\n  bootstrap_servers: [kafka]\n")
+    path.write_text("cluster:\n  bootstrap_servers: [9092]\n")
     result = run("--config", str(path))
     assert (result.exit_code, result.stderr) == (2, f"{path}:2: cluster.bootstrap_servers[0]: must be HOST:PORT\n")
 

@@ -114,7 +114,12 @@ def test_sidecar_imports_no_web_framework() -> None:
         "rpds",
         "tidegate.backend",
         "tidegate.config.backend",
-        "scramp",
+        "cryptography",
+        "javaproperties",
+        "botocore",
+        "http.client",
+        "tidegate.config.key_stores",
+        "tidegate.sidecar.net.credentials.token_renewal",
         "construct",
         "rich",
     }

@@ -11,6 +11,7 @@ from typing import Annotated, Final, get_args, get_origin
 from pydantic import BaseModel
 
 from tidegate.config.backend import BackendConfig
+from tidegate.config.files import Source
 from tidegate.config.keys import Key, keys_of
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort, PortRange
@@ -23,6 +24,7 @@ _KINDS: Final = {
     HostPort: "`HOST:PORT`",
     PortRange: "`FIRST-LAST`",
     Path: "file name",
+    Source: "file name",
     str: "text",
     int: "numbers",
 }

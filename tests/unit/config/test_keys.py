@@ -23,6 +23,7 @@ EXAMPLE: Final = Path(__file__).parents[3] / "config" / "examples" / "sidecar.ya
 
 _SSL: Final[dict[str, Plain]] = {
     "ca_file": None,
+    "ca_password_file": None,
     "crl_file": None,
     "cert_file": None,
     "key_file": None,
@@ -33,6 +34,7 @@ _SSL: Final[dict[str, Plain]] = {
 }
 INTERFACE: Final[dict[str, Plain]] = {
     "cluster.bootstrap_servers": ["127.0.0.1:9092"],
+    "cluster.command_config": None,
     "cluster.allowed_hosts": [],
     "cluster.security.protocol": "PLAINTEXT",
     **{f"cluster.security.ssl.{key}": value for key, value in _SSL.items()},
@@ -40,6 +42,18 @@ INTERFACE: Final[dict[str, Plain]] = {
     "cluster.security.sasl.username": None,
     "cluster.security.sasl.password_file": None,
     "cluster.security.sasl.token_file": None,
+    "cluster.security.sasl.token_command": [],
+    "cluster.security.sasl.token_endpoint": None,
+    "cluster.security.sasl.token_endpoint_ca_file": None,
+    "cluster.security.sasl.token_endpoint_ca_password_file": None,
+    "cluster.security.sasl.client_id": None,
+    "cluster.security.sasl.client_secret_file": None,
+    "cluster.security.sasl.scope": None,
+    "cluster.security.sasl.extensions": [],
+    "cluster.security.sasl.aws_region": None,
+    "cluster.security.sasl.aws_profile": None,
+    "cluster.security.sasl.aws_role_arn": None,
+    "cluster.security.sasl.aws_role_session_name": None,
     "cluster.probe.idle_interval_ms": 1000,
     "cluster.probe.min_interval_ms": 2,
     "cluster.probe.timeout_ms": 1000,
@@ -102,7 +116,7 @@ def test_schema_accepts_the_same_values_as_the_models() -> None:
     def accepted(name: str) -> Any:
         return [part for part in found[name].get("anyOf", [found[name]]) if part != variable]
 
-    sasl = {"enum": ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]}
+    sasl = {"enum": ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM"]}
     assert accepted("cluster.security.protocol")[0] == {"enum": ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]}
     assert accepted("cluster.security.sasl.mechanism")[0] == sasl
     assert accepted("consistency.on_timeout") == [{"enum": ["error", "freshest", "stale", "close"]}]
@@ -111,7 +125,7 @@ def test_schema_accepts_the_same_values_as_the_models() -> None:
     assert (found["limits.sessions"]["minimum"], found["limits.sessions"]["maximum"]) == (1, 10_000_000)
     schema = sidecar_schema()
     assert schema["required"] == ["cluster"]
-    assert schema["properties"]["cluster"]["required"] == ["bootstrap_servers"]
+    assert schema["properties"]["cluster"]["else"]["required"] == ["bootstrap_servers"]
 
 
 ODD: Final[tuple[Plain, ...]] = (

@@ -157,7 +157,7 @@ def test_each_error_is_reported_once(text: str, fault: str) -> None:
         ),
         (
             "{protocol: SASL_SSL, sasl: {mechanism: OAUTHBEARER}}",
-            ["sasl.token_file: required with mechanism OAUTHBEARER"],
+            ["sasl.token_file: required with mechanism OAUTHBEARER, or token_endpoint or token_command"],
         ),
         (
             "{protocol: SSL, sasl: {username: u}}",
@@ -304,9 +304,9 @@ def test_errors_contain_no_values() -> None:
     secret = "hunter2"
     text = """
 cluster:
-  bootstrap_servers: ["${S}", "http://${S}"]
+  bootstrap_servers: ["h:${S}", "http://${S}"]
   security: {protocol: "${S}", sasl: {mechanism: "${S}"}}
-listeners: [{bind: "${S}", node_ports: "${S}", advertised_host: "${S} ", identity: "${S}"}]
+listeners: [{bind: "${S}", node_ports: "${S}", advertised_host: "${S} x", identity: "${S}"}]
 consistency: {wait_timeout_ms: "${S}", expose_state: "${S}", level: "${S}"}
 limits: "${S}"
 logging: {level: "redis://u:${S}@h"}
@@ -372,7 +372,8 @@ def test_arguments_are_equivalent_to_a_file(tmp_path: Path) -> None:
         admin="127.0.0.1:9465",
         command_config=path,
     )
-    assert made == parse(
+    assert made.cluster.command_config == path
+    assert made.model_copy(update={"cluster": made.cluster.model_copy(update={"command_config": None})}) == parse(
         f"""
 cluster: {{bootstrap_servers: ["kafka-1:9092", "kafka-2:9092"], security: {SECTION}}}
 listeners: [{{bind: "[::1]:29092", node_ports: 29101-29199}}]
@@ -408,7 +409,7 @@ def test_errors_of_arguments_name_the_option(tmp_path: Path) -> None:
     path = tmp_path / "command.yaml"
     path.write_text("protocol: TLS\n")
     with pytest.raises(ConfigError) as caught:
-        from_arguments(bootstrap="kafka,:1", listen="x", node_ports="5", admin="0", command_config=path)
+        from_arguments(bootstrap="9092,:1", listen="x", node_ports="5", admin="0", command_config=path)
     assert [str(fault) for fault in caught.value.faults] == [
         "--bootstrap: must be HOST:PORT",
         "--bootstrap: must be HOST:PORT",

@@ -125,7 +125,9 @@ def test_number_as_text(value: object, number: int) -> None:
     assert Whole(1, 9).check(value) == number
 
 
-@pytest.mark.parametrize("value", [True, False, None, 1.0, "1.0", "1e0", "1_0", "", " 1", "x", "\u0667", "1" * 40, [1]])
+@pytest.mark.parametrize(
+    "value", [True, False, None, 1.0, "1.0", "1e0", "1_0", "", "1 0", "x", "\u0667", "1" * 40, [1]]
+)
 def test_invalid_number(value: object) -> None:
     with pytest.raises(ValueError, match="must be a whole number"):
         Whole(0, 10**50).check(value)
@@ -137,12 +139,14 @@ def test_number_out_of_range(value: object) -> None:
         Whole(1, 9).check(value)
 
 
-@pytest.mark.parametrize(("value", "flag"), [(True, True), (False, False), ("true", True), ("false", False)])
+@pytest.mark.parametrize(
+    ("value", "flag"), [(True, True), (False, False), ("true", True), ("True\r", True), ("false", False)]
+)
 def test_boolean_as_text(value: object, flag: bool) -> None:
     assert TypeAdapter[bool](Flag).validate_python(value) is flag
 
 
-@pytest.mark.parametrize("value", ["yes", "on", "True", "", 1, 0, None])
+@pytest.mark.parametrize("value", ["yes", "on", "", 1, 0, None])
 def test_invalid_boolean(value: object) -> None:
     with pytest.raises(ValidationError, match="must be true or false"):
         TypeAdapter[bool](Flag).validate_python(value)

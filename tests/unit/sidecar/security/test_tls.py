@@ -319,7 +319,10 @@ async def test_a_start_with_a_bad_file_is_refused(own: Identity) -> None:
     with pytest.raises(ConfigError) as caught:
         async with serving("127.0.0.1:9", listener=listener):
             pass
-    assert str(caught.value) == f"{own.key_file}: holds no private key in PEM (a block with PRIVATE KEY)"
+    assert (
+        str(caught.value)
+        == f"{own.key_file}: holds no private key in PEM (a block with PRIVATE KEY), DER, PKCS12 or JKS"
+    )
 
 
 async def test_nothing_unexpected_is_logged(

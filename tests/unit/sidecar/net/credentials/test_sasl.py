@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from scramp import ScramClient, ScramException, ScramMechanism
+from scramp import ScramException, ScramMechanism
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -121,15 +121,16 @@ async def test_plain_sends_user_and_password(offered: int | None, spoken: int) -
 
 
 async def test_a_scram_login_leaves_the_event_loop_to_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    others, derive = threading.Event(), ScramClient.get_client_final
+    others, derive = threading.Event(), hashlib.pbkdf2_hmac
+    broker = ScriptedBroker(scram_server("SCRAM-SHA-256", PASSWORD))
 
-    def derive_later(client: ScramClient) -> str:
+    def derive_later(*arguments: Any) -> bytes:
         assert others.wait(10), "nobody else could run"
-        return str(derive(client))
+        return derive(*arguments)
 
-    monkeypatch.setattr(ScramClient, "get_client_final", derive_later)
+    monkeypatch.setattr(hashlib, "pbkdf2_hmac", derive_later)
     asyncio.get_running_loop().call_later(0.001, others.set)
-    await login(ScriptedBroker(scram_server("SCRAM-SHA-256", PASSWORD)), credentials("SCRAM-SHA-256"))
+    await login(broker, credentials("SCRAM-SHA-256"))
 
 
 async def test_plain_with_a_wrong_password() -> None:
@@ -219,11 +220,12 @@ async def test_scram_bounds_the_iterations_a_broker_can_demand(iterations: int, 
         assert len(broker.asked) == 2
 
 
-async def test_scram_refuses_characters_that_it_cannot_carry() -> None:
-    broker = ScriptedBroker(lambda message: b"")
-    reason = await failure(broker, credentials("SCRAM-SHA-256", password="bell \x07 rings"))
-    assert "characters that SCRAM does not allow" in reason
-    assert len(broker.asked) == 1
+@pytest.mark.parametrize(("honest", "forged"), [(b"r=", b"r=x"), (b"i=4096", b"i=4095")])
+async def test_scram_sends_no_proof_for_another_nonce_or_few_iterations(honest: bytes, forged: bytes) -> None:
+    server = scram_server("SCRAM-SHA-256", PASSWORD)
+    broker = ScriptedBroker(lambda message: server(message).replace(honest, forged))
+    assert "does not verify" in await failure(broker, credentials("SCRAM-SHA-256"))
+    assert len(broker.asked) == 2
 
 
 @pytest.mark.parametrize(

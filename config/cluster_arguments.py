@@ -1,0 +1,86 @@
+"""The section `cluster` from what commands and the library are given: servers, a file, or `security=`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from tidegate.config.faults import ConfigError, Fault, dotted
+from tidegate.config.files import Inline, file_error
+from tidegate.config.sidecar import Cluster
+from tidegate.config.validation import SECRETS, validate
+from tidegate.config.values import HostPort, parse_servers
+
+
+def load_cluster(
+    bootstrap: str | Iterable[str | HostPort] | None,
+    command_config: str | Path | None = None,
+    security: Mapping[str, Any] | None = None,
+) -> Cluster:
+    """Return servers, allowed hosts and login.
+
+    Args:
+        bootstrap: comes before the servers in the other two.
+        command_config: a file as `load.read_command_config` reads it.
+        security: instead, a client's properties, or the section `cluster.security` with secrets in the place of files.
+
+    Raises:
+        ValueError: `bootstrap` is invalid or missing, or both others are given.
+        ConfigError: the file or `security` is invalid.
+    """
+    if command_config is None:
+        keys = _keys_of(security or {})
+    elif security:
+        raise ValueError("pass either command_config or security")
+    else:
+        # Imported here, like the properties below: the sidecar of a factory starts sooner without them.
+        from tidegate.config.load import read_command_config
+
+        keys = read_command_config(command_config)
+    if bootstrap is not None:
+        try:
+            keys["bootstrap_servers"] = parse_servers(bootstrap)
+        except ValueError as error:
+            raise ValueError(f"bootstrap_servers: {error}") from None
+    elif "bootstrap_servers" not in keys:
+        if command_config is None:
+            raise ValueError("pass bootstrap, the brokers, or properties with bootstrap.servers")
+        raise file_error(command_config, "has no bootstrap.servers; add them, or name the brokers (--bootstrap)")
+    cluster, violations = validate(Cluster, keys)
+    if cluster is None:
+        raise ConfigError(Fault(name=dotted(("cluster", *at)), reason=reason) for at, reason in violations)
+    return cluster
+
+
+def _keys_of(security: Mapping[str, Any]) -> dict[str, Any]:
+    if not any("." in key for key in security) or not {"protocol", "ssl", "sasl"}.isdisjoint(security):
+        return {"security": _with_inline_secrets(security)}
+    from tidegate.config.client_settings import cluster_keys
+    from tidegate.config.properties import Property
+
+    texts = {key: _text(value) for key, value in security.items() if value is not None}
+    return cluster_keys({key: Property(source="security", line=None, key=key, value=texts[key]) for key in texts})
+
+
+def _with_inline_secrets(section: Mapping[str, Any]) -> dict[str, Any]:
+    keys: dict[str, Any] = {}
+    for key, value in section.items():
+        if isinstance(value, Mapping):
+            keys[key] = _with_inline_secrets(value)
+        elif value is None:
+            continue  # A password of None is missing; as text it would be a wrong one.
+        elif key not in SECRETS:
+            keys[key] = value
+        elif isinstance(value, str | bytes | int):
+            keys[f"{key}_file"] = Inline(key, _text(value))
+        else:
+            raise TypeError(f"{key} must be text, not {type(value).__name__}")
+    return keys
+
+
+def _text(value: object) -> str:
+    if isinstance(value, list | tuple):
+        return ",".join(map(_text, value))
+    return os.fsdecode(value) if isinstance(value, bytes | os.PathLike) else str(value)

@@ -1,0 +1,99 @@
+"""Reads Java's key store format JKS (OpenJDK's JavaKeyStore and KeyProtector); results are DER.
+
+    magic, version, count, entries, SHA-1 of the password and all before
+    entry   1, alias, time, encrypted key, count, certificates    or    2, alias, time, certificate
+
+A wrong password is a `PermissionError`, any other fault a `ValueError` with a message for users.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import re
+from collections.abc import Iterator
+from typing import Final
+
+MAGICS: Final = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
+"""JKS and JCEKS, which differ only in how they store keys."""
+
+_PRIVATE_KEY: Final = 1
+_TRUSTED: Final = 2
+_DIGEST_BYTES: Final = 20
+_PROTECTED_KEY: Final = re.compile(
+    re.escape(bytes.fromhex("060a2b060104012a02110101")) + rb"(?:\x05\x00)?\x04(?:\x81.|\x82..|[\0-\x7f])(.*)",
+    re.DOTALL,
+)
+"""The OID of KeyProtector, and the octet string after it."""
+_CONVERT: Final = (
+    "keytool -importkeystore -srckeystore FILE -srcalias ALIAS -destkeystore client.p12 -deststoretype PKCS12"
+)
+
+
+def trusted(store: bytes, password: str | None) -> list[bytes]:
+    """Return the certificates that Java trusts; as there, only a password lets it check that the store is intact."""
+    if password is not None:
+        signed = password.encode("utf-16-be") + b"Mighty Aphrodite" + store[:-_DIGEST_BYTES]
+        if _sha1(signed) != store[-_DIGEST_BYTES:]:
+            raise PermissionError
+    return [chain[0] for _, chain in _entries(store) if chain]
+
+
+def identity(store: bytes, password: str | None) -> tuple[list[bytes], list[bytes]]:
+    """Return the private key, if there is one, and its chain; the password is that of the key."""
+    match [(key, chain) for key, chain in _entries(store) if key]:
+        case []:
+            return [], []
+        case [(key, chain)]:
+            return [_decrypted(key, (password or "").encode("utf-16-be"))], chain
+        case _:
+            raise ValueError(f"has several private keys; choose one: {_CONVERT}")
+
+
+def _entries(store: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
+    stream = io.BytesIO(store)
+
+    def take(size: int) -> bytes:
+        if size > len(store) - stream.tell():
+            raise ValueError("is a JKS store that is cut off or damaged")
+        return stream.read(size)
+
+    def number(size: int) -> int:
+        return int.from_bytes(take(size))
+
+    def certificate() -> bytes:
+        if version > 1:
+            take(number(2))  # "X.509"
+        return take(number(4))
+
+    _magic, version, count = number(4), number(4), number(4)
+    for _ in range(count):
+        tag, _alias, _time = number(4), take(number(2)), number(8)
+        if tag == _TRUSTED:
+            yield b"", [certificate()]
+        elif tag == _PRIVATE_KEY:
+            yield take(number(4)), [certificate() for _ in range(number(4))]
+        else:
+            raise ValueError(f"has an entry that is neither a certificate nor a private key; convert it: {_CONVERT}")
+
+
+def _decrypted(key: bytes, password: bytes) -> bytes:
+    if (found := _PROTECTED_KEY.search(key)) is None:
+        raise ValueError(f"has a private key in the format JCEKS; convert it: {_CONVERT}")
+    block, encrypted, check = (
+        found[1][:_DIGEST_BYTES],
+        found[1][_DIGEST_BYTES:-_DIGEST_BYTES],
+        found[1][-_DIGEST_BYTES:],
+    )
+    pad = bytearray()
+    while len(pad) < len(encrypted):
+        block = _sha1(password + block)
+        pad += block
+    plain = bytes(one ^ other for one, other in zip(encrypted, pad, strict=False))
+    if _sha1(password + plain) != check:
+        raise PermissionError
+    return plain
+
+
+def _sha1(data: bytes) -> bytes:
+    return hashlib.sha1(data).digest()  # noqa: S324 - the format prescribes it

@@ -1,0 +1,99 @@
+"""Reads certificates, keys and revocation lists from PEM, DER, PKCS12 and JKS, as the PEM that OpenSSL takes.
+
+The first bytes tell the format, as in Java, where a store of the type JKS may be PKCS12.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+import warnings
+from pathlib import Path
+from typing import Final, Literal, TypeAlias
+
+from tidegate.config import jks
+from tidegate.config.files import Source, decode, file_error, read_bytes, read_secret
+
+Label: TypeAlias = Literal["CERTIFICATE", "PRIVATE KEY", "X509 CRL"]
+
+_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----((?:[^-]++|-(?!----))*+)(-----END \1-----)?")
+_COMMENT: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+_HEADER: Final = re.compile(r"(?:Proc-Type|DEK-Info): \S+")
+_SEQUENCE: Final = rb"\x30(?:\x80|\x81.|\x82..|\x83...)"
+_DER: Final = re.compile(_SEQUENCE + rb"([\x02\x30])", re.DOTALL)
+"""A key begins with its version, an integer; a certificate or a revocation list with a sequence."""
+_PKCS12: Final = re.compile(_SEQUENCE + rb"\x02\x01\x03", re.DOTALL)
+
+
+def read_pem(source: Source, label: Label, password_file: Source | None = None, *, own: bool = False) -> str:
+    """Return all blocks with this label; empty if there is none. A key that is encrypted in PEM stays so.
+
+    Args:
+        source: a file, or a directory that `openssl rehash` has prepared.
+        own: the key with its chain is wanted, and not the authorities that the same store may have.
+
+    Raises:
+        ConfigError: the file cannot be read or opened.
+    """
+    if isinstance(source, Path) and not own and (files := sorted(source.glob("????????.[0-9]"))):
+        return "".join(read_pem(file, label) for file in files if file.is_file())
+    content = read_bytes(source)
+    password = None if password_file is None else read_secret(password_file)
+    try:
+        if content.startswith(jks.MAGICS):
+            keys, certificates = jks.identity(content, password) if own else ([], jks.trusted(content, password))
+        elif _PKCS12.match(content):
+            keys, certificates = _pkcs12(content, password)
+        elif der := _DER.match(content):
+            return _encoded(label, content) if (der[1] == b"\x02") == (label == "PRIVATE KEY") else ""
+        else:
+            return _blocks(decode(content, "latin-1"), label)
+    except PermissionError:
+        reason = f"cannot be opened with the password in {password_file}, or is damaged"
+        if password_file is None:
+            names = "ssl.keystore.password, or key" if own else "ssl.truststore.password, or ca"
+            reason = f"needs its password: {names}_password_file in YAML"
+    except ValueError as error:
+        reason = str(error)
+    else:
+        return "".join(
+            _encoded(label, each) for each in {"PRIVATE KEY": keys, "CERTIFICATE": certificates}.get(label, ())
+        )
+    # Raised outside the handlers, so that no traceback has the frames that decrypt.
+    raise file_error(source, reason)
+
+
+def _blocks(text: str, label: Label) -> str:
+    """Text around the blocks is ignored. Within them, properties have blanks for line ends, and variables `\\n`."""
+    blocks = []
+    for name, body, end in _BLOCK.findall(_COMMENT.sub("", text.replace("\r", "\n")).replace("\\n", "\n")):
+        if name == label or (label == "PRIVATE KEY" and name.endswith(label)):
+            data = "".join(_HEADER.sub("", body).split())
+            headers = _HEADER.findall(body)
+            blocks.append(_block(name, data, [*headers, ""] if headers else []))
+            if not end or not blocks[-1].isascii():
+                raise ValueError(f"has a block {name} that is cut off or damaged")
+    return "".join(blocks)
+
+
+def _encoded(label: Label, der: bytes) -> str:
+    return _block(label, base64.b64encode(der).decode(), [])
+
+
+def _block(name: str, data: str, headers: list[str]) -> str:
+    return "\n".join((f"-----BEGIN {name}-----", *headers, *re.findall(".{1,64}", data), f"-----END {name}-----\n"))
+
+
+def _pkcs12(content: bytes, password: str | None) -> tuple[list[bytes], list[bytes]]:
+    # Imported here: it takes 15 MB, and only this format needs it.
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
+
+    try:
+        # It warns of BER, and of old authorities' serial numbers; OpenSSL and Java accept both.
+        with warnings.catch_warnings(action="ignore"):
+            key, first, others = pkcs12.load_key_and_certificates(content, password.encode() if password else None)
+    except (ValueError, UnsupportedAlgorithm):
+        raise PermissionError from None
+    keys = [] if key is None else [key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())]
+    return keys, [each.public_bytes(Encoding.DER) for each in (first, *others) if each is not None]

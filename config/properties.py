@@ -1,0 +1,131 @@
+"""Reads a file of client properties as its own client would, and keeps the line of each.
+
+Java's have escapes, continuation lines and config providers, and are ISO 8859-1. librdkafka's, as `kcat -F` reads them,
+are UTF-8 lines in which a backslash is a backslash. The names in a file tell which it is. What the properties mean is
+in `client_settings`.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+import javaproperties
+
+from tidegate.config.faults import ConfigError, Fault, printable
+from tidegate.config.files import Inline, decode, read_bytes, read_text
+
+_LINE_END: Final = re.compile(r"\r\n?|\n")
+_BLANKS: Final = " \t\f\r\n"
+_OF_YAML: Final = re.compile(r"""[{\s]*["']?(cluster|cluster_id|security|protocol|ssl|sasl)["']?\s*:""")
+_PROPERTY: Final = re.compile(r"\s*(export )?[\w.-]+\s*=|\w+\.[\w.]+[\s:]")
+_OF_JAVA: Final = re.compile(r"\s*(sasl\.jaas\.config|ssl\.truststore\.|config\.providers)")
+_OF_LIBRDKAFKA: Final = re.compile(
+    r"\s*(sasl\.(username|password|mechanisms|oauthbearer\.method)|ssl\.(ca|certificate|key)\.(location|pem))\s*="
+)
+_VARIABLE: Final = re.compile(r"\$\{([^{}:]*):(?:([^{}:]*):)?([^{}]*)\}")
+"""`${provider:[path:]key}` (KIP-297)."""
+_CONTINUATIONS_MAX: Final = 5000
+"""javaproperties takes quadratic time for them; the system's authorities, inline, have fewer."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Property:
+    """One setting and where it stands; the value may be a secret."""
+
+    source: str
+    line: int | None
+    key: str
+    value: str = field(repr=False)
+
+    def fault(self, reason: str) -> Fault:
+        """Return a fault of this property."""
+        return Fault(name=self.source, line=self.line, path=printable(self.key), reason=reason)
+
+    def inline(self) -> Inline:
+        """Return the value in the place of a file."""
+        return Inline(str(self.fault("")), self.value)
+
+
+def are_properties(content: bytes) -> bool:
+    """Whether a file has client properties, and not YAML."""
+    lines = _LINE_END.split(decode(content, "latin-1"))
+    return any(map(_PROPERTY.match, lines)) and not any(map(_OF_YAML.match, lines))
+
+
+def read_properties(content: bytes, name: str) -> dict[str, Property]:
+    """Return the properties of a file by key; of two with the same key, the later one.
+
+    Raises:
+        ConfigError: the syntax is invalid.
+    """
+    lines = _LINE_END.split(decode(content, "utf-8"))
+    if any(map(_OF_LIBRDKAFKA.match, lines)) and not any(map(_OF_JAVA.match, lines)):
+        return {each.key: each for each in _of_librdkafka(lines, name)}
+    return {each.key: each for each in _of_java(content, name)}
+
+
+def provided(setting: Property, properties: Mapping[str, Property]) -> Property:
+    """Return a property with the variables of `config.providers` replaced; as in Kafka, others are text.
+
+    Raises:
+        ConfigError: the provider is not one of Kafka's own, or does not have the value.
+    """
+    declared = properties.get("config.providers")
+    names = [] if declared is None else [name.strip() for name in declared.value.split(",")]
+
+    def replacement(variable: re.Match[str]) -> str:
+        name, path, key = variable.groups("")
+        provider = properties.get(f"config.providers.{name}.class")
+        if name not in names or provider is None:
+            return variable[0]
+        for other in properties.values():
+            if other.key.startswith(f"config.providers.{name}.param."):
+                raise ConfigError([other.fault("is not supported; leave it out")])
+        if (value := _look_up(provider, path, key)) is None:
+            raise ConfigError([setting.fault(f"the config provider has no value for {printable(variable[0])}")])
+        return value
+
+    return replace(setting, value=_VARIABLE.sub(replacement, setting.value).strip(_BLANKS))
+
+
+def _look_up(provider: Property, path: str, key: str) -> str | None:
+    match provider.value.rpartition(".")[2]:
+        case "EnvVarConfigProvider":
+            return os.environ.get(key)
+        case "FileConfigProvider":
+            return {each.key: each.value for each in _of_java(read_bytes(path), path, "utf-8")}.get(key)
+        case "DirectoryConfigProvider":
+            return read_text(Path(path, key))
+        case _:
+            reason = "must be Kafka's EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
+            raise ConfigError([provider.fault(reason)])
+
+
+def _of_librdkafka(lines: list[str], name: str) -> Iterator[Property]:
+    for number, line in enumerate(lines, 1):
+        key, equals, value = line.strip(_BLANKS).partition("=")
+        if not key or key.startswith("#"):
+            continue
+        if not equals:
+            raise ConfigError([Fault(name=name, line=number, reason="must be NAME=VALUE, on one line")])
+        yield Property(source=name, line=number, key=key.strip(), value=value.strip(_BLANKS))
+
+
+def _of_java(content: bytes, name: str, encoding: str = "latin-1") -> Iterator[Property]:
+    text = _LINE_END.sub("\n", decode(content, encoding))
+    if text.count("\\\n") > _CONTINUATIONS_MAX:
+        raise ConfigError([Fault(name=name, reason=f"must have at most {_CONTINUATIONS_MAX} continuation lines")])
+    line = 1
+    try:
+        for element in javaproperties.parse(text):
+            if isinstance(element, javaproperties.KeyValue):
+                yield Property(source=name, line=line, key=element.key, value=element.value.strip(_BLANKS))
+            line += element.source.count("\n")
+    except javaproperties.InvalidUEscapeError:
+        reason = "has `\\u` without four hexadecimal digits; write `\\\\` for a backslash"
+        raise ConfigError([Fault(name=name, line=line, reason=reason)]) from None

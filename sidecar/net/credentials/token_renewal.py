@@ -1,0 +1,133 @@
+"""Keeps a token fresh, from the first login on. Where it comes from is in `token_sources`.
+
+    half of its lifetime has passed, or a broker has refused it   fetch the next one, in a thread
+    that fails                                                    log it once, and try again after 1, 2, 4 ... 30 s
+
+Logins take the token in hand while it lasts. Connections log in again after three quarters of a session, which ends
+with its token at the latest: by then the next one is there.
+"""
+
+import asyncio
+import concurrent.futures
+import logging
+import math
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+from tidegate.config.faults import ConfigError
+from tidegate.sidecar.net.credentials.sasl import LoginFailed
+
+log = logging.getLogger("tidegate.access")
+
+FETCH_TIMEOUT_S: Final = 30.0
+RETRY_S_MIN: Final = 1.0
+RETRY_S_MAX: Final = 30.0
+UNKNOWN_LIFETIME_RENEWAL_S: Final = 60.0
+"""Programs print a token from their cache, which may have only minutes left."""
+REFUSED_RENEWAL_S: Final = 10.0
+"""The next token may be refused too, and issuers limit their rate."""
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A bearer token, and when it expires, in seconds since 1970; infinite if that is unknown."""
+
+    value: str = field(repr=False)
+    expires_s: float = math.inf
+
+
+class NoToken(Exception):
+    """A source gave no token; the message has no secret."""
+
+
+class TokenRenewal:
+    """The tokens of one source.
+
+    Args:
+        fetch: blocks; raises `NoToken` or `ConfigError`.
+        now_s: the wall clock: unlike timers, it goes on while a laptop sleeps.
+    """
+
+    def __init__(self, fetch: Callable[[], Token], now_s: Callable[[], float] = time.time) -> None:
+        self._fetch = fetch
+        self._now_s = now_s
+        self._token = Token("", -math.inf)
+        self._fault = ""
+        self._retry_s = RETRY_S_MIN
+        self._fetched_s = self._due_s = -math.inf
+        self._fetching: asyncio.Task[None] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
+
+    async def token(self) -> str:
+        """Returns a token that has not expired; waits only if there is none, and the source is not known to fail.
+
+        Raises:
+            LoginFailed: with the reason why there is none.
+        """
+        if self._now_s() >= min(self._due_s, math.inf if self._fault else self._token.expires_s):
+            self._start()
+        if self._now_s() >= self._token.expires_s and self._fetching is not None and not self._fault:
+            await asyncio.wait([self._fetching])
+        if self._now_s() >= self._token.expires_s:
+            raise LoginFailed(f"no token: {self._fault or 'the login is no longer configured'}")
+        return self._token.value
+
+    def refused(self) -> None:
+        """Notes that a broker has refused the token: it may be revoked, or its key replaced."""
+        self._due_s = min(self._due_s, self._fetched_s + REFUSED_RENEWAL_S)
+
+    def close(self) -> None:
+        """Ends the renewal."""
+        self._is_closed = True
+        for pending in (self._timer, self._fetching):
+            if pending is not None:
+                pending.cancel()
+
+    def _start(self) -> None:
+        if self._fetching is None and not self._is_closed:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._fetching = asyncio.get_running_loop().create_task(self._renew())
+
+    async def _renew(self) -> None:
+        try:
+            async with asyncio.timeout(FETCH_TIMEOUT_S):
+                delay_s = self._accept(await _in_thread(self._fetch))
+        except (NoToken, ConfigError, TimeoutError) as error:
+            fault = str(error) or f"none came within {FETCH_TIMEOUT_S:.0f} s"
+            if fault != self._fault and self._token.value:
+                log.warning("the token cannot be renewed, and remains in use until it expires: %s", fault)
+            self._fault, delay_s = fault, self._retry_s
+            self._retry_s = min(2 * delay_s, RETRY_S_MAX)
+        self._fetching, self._fetched_s = None, self._now_s()
+        self._due_s = self._fetched_s + delay_s
+        self._timer = asyncio.get_running_loop().call_later(delay_s, self._start)
+
+    def _accept(self, token: Token) -> float:
+        """Returns the time until the next renewal."""
+        lifetime_s = token.expires_s - self._now_s()
+        if lifetime_s <= 0:
+            raise NoToken("the new one has expired already; check the clock of this machine")
+        if self._fault:
+            log.info("a new token has been fetched")
+        self._token, self._fault, self._retry_s = token, "", RETRY_S_MIN
+        return UNKNOWN_LIFETIME_RENEWAL_S if math.isinf(lifetime_s) else max(lifetime_s / 2, RETRY_S_MIN)
+
+
+def _in_thread(fetch: Callable[[], Token]) -> asyncio.Future[Token]:
+    """Not in the loop's executor: the end of the process would wait for an issuer that hangs."""
+    result: concurrent.futures.Future[Token] = concurrent.futures.Future()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            result.set_result(fetch())
+        except (NoToken, ConfigError) as error:
+            result.set_exception(error)
+
+    threading.Thread(target=run, name="tidegate token", daemon=True).start()
+    return asyncio.wrap_future(result)
