@@ -59,6 +59,7 @@ class KafkaCluster:
         brokers: int = 3,
         overrides: Mapping[str, Value] | None = None,
         node_overrides: Mapping[int, Mapping[str, Value]] | None = None,
+        plugin: Path | None = None,
     ) -> None:
         """Starts a cluster.
 
@@ -68,6 +69,7 @@ class KafkaCluster:
             brokers: the number of brokers.
             overrides: properties for every node, which take precedence over those of the harness.
             node_overrides: properties for one node, which take precedence over all others.
+            plugin: a Java file for the class path of the nodes.
 
         Raises:
             KafkaHarnessError: if a node ends or does not become ready; the message has its last log lines.
@@ -98,6 +100,7 @@ class KafkaCluster:
         self.brokers, self.sasl_brokers = self._layout.brokers, self._layout.sasl_brokers
         self.tls_brokers, self.sasl_tls_brokers = self._layout.tls_brokers, self._layout.sasl_tls_brokers
         self.controllers = self._layout.controllers
+        self._plugin = plugin
         self._overrides = dict(overrides or {})
         self._node_overrides = {node_id: dict(own) for node_id, own in (node_overrides or {}).items()}
         self._nodes: dict[int, subprocess.Popen[str]] = {}
@@ -244,9 +247,14 @@ class KafkaCluster:
     def start(self, node_id: int) -> None:
         """Restarts a stopped node with its data and ports; returns at once, see `wait_ready`."""
         assert node_id not in self._nodes, f"node {node_id} runs already"
+        classes = self._plugin and self._java.compile(self._plugin)[1]
         with self._log_file(node_id).open("a") as log:
             process = self._java.start(
-                self._main_class(node_id), str(self._properties_file(node_id)), stdout=log, stderr=subprocess.STDOUT
+                self._main_class(node_id),
+                str(self._properties_file(node_id)),
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                classes=classes,
             )
         self._nodes[node_id] = process
 
