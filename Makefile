@@ -4,7 +4,8 @@ BIN := .venv/bin
 # Most modules are never imported, and compiling them all takes longer than the rest of the installation.
 INSTALL := $(BIN)/pip install -q --disable-pip-version-check --no-compile
 BUILT_FROM := pyproject.toml $(wildcard setup.py codec/skipper.p* sidecar/net/relay.p*)
-SLOW := slow or kafka
+# Hypothesis marks its tests itself.
+SLOW := slow or kafka or hypothesis
 # Real Kafka leaves its jars here: one download for all runs.
 export TIDEGATE_KAFKA_DIR ?= $(CURDIR)/.kafka
 # Tests meet the same order of sets, of tests and of examples in every run; at night in every run of one day.

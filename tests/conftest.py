@@ -9,6 +9,8 @@ What runs by day tests the same every time: Hypothesis draws the same examples, 
 New ones are the nightly run's business. No property fails because the machine was slow: nothing is timed.
 """
 
+import gc
+import logging
 import os
 import sys
 import threading
@@ -44,12 +46,25 @@ if by_day:
     providers._get_local_constants = lambda: providers._local_constants
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Modules and tests live to the end. Each full garbage collection would visit them, for half a second."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
     """No test is called by a megabyte of input: names go from process to process, into the environment and the log."""
     return f"{argname} of {len(val)}" if isinstance(val, str | bytes) and len(val) > NAMED_BY_MAX else None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.get_closest_marker("logs"):
+        item.fixturenames.append("logs_as_marked")
     # Not later: xdist reads the groups before any conftest may modify what was collected.
     if item.get_closest_marker("kafka"):
         item.add_marker(pytest.mark.xdist_group(_group(item)))
@@ -79,6 +94,16 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     finally:
         sys.settrace(own)
         threading.settrace(of_threads)
+
+
+@pytest.fixture
+def logs_as_marked(request: pytest.FixtureRequest, caplog: pytest.LogCaptureFixture) -> Generator[None]:
+    """Fails a test with the marker `logs` that has not logged its text."""
+    yield
+    records = (*caplog.get_records("setup"), *caplog.get_records("call"))
+    logged = "\n".join(record.getMessage() for record in records if record.levelno >= logging.WARNING)
+    for marker in request.node.iter_markers("logs"):
+        assert marker.args[0] in logged
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

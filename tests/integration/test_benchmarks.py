@@ -1,9 +1,13 @@
 """The benchmarks run: each needs its own machine and minutes, so here only what they have in common."""
 
+import pytest
+
 from tests.benchmarks import exchanges, peers
 from tests.benchmarks.routes import sidecar
 from tests.support.kafka.ports import free_ports
 from tests.support.programs import program
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_sidecar_accepts_the_stub_broker() -> None:

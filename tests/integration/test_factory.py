@@ -152,7 +152,7 @@ def test_another_process_sees_what_it_is_told(cluster: BackendThread) -> None:
         assert "told" in reader.topics(str(store.read()))
 
 
-def test_credentials_stay_in_memory() -> None:
+def test_credentials_stay_in_memory(as_macos) -> None:
     passwords = {"root": "root-secret"}
     with BackendThread(
         embedded(controllers=1, security=Security(protocol="SASL_PLAINTEXT", passwords=passwords))

@@ -14,6 +14,8 @@ from tests.support.kubernetes import api_server
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
 
+pytestmark = pytest.mark.slow
+
 PAGE: Final = ROOT / "docs/sidecar-beside-an-app.md"
 OPERATOR: Final = "github.com/prometheus-operator/prometheus-operator@v0.92.1"
 DEFINITION: Final = f"{OPERATOR}/example/prometheus-operator-crd/monitoring.coreos.com_podmonitors.yaml"

@@ -25,6 +25,8 @@ from tests.unit.sidecar.net.test_wire import request
 from tests.unit.sidecar.running import Running, running, settings
 from tidegate.codec.api_keys import ApiKey
 
+pytestmark = pytest.mark.slow
+
 INTERVAL: Final = "1s"
 METADATA: Final = request(ApiKey.METADATA, 12, {"topics": [], "allow_auto_topic_creation": False})
 FETCH: Final = request(

@@ -20,6 +20,7 @@ CORPUS: Final = Path(__file__).with_name("codec_corpus.tsv")
 
 @pytest.mark.no_cover
 @pytest.mark.timeout(3600 if NIGHTLY else 300)
+@pytest.mark.slow
 def test_damaged_input_raises_only_codec_errors() -> None:
     for target, data, fault in Fuzz(SEED).run(INPUTS):
         pytest.fail(f"{target.name}: {data.hex()}: {fault!r}")

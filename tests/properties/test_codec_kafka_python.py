@@ -30,6 +30,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder, encoder
 from tidegate.codec.schema import Array, Field, Message, Scalar, Struct
 
+pytestmark = pytest.mark.slow
+
 UNKNOWN: Final = {
     ApiKey.ADD_RAFT_VOTER,
     ApiKey.ALLOCATE_PRODUCER_IDS,

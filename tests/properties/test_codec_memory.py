@@ -21,7 +21,7 @@ from tidegate.codec.records import LogRecord
 from tidegate.codec.schema import Array, Struct, Table
 from tidegate.codec.walk import node_endpoints
 
-pytestmark = pytest.mark.no_cover
+pytestmark = [pytest.mark.slow, pytest.mark.no_cover]
 """Measuring coverage would take several times longer than the tests, which repeat the same lines."""
 
 FACTOR: Final = 64

@@ -19,6 +19,7 @@ DEMANDED: Final = frozenset(map(str, (*range(1, 9), *range(10, 16), *range(18, 2
 
 
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: f"{bug.number}: {bug.title}")
+@pytest.mark.slow
 def test_an_invariant_detects_the_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
     bug.bring_back(monkeypatch)
     first = bug.first_seed + (KINDS.index(bug.scenario) - bug.first_seed) % len(KINDS)

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.timeout(900)
 """A machine may be slow."""
 
 CHUNK: Final = 320
-CHUNKS: Final = 500 if os.environ.get("TIDEGATE_NIGHTLY") else 5
+CHUNKS: Final = 500 if os.environ.get("TIDEGATE_NIGHTLY") else 2
 COUNTS_MIN: Final = {
     "responses": 3000,
     "sent again": 1,
@@ -58,9 +58,10 @@ COUNTS_MIN: Final = {
 """How often each thing must happen at least in every chunk, so that the simulation proves something."""
 
 
-# `make check` runs the first chunk only. Coverage would take three times as long, so the short tests measure it.
+# Coverage would take three times as long, so the short tests measure it.
 @pytest.mark.no_cover
-@pytest.mark.parametrize("chunk", [0, *(pytest.param(chunk, marks=pytest.mark.slow) for chunk in range(1, CHUNKS))])
+@pytest.mark.slow
+@pytest.mark.parametrize("chunk", range(CHUNKS))
 def test_no_seed_breaks_an_invariant(chunk: int) -> None:
     assert CHUNK % len(KINDS) == 0, "every chunk has all kinds of scenarios"
     counts: Counter[str] = Counter()

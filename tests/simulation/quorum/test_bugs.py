@@ -19,6 +19,7 @@ SCRIPTS: Final = Path(__file__).parent / "scripts"
 
 
 @pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.caught_by], ids=lambda bug: bug.title)
+@pytest.mark.slow
 def test_simulation_detects_every_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
     bug.bring_back(monkeypatch)
     seeds = range(bug.first_seed, bug.first_seed + bug.seeds)
@@ -32,6 +33,7 @@ def test_scripts_detect_every_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> 
         Script().run((SCRIPTS / f"{bug.script}.txt").read_text())
 
 
+@pytest.mark.slow
 def test_returning_node_disrupts_the_leader_without_pre_vote(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -41,6 +43,7 @@ def test_returning_node_disrupts_the_leader_without_pre_vote(
     assert {_what_fails(seed) for seed in seeds} == {"returning_nodes_disrupt_no_leader"}
 
 
+@pytest.mark.slow
 def test_reads_are_not_linearizable_without_read_index(monkeypatch: pytest.MonkeyPatch) -> None:
     seeds = range(4)
     assert {_what_fails(seed) for seed in seeds} == {""}

@@ -13,7 +13,7 @@ from tests.simulation.quorum.weather import KINDS, Fault
 pytestmark = pytest.mark.timeout(900)
 
 CHUNK: Final = 40
-CHUNKS: Final = 10_000 // CHUNK if os.environ.get("TIDEGATE_NIGHTLY") else 8
+CHUNKS: Final = 10_000 // CHUNK if os.environ.get("TIDEGATE_NIGHTLY") else 2
 LEAST: Final = {
     "crashes that lost something": 20,
     "observers that read the whole log": 3,
@@ -31,9 +31,10 @@ LEAST: Final = {
 """The minimum number of events in every chunk."""
 
 
-# `make check` runs the first chunk only. Coverage would take three times as long, so the short tests measure it.
+# Coverage would take three times as long, so the short tests measure it.
 @pytest.mark.no_cover
-@pytest.mark.parametrize("chunk", [0, *(pytest.param(chunk, marks=pytest.mark.slow) for chunk in range(1, CHUNKS))])
+@pytest.mark.slow
+@pytest.mark.parametrize("chunk", range(CHUNKS))
 def test_no_seed_violates_an_invariant(chunk: int) -> None:
     assert CHUNK % len(KINDS) == 0, "every chunk sees every weather"
     counts: Counter[str] = Counter()

@@ -16,6 +16,7 @@ DAYS: Final = 365 if os.environ.get("TIDEGATE_NIGHTLY") else 14
 pytestmark = [pytest.mark.timeout(900), pytest.mark.no_cover]
 
 
+@pytest.mark.slow
 async def test_starts_of_an_idle_cluster_stay_short() -> None:
     cluster = IdleCluster()
     await cluster.run(DAYS)

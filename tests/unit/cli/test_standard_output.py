@@ -65,6 +65,7 @@ async def test_commands_end_quietly_when_nobody_reads() -> None:
 
 
 @pytest.mark.skipif(not FULL.exists(), reason="only Linux has /dev/full")
+@pytest.mark.slow
 async def test_commands_name_the_reason_on_a_full_disk() -> None:
     full = os.open(FULL, os.O_WRONLY)
     try:

@@ -1,6 +1,6 @@
 """Random hostile peers beside honest clients, who notice none of it; every connection ends with a cause.
 
-`make test` plays a few seconds, `make nightly` 100 000 moves.
+`make test-slow` plays a few seconds, `make nightly` 100 000 moves.
 """
 
 import asyncio
@@ -32,6 +32,8 @@ from tests.unit.sidecar.running import ALL_TOPICS
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar import logs
 from tidegate.sidecar.net.clients import connection
+
+pytestmark = pytest.mark.slow
 
 MOVES: Final = 33_400 if os.environ.get("TIDEGATE_NIGHTLY") else 700
 MEMORY_GROWTH_MB_MAX: Final = 50
