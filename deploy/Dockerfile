@@ -2,7 +2,7 @@
 #   docker build -f deploy/Dockerfile -t tidegate .
 # Without the packages that only `tidegate backend` and `tidegate demo` need:
 #   docker build -f deploy/Dockerfile -t tidegate --build-arg REQUIREMENTS=runtime .
-# PYTHON_IMAGE: any image with Python 3.11 or later and its venv module. CONTRIBUTING.md builds one from Debian's packages.
+# PYTHON_IMAGE: any image with Python 3.11 or later and its venv module.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm@sha256:a83ba18aef0f865b1a4a611c2cf460fe446f2795673bbb9fe43be570439e3b39
 
 FROM ${PYTHON_IMAGE} AS build
