@@ -22,12 +22,16 @@ FETCH_VERSION: Final = 17
 SMALL_FETCH_VERSION: Final = 16
 """The stub returns a small response to this version."""
 PRODUCE_VERSION: Final = 12
+PARTITIONS: Final = 24
+WIDE_PRODUCE_VERSION: Final = 11
+WIDE_FETCH_VERSION: Final = 15
+"""The stub's responses to these two versions have `PARTITIONS` partitions."""
 TOPIC: Final = "bench"
 
 GATED: Final = (int(ApiKey.DESCRIBE_CLIENT_QUOTAS), 1)
 """A gated read whose response is forwarded unchanged."""
-FORWARDED: Final = (15, 5)
-"""DescribeGroups: request and response are forwarded unread, so the body can be that of the gated read."""
+FORWARDED: Final = (13, 5)
+"""LeaveGroup: request and response are forwarded unread, so the body can be that of the gated read."""
 
 
 def heartbeat() -> bytes:
@@ -78,6 +82,13 @@ def few_records() -> dict[str, bytes]:
     }
 
 
+def many_partitions() -> tuple[bytes, bytes]:
+    """Returns a produce and a fetch whose responses have `PARTITIONS` partitions; the latter 100 bytes for each."""
+    nowhere = uuid.UUID(int=1)
+    produce = produce_request(WIDE_PRODUCE_VERSION, TOPIC, nowhere, batch([bytes(100)]), acks=1)
+    return encode_request(produce, 0), encode_request(fetch_request(WIDE_FETCH_VERSION, TOPIC, nowhere), 0)
+
+
 def stub_responses(*ports: int) -> dict[tuple[int, int], bytes]:
     """Returns the responses of the stub, to the requests above and those of the sidecar.
 
@@ -108,6 +119,13 @@ def stub_responses(*ports: int) -> dict[tuple[int, int], bytes]:
     }
     few = {"responses": [{"partitions": [{"high_watermark": 1, "records": bytes(1000)}]}]}
     responses[int(ApiKey.FETCH), SMALL_FETCH_VERSION] = _response(ApiKey.FETCH, SMALL_FETCH_VERSION, few)
+    produced = [{"index": index, "base_offset": 1} for index in range(PARTITIONS)]
+    fetched = [{"partition_index": index, "high_watermark": 1, "records": bytes(100)} for index in range(PARTITIONS)]
+    for key, version, topic in (
+        (ApiKey.PRODUCE, WIDE_PRODUCE_VERSION, {"name": TOPIC, "partition_responses": produced}),
+        (ApiKey.FETCH, WIDE_FETCH_VERSION, {"partitions": fetched}),
+    ):
+        responses[int(key), version] = _response(key, version, {"responses": [topic]})
     quotas = _response(ApiKey.DESCRIBE_CLIENT_QUOTAS, 1, {"entries": []})
     return responses | {GATED: quotas, FORWARDED: quotas, (int(ApiKey.HEARTBEAT), 4): b"\0" + bytes(7)}
 

@@ -35,6 +35,7 @@ class Found:
         response_bytes: their average size.
         rate: responses a second, without the first fifth of the time.
         p50_us, p99_us: the latency.
+        cpu_us: the CPU time of the proxy for each response; 0 without one.
     """
 
     responses: int
@@ -42,6 +43,7 @@ class Found:
     rate: float
     p50_us: float
     p99_us: float
+    cpu_us: float
 
 
 def missing() -> str | None:
@@ -66,7 +68,7 @@ def stub(port: int, responses: Mapping[tuple[int, int], bytes], *, quiet: bool =
             yield process.pid
 
 
-def load(port: int, request: bytes, *, connections: int, in_flight: int, seconds: float) -> Found | None:
+def load(port: int, request: bytes, *, connections: int, in_flight: int, seconds: float, pid: int = 0) -> Found | None:
     """Repeats a request, with so many in flight on each connection; returns None if there was no response in time.
 
     Raises:
@@ -75,19 +77,20 @@ def load(port: int, request: bytes, *, connections: int, in_flight: int, seconds
     with tempfile.NamedTemporaryFile() as file:
         file.write(request)
         file.flush()
-        command = [str(_built("load")), str(port), str(connections), str(in_flight), str(seconds), file.name]
+        command = [str(_built("load")), str(port), str(connections), str(in_flight), str(seconds), file.name, str(pid)]
         ended = subprocess.run(command, capture_output=True, text=True, timeout=60 + seconds, check=False)
     if ended.returncode == _NO_ANSWER:
         return None
     if ended.returncode != 0:
         raise LoadError(ended.stderr.strip())
-    received, responses, counted, counted_s, p50_us, p99_us = map(float, ended.stdout.split())
+    received, responses, counted, counted_s, p50_us, p99_us, cpu_s = map(float, ended.stdout.split())
     return Found(
         responses=int(responses),
         response_bytes=received / responses,
         rate=counted / counted_s,
         p50_us=p50_us,
         p99_us=p99_us,
+        cpu_us=cpu_s / counted * 1e6 if pid else 0.0,
     )
 
 

@@ -1,9 +1,9 @@
 """The sidecar compared with no proxy, HAProxy and a plain relay on uvloop, in one run on loopback.
 
-    python -m tests.benchmarks.proxy_cost [--quick] [stub|kafka|memory ...]
+    python -m tests.benchmarks.proxy_cost [--quick] [--baseline CHECKOUT] [small|large|tls|gated|kafka|memory ...]
 
 A client in C sends requests to a stub broker in C, then to real Kafka. All routes alternate in short rounds, and the
-best round of each counts, so that other load affects all alike; only the ratios are meaningful. Every part is a process
+median of each counts, so that other load affects all alike; only the ratios are meaningful. Every part is a process
 of its own.
 """
 
@@ -11,78 +11,146 @@ import argparse
 import os
 import socket
 import sys
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
-from dataclasses import dataclass
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Final
 
 from tests.benchmarks import exchanges, kafka_topics, peers
-from tests.benchmarks.processes import resident_mb
-from tests.benchmarks.report import Target, added, table, verdict
-from tests.benchmarks.rounds import Load, in_turns
-from tests.benchmarks.routes import DIRECT, HAPROXY, HAPROXY_LARGE, SIDECAR, Route, missing, routes
+from tests.benchmarks.processes import cpu_s, resident_mb
+from tests.benchmarks.report import Target, table, verdict
+from tests.benchmarks.rounds import Figures, Load, in_turns, medians
+from tests.benchmarks.routes import (
+    BASELINE,
+    DIRECT,
+    HAPROXY,
+    HAPROXY_LARGE,
+    INTERPRETED,
+    LARGE_BUFFER_BYTES,
+    RELAY,
+    SIDECAR,
+    Route,
+    haproxy,
+    missing,
+    routes,
+    sidecar,
+)
+from tests.support.certificates import Authority
 from tests.support.kafka import jars
 from tests.support.kafka.ports import HOST, free_ports
-
-SMALL: Final = ((1, 1), (8, 1), (64, 1), (1, 16), (8, 16), (64, 16))
-"""Connections, and requests in flight on each."""
-FEW: Final = (1, 64)
-"""Connections that produce and fetch few records."""
-LARGE: Final = (1, 4)
-"""Connections, with one request in flight on each."""
-GATED: Final = (1, 8)
-"""The same."""
-
-STUB_RATES: Final = dict(zip(SMALL, (0.8, 0.9, 0.6, 0.25, 0.25, 0.25), strict=True))
-KAFKA_RATES: Final = dict.fromkeys(SMALL, 0.9)
-LARGE_RATE: Final = 0.9
-ADDED_P50_MAX: Final = 1.3
-CPU_MAX: Final = 1.5
-CPU_LARGE_MAX: Final = 1.2
-GATED_MAX: Final = 1.1
+from tidegate.builds import running_build
 
 IDLE_CONNECTIONS: Final = 1000
-IDLE_MB_MAX: Final = 64
+IDLE_MB_MAX: Final = 53
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pace:
-    """The number of rounds of each load, and the seconds of each round on each route."""
+class Run:
+    """How to measure.
+
+    Attributes:
+        seconds: of each round, for each load on each route.
+        records: of each round of Kafka's producer; the consumer reads twice as many.
+        baseline: the checkout of a version to compare with.
+    """
 
     rounds: int
     seconds: float
+    records: int
+    baseline: Path | None = None
+
+    def measure(self, found: Mapping[str, Route], loads: Sequence[Load], *names: str) -> dict[str, dict[str, Figures]]:
+        """Runs the loads on those of the named routes that exist."""
+        chosen = {name: found[name] for name in names if name in found}
+        return in_turns(chosen, loads, rounds=self.rounds, seconds=self.seconds)
 
 
-FULL: Final = Pace(rounds=6, seconds=0.25)
-QUICK: Final = Pace(rounds=2, seconds=0.15)
+FULL: Final = Run(rounds=7, seconds=0.25, records=1_500_000)
+QUICK: Final = Run(rounds=1, seconds=0.15, records=20_000)
 
 
-def stub(pace: Pace) -> None:
-    """Measures with the stub broker, where the proxy takes most of the time."""
-    (port,) = free_ports(1)
-    with peers.stub(port, exchanges.stub_responses(port)), routes(port) as found:
-        _small(found, pace, STUB_RATES)
-        _few_records(found, pace)
-        _large(found, pace, *exchanges.large_requests(), {})
-        _gated(found, pace)
+def small(run: Run) -> None:
+    """Measures small produces and fetches with the stub broker, where the proxy takes most of the time."""
+    produce, fetch = exchanges.few_records().values()
+    wide_produce, wide_fetch = exchanges.many_partitions()
+    loads = [
+        _load("produce, 1 partition", produce, 64),
+        _load("produce, 1 partition", produce, 8, 5),
+        _load("produce, 24 partitions", wide_produce, 8, 5),
+        _load("fetch, 1 partition", fetch, 64),
+        _load("fetch, 24 partitions", wide_fetch, 64),
+    ]
+    with _stub(run) as found:
+        measured = run.measure(found, loads, HAPROXY, RELAY, SIDECAR, INTERPRETED, BASELINE)
+    _rates("requests a second", measured, Target(against=HAPROXY, ratio=0.85))
+    if run.baseline is not None:
+        _rates("requests a second", measured, Target(of=INTERPRETED, against=BASELINE, ratio=0.8))
+    _cpu(measured, HAPROXY)
 
 
-def kafka(pace: Pace) -> None:
+def large(run: Run) -> None:
+    """Measures produces and fetches of a megabyte with the stub broker."""
+    with _stub(run) as found:
+        loads = _large(*exchanges.large_requests())
+        measured = run.measure(found, loads, HAPROXY_LARGE, RELAY, SIDECAR, INTERPRETED, BASELINE)
+    _rates("MB/s", measured, Target(against=HAPROXY_LARGE, ratio=0.95))
+    _cpu(measured, HAPROXY_LARGE)
+
+
+def tls(run: Run) -> None:
+    """Measures CPU time with TLS to the broker, which is the stub behind another HAProxy."""
+    if missing() is not None:
+        return
+    stub_port, broker_port, port = free_ports(3)
+    produce, _ = exchanges.few_records().values()
+    loads = [_load("produce, 1 partition", produce, 64), *_large(*exchanges.large_requests())[:2]]
+    with tempfile.TemporaryDirectory() as folder:
+        ca = Authority(Path(folder))
+        with (
+            peers.stub(stub_port, exchanges.stub_responses(broker_port)),
+            haproxy(broker_port, stub_port, LARGE_BUFFER_BYTES, bind=f"ssl crt {ca.sign('broker').both_file}"),
+            haproxy(port, broker_port, LARGE_BUFFER_BYTES, server=f"ssl ca-file {ca.ca_file}") as other,
+            sidecar(broker_port, ca.ca_file) as ours,
+        ):
+            measured = run.measure({HAPROXY_LARGE: other, SIDECAR: ours}, loads, HAPROXY_LARGE, SIDECAR)
+    _cpu(measured, HAPROXY_LARGE, 1.3)
+
+
+def gated(run: Run) -> None:
+    """Measures the latency of a gated read that need not wait, and of a forwarded request with the same bytes."""
+    apis = {"forwarded": exchanges.FORWARDED, "gated": exchanges.GATED}
+    loads = [_load(kind, exchanges.small(api), 1) for kind, api in apis.items()]
+    with _stub(run) as found:
+        measured = run.measure(found, loads, DIRECT, HAPROXY, SIDECAR, INTERPRETED, BASELINE)
+    target = Target(against=BASELINE, ratio=1, at_most=True) if run.baseline else Target(against=HAPROXY)
+    _say(table("p50, us", measured, lambda each: each.p50_us, target, ".1f"))
+    _cpu(measured, target.against)
+
+
+def kafka(run: Run) -> None:
     """Measures with real Kafka."""
     reason = jars.missing(jars.VERSIONS[0])
     if reason is not None:
         _say(f"left out: {reason}")
         return
-    with kafka_topics.prepared_kafka(jars.VERSIONS[0]) as broker, routes(broker.port) as found:
-        _small(found, pace, KAFKA_RATES)
-        _large(found, pace, broker.fetch, broker.produce, dict.fromkeys(LARGE, LARGE_RATE))
-        _gated(found, pace)
+    with kafka_topics.prepared_kafka(jars.VERSIONS[0]) as broker, routes(broker.port, run.baseline) as found:
+        loads = [_load("ApiVersions", exchanges.api_versions(), 64), _load("Metadata", exchanges.metadata(), 64, 16)]
+        run.measure(found, loads, DIRECT)  # Warms up the JVM.
+        measured = run.measure(found, loads, DIRECT, HAPROXY, SIDECAR, BASELINE)
+        _rates("requests a second", measured, Target(against=DIRECT, ratio=0.5))
+        measured = run.measure(found, _large(broker.fetch, broker.produce), HAPROXY_LARGE, SIDECAR)
+        _rates("MB/s", measured, Target(against=HAPROXY_LARGE, ratio=0.95))
+        _cpu(measured, HAPROXY_LARGE)
+        if missing() is None:
+            with haproxy(broker.cluster.proxy_port, broker.cluster.proxied_port, None) as other:
+                _tools(run, broker.cluster, {HAPROXY: other, SIDECAR: found[SIDECAR]})
 
 
-def memory(pace: Pace) -> None:
+def memory(run: Run) -> None:
     """Measures the memory of each proxy with many idle connections that were used once."""
-    (port,) = free_ports(1)
-    with peers.stub(port, exchanges.stub_responses(port)), routes(port) as found:
+    with _stub(run) as found:
         _say(f"| resident MB | before | {IDLE_CONNECTIONS} idle connections | target |\n|---|---|---|---|", end="\n")
         for name, route in found.items():
             if route.pid is None:
@@ -99,103 +167,53 @@ def memory(pace: Pace) -> None:
         _say("", end="\n")
 
 
-def _small(found: Mapping[str, Route], pace: Pace, rates: Mapping[tuple[int, int], float]) -> None:
-    """Measures small requests."""
-    names = {each: f"{_connections(each[0])}, {each[1]} in flight" for each in SMALL}
-    loads = [
-        Load(name=name, request=exchanges.heartbeat(), connections=connections, in_flight=in_flight)
-        for (connections, in_flight), name in names.items()
-    ]
-    best = in_turns(found, loads, rounds=pace.rounds, seconds=pace.seconds)
-    wanted = {names[each]: ratio for each, ratio in rates.items()}
-    _say(table("requests a second", best, lambda b: b.rate, Target(against=HAPROXY, ratio=wanted), ",.0f"))
-    alone = {names[1, 1]: ADDED_P50_MAX}
-    more = added(best)
-    _say(table("added p50, us", more, lambda b: b.p50_us, Target(against=HAPROXY, ratio=alone, at_most=True), ".1f"))
-    _say(table("added p99, us", more, lambda b: b.p99_us, Target(against=HAPROXY, ratio={}, at_most=True), ".1f"))
-    one_at_a_time = [name for (_, in_flight), name in names.items() if in_flight == 1]
-    cost = Target(against=HAPROXY, ratio=dict.fromkeys(one_at_a_time, CPU_MAX), at_most=True)
-    _say(table("CPU s for 100 000 requests", best, lambda b: b.cpu_us / 10, cost, ".2f"))
+def _tools(run: Run, cluster: kafka_topics.Cluster, found: Mapping[str, Route]) -> None:
+    """Measures with Kafka's own performance tools."""
+    measured = {}
+    for tool, rate_of, records in (
+        ("kafka-producer-perf-test", cluster.producer_rate, run.records),
+        ("kafka-consumer-perf-test", cluster.consumer_rate, 2 * run.records),
+    ):
+        rounds: dict[str, list[Figures]] = {name: [] for name in found}
+        for _ in range(min(run.rounds, 5)):
+            for name, route in found.items():
+                before_s = cpu_s(route.pid)
+                rate = rate_of(route.port, records)
+                rounds[name].append(Figures(rate=rate, cpu_us=(cpu_s(route.pid) - before_s) / records * 1e6))
+        measured[tool] = {name: medians(each) for name, each in rounds.items()}
+    _rates("records a second", measured, Target(against=HAPROXY, ratio=0.95))
+    _say(table("CPU us for a record", measured, lambda each: each.cpu_us, Target(against=HAPROXY), ".3f"))
 
 
-def _few_records(found: Mapping[str, Route], pace: Pace) -> None:
-    """Measures small produce and fetch requests."""
-    loads = [
-        Load(name=f"{name}, {_connections(connections)}", request=request, connections=connections, in_flight=1)
-        for name, request in exchanges.few_records().items()
-        for connections in FEW
-    ]
-    best = in_turns(found, loads, rounds=pace.rounds, seconds=pace.seconds)
-    _say(table("requests a second", best, lambda b: b.rate, Target(against=HAPROXY, ratio={}), ",.0f"))
-    cost = Target(against=HAPROXY, ratio={}, at_most=True)
-    _say(table("CPU s for 100 000 requests", best, lambda b: b.cpu_us / 10, cost, ".2f"))
+@contextmanager
+def _stub(run: Run) -> Iterator[Mapping[str, Route]]:
+    (port,) = free_ports(1)
+    with peers.stub(port, exchanges.stub_responses(port)), routes(port, run.baseline) as found:
+        yield found
 
 
-def _large(found: Mapping[str, Route], pace: Pace, fetch: bytes, produce: bytes, rates: Mapping[int, float]) -> None:
-    """Measures responses and requests of a megabyte."""
-    wanted: dict[str, float] = {}
-    loads = []
-    for kind, request, response_bytes_min in (("fetch", fetch, exchanges.MEGABYTE), ("produce", produce, 0)):
-        for connections in LARGE:
-            name = f"1 MB {kind}, {_connections(connections)}"
-            loads.append(
-                Load(
-                    name=name,
-                    request=request,
-                    connections=connections,
-                    in_flight=1,
-                    response_bytes_min=response_bytes_min,
-                )
-            )
-            if connections in rates:
-                wanted[name] = rates[connections]
-    best = in_turns(found, loads, rounds=pace.rounds, seconds=pace.seconds)
-    _say(table("MB/s", best, lambda b: b.rate, Target(against=HAPROXY_LARGE, ratio=wanted), ",.0f"))
-    names = [load.name for load in loads]
-    cost = Target(against=HAPROXY_LARGE, ratio=dict.fromkeys(names, CPU_LARGE_MAX), at_most=True)
-    _say(table("CPU s for 1 GB", best, lambda b: b.cpu_us / 1000, cost, ".2f"))
+def _load(what: str, request: bytes, connections: int, in_flight: int = 1) -> Load:
+    name = f"{what}, {connections} connection{'s' * (connections > 1)}" + f", {in_flight} in flight" * (in_flight > 1)
+    return Load(name=name, request=request, connections=connections, in_flight=in_flight)
 
 
-def _gated(found: Mapping[str, Route], pace: Pace) -> None:
-    """Measures a gated read that need not wait, and a forwarded request with the same bytes.
-
-    Each is compared with the direct route first, so that the time of the broker does not affect the ratio.
-    """
-    both = {name: found[name] for name in (DIRECT, SIDECAR)}
-    apis = {"forwarded": exchanges.FORWARDED, "gated": exchanges.GATED}
-    loads = {
-        (connections, kind): Load(
-            name=f"{kind}, {_connections(connections)}",
-            request=exchanges.small(api),
-            connections=connections,
-            in_flight=1,
-        )
-        for connections in GATED
-        for kind, api in apis.items()
-    }
-    best = in_turns(both, list(loads.values()), rounds=pace.rounds, seconds=pace.seconds)
-    _say(
-        "| p50, us | direct | sidecar | sidecar / direct | gated / forwarded | target |\n|---|---|---|---|---|---|",
-        end="\n",
-    )
-    for connections in GATED:
-        times = 1.0
-        for kind in apis:
-            of_load = best[loads[connections, kind].name]
-            direct_us, through_us = of_load[DIRECT].p50_us, of_load[SIDECAR].p50_us
-            before, times = times, through_us / direct_us
-            cells = f"{direct_us:.1f} | {through_us:.1f} | {times:.2f}"
-            ratio = times / before
-            target = f"{ratio:.2f} | {verdict(ratio, GATED_MAX, at_most=True)}" if kind == "gated" else " | "
-            _say(f"| {loads[connections, kind].name} | {cells} | {target} |", end="\n")
-    _say("", end="\n")
+def _large(fetch: bytes, produce: bytes) -> list[Load]:
+    fetches = [replace(_load("1 MB fetch", fetch, count), response_bytes_min=exchanges.MEGABYTE) for count in (1, 4)]
+    return [*fetches, *(_load("1 MB produce", produce, count) for count in (1, 4))]
 
 
-def _connections(count: int) -> str:
-    return "1 connection" if count == 1 else f"{count} connections"
+def _rates(title: str, measured: Mapping[str, Mapping[str, Figures]], target: Target) -> None:
+    _say(table(title, measured, lambda each: each.rate, target, ",.0f"))
 
 
-SECTIONS: Final[dict[str, Callable[[Pace], None]]] = {"stub": stub, "kafka": kafka, "memory": memory}
+def _cpu(measured: Mapping[str, Mapping[str, Figures]], against: str, ratio: float | None = None) -> None:
+    target = Target(against=against, ratio=ratio, at_most=True)
+    _say(table("CPU us for a request", measured, lambda each: each.cpu_us, target, ".1f"))
+
+
+SECTIONS: Final[dict[str, Callable[[Run], None]]] = {
+    each.__name__: each for each in (small, large, tls, gated, memory, kafka)
+}
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -203,6 +221,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.proxy_cost", description=main.__doc__)
     parser.add_argument("sections", nargs="*", metavar="SECTION", help=f"of {', '.join(SECTIONS)} (all)")
     parser.add_argument("--quick", action="store_true", help="a short test run; the figures are not meaningful")
+    parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="of another version, to measure that too")
     args = parser.parse_args(arguments)
     if unknown := set(args.sections) - set(SECTIONS):
         parser.error(f"no section {', '.join(sorted(unknown))}; there are {', '.join(SECTIONS)}")
@@ -211,9 +230,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
         return
     if (reason := missing()) is not None:
         _say(reason)
+    _say(f"the sidecar is {running_build()}")
     for name in args.sections or SECTIONS:
         _say(f"-- {name}")
-        SECTIONS[name](QUICK if args.quick else FULL)
+        SECTIONS[name](replace(QUICK if args.quick else FULL, baseline=args.baseline))
         _say(f"load average of the last minute: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from tests.benchmarks.rounds import Best
-from tests.benchmarks.routes import DIRECT, SIDECAR
+from tests.benchmarks.rounds import Figures
+from tests.benchmarks.routes import SIDECAR
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -13,46 +13,35 @@ class Target:
 
     Attributes:
         against: the other route.
-        ratio: by name of load; others have no target.
+        ratio: None if there is no target.
+        of: the route that is compared.
         at_most: the ratio is a cost, not a rate.
     """
 
     against: str
-    ratio: Mapping[str, float]
+    ratio: float | None = None
+    of: str = SIDECAR
     at_most: bool = False
 
 
 def table(
-    title: str, best: Mapping[str, Mapping[str, Best]], figure: Callable[[Best], float], target: Target, form: str
+    title: str,
+    measured: Mapping[str, Mapping[str, Figures]],
+    figure: Callable[[Figures], float],
+    target: Target,
+    form: str,
 ) -> str:
     """Returns a Markdown table of one figure. Cells without a value are empty."""
-    names = list(next(iter(best.values())))
+    names = list(next(iter(measured.values())))
     lines = [
-        f"| {title} | {' | '.join(names)} | sidecar / {target.against} | target |",
+        f"| {title} | {' | '.join(names)} | {target.of} / {target.against} | target |",
         f"|---|{'---|' * len(names)}---|---|",
     ]
-    for load, of_load in best.items():
+    for load, of_load in measured.items():
         figures = {name: figure(found) for name, found in of_load.items()}
         cells = [format(value, form) if value else "" for value in figures.values()]
-        lines.append(f"| {load} | {' | '.join(cells)} | {' | '.join(_compared(load, figures, target))} |")
+        lines.append(f"| {load} | {' | '.join(cells)} | {' | '.join(_compared(figures, target))} |")
     return "\n".join(lines)
-
-
-def added(best: Mapping[str, Mapping[str, Best]]) -> dict[str, dict[str, Best]]:
-    """Returns the figures with latencies relative to the direct route, without that route."""
-    return {
-        load: {
-            name: Best(
-                rate=found.rate,
-                p50_us=found.p50_us - of_load[DIRECT].p50_us,
-                p99_us=found.p99_us - of_load[DIRECT].p99_us,
-                cpu_us=found.cpu_us,
-            )
-            for name, found in of_load.items()
-            if name != DIRECT
-        }
-        for load, of_load in best.items()
-    }
 
 
 def verdict(value: float, wanted: float, *, at_most: bool) -> str:
@@ -61,11 +50,10 @@ def verdict(value: float, wanted: float, *, at_most: bool) -> str:
     return f"{'<=' if at_most else '>='} {wanted} {'met' if met else 'MISSED'}"
 
 
-def _compared(load: str, figures: Mapping[str, float], target: Target) -> tuple[str, str]:
+def _compared(figures: Mapping[str, float], target: Target) -> tuple[str, str]:
     other = figures.get(target.against, 0.0)
     if other <= 0:
-        # A negative added latency is noise, without a ratio.
         return "", ""
-    ratio = figures[SIDECAR] / other
-    wanted = target.ratio.get(load)
+    ratio = figures[target.of] / other
+    wanted = target.ratio
     return f"{ratio:.2f}", "" if wanted is None else verdict(ratio, wanted, at_most=target.at_most)

@@ -1,11 +1,10 @@
-"""Runs loads on several routes to a broker in alternating rounds; the best round of each counts."""
+"""Runs loads on several routes to a broker in alternating rounds; the median of each figure counts."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from typing import Self
+from dataclasses import asdict, dataclass
+from statistics import median
 
 from tests.benchmarks.peers import LoadError, load
-from tests.benchmarks.processes import cpu_s
 from tests.benchmarks.routes import Route
 
 
@@ -29,8 +28,8 @@ class Load:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Best:
-    """The best value of each figure in all rounds.
+class Figures:
+    """What a round has measured, or the medians of all rounds.
 
     Attributes:
         rate: responses a second.
@@ -39,24 +38,15 @@ class Best:
     """
 
     rate: float
-    p50_us: float
-    p99_us: float
+    p50_us: float = 0.0
+    p99_us: float = 0.0
     cpu_us: float
-
-    def or_better(self, other: Self) -> "Best":
-        """Returns the better value of each figure."""
-        return Best(
-            rate=max(self.rate, other.rate),
-            p50_us=min(self.p50_us, other.p50_us),
-            p99_us=min(self.p99_us, other.p99_us),
-            cpu_us=min(self.cpu_us, other.cpu_us),
-        )
 
 
 def in_turns(
     routes: Mapping[str, Route], loads: Sequence[Load], *, rounds: int, seconds: float
-) -> dict[str, dict[str, Best]]:
-    """Returns the best figures of each route, by name of load and name of route.
+) -> dict[str, dict[str, Figures]]:
+    """Returns the medians of each route, by name of load and name of route.
 
     Ignores rounds without any response, which happen if the machine pauses.
 
@@ -64,28 +54,31 @@ def in_turns(
         LoadError: There was no response to a load on one of the routes, a connection was closed, or responses were too
             small.
     """
-    best: dict[str, dict[str, Best]] = {each.name: {} for each in loads}
+    found: dict[str, dict[str, list[Figures]]] = {each.name: {name: [] for name in routes} for each in loads}
     for _ in range(rounds):
         for each in loads:
-            of_load = best[each.name]
             for name, route in routes.items():
-                found = _once(route, each, seconds)
-                if found is not None:
-                    of_load[name] = of_load[name].or_better(found) if name in of_load else found
-    for load_name, of_load in best.items():
-        if missing := [name for name in routes if name not in of_load]:
+                if (figures := _once(route, each, seconds)) is not None:
+                    found[each.name][name].append(figures)
+    for load_name, of_load in found.items():
+        if missing := [name for name in routes if not of_load[name]]:
             raise LoadError(f"{load_name}: no response through {', '.join(missing)}")
-    return {load_name: {name: of_load[name] for name in routes} for load_name, of_load in best.items()}
+    return {load_name: {name: medians(of_load[name]) for name in routes} for load_name, of_load in found.items()}
 
 
-def _once(route: Route, of: Load, seconds: float) -> Best | None:
-    before_s = cpu_s(route.pid) if route.pid is not None else 0.0
-    found = load(route.port, of.request, connections=of.connections, in_flight=of.in_flight, seconds=seconds)
+def medians(rounds: Sequence[Figures]) -> Figures:
+    """Returns the median of each figure."""
+    return Figures(**{name: median(getattr(each, name) for each in rounds) for name in asdict(rounds[0])})
+
+
+def _once(route: Route, of: Load, seconds: float) -> Figures | None:
+    found = load(
+        route.port, of.request, connections=of.connections, in_flight=of.in_flight, seconds=seconds, pid=route.pid or 0
+    )
     if found is None:
         return None
     if found.response_bytes < of.response_bytes_min:
         raise LoadError(
             f"{of.name}: responses of {found.response_bytes:.0f} bytes, expected at least {of.response_bytes_min}"
         )
-    used_s = cpu_s(route.pid) - before_s if route.pid is not None else 0.0
-    return Best(rate=found.rate, p50_us=found.p50_us, p99_us=found.p99_us, cpu_us=used_s / found.responses * 1e6)
+    return Figures(rate=found.rate, p50_us=found.p50_us, p99_us=found.p99_us, cpu_us=found.cpu_us)

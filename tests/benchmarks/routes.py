@@ -1,5 +1,6 @@
 """The routes from a client to a broker: directly, through HAProxy, a plain relay, and the sidecar."""
 
+import os
 import shutil
 import sys
 import tempfile
@@ -8,16 +9,20 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+from unittest.mock import patch
 
 from tests.benchmarks.processes import running
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.sidecar import SidecarProcess
+from tidegate import builds
 
 DIRECT: Final = "direct"
 HAPROXY: Final = "HAProxy"
 HAPROXY_LARGE: Final = "HAProxy 128 KiB"
-RELAY: Final = "relay"
+RELAY: Final = "plain uvloop"
 SIDECAR: Final = "sidecar"
+INTERPRETED: Final = "interpreted"
+BASELINE: Final = "baseline"
 
 HAPROXY_THREADS: Final = 2
 LARGE_BUFFER_BYTES: Final = 131072
@@ -37,8 +42,8 @@ def missing() -> str | None:
 
 
 @contextmanager
-def routes(broker_port: int) -> Iterator[Mapping[str, Route]]:
-    """Runs all proxies for one broker, each in its own process."""
+def routes(broker_port: int, baseline: Path | None) -> Iterator[Mapping[str, Route]]:
+    """Runs all proxies for one broker, each in its own process; ``baseline`` is the checkout of another version."""
     with ExitStack() as stack:
         found = {DIRECT: Route(port=broker_port)}
         port, large_port, relay_port = free_ports(3)
@@ -48,20 +53,28 @@ def routes(broker_port: int) -> Iterator[Mapping[str, Route]]:
         command = [sys.executable, "-m", "tests.benchmarks.relay", str(relay_port), str(broker_port)]
         found[RELAY] = Route(port=relay_port, pid=stack.enter_context(running(command, relay_port)).pid)
         found[SIDECAR] = stack.enter_context(sidecar(broker_port))
+        with patch.dict(os.environ, {builds.INTERPRETED: "1"}):
+            found[INTERPRETED] = stack.enter_context(sidecar(broker_port))
+        if baseline is not None:
+            with patch.dict(os.environ, PYTHONPATH=str(baseline.resolve())):
+                found[BASELINE] = stack.enter_context(sidecar(broker_port))
         yield found
 
 
 @contextmanager
-def sidecar(broker_port: int) -> Iterator[Route]:
-    """Runs the sidecar with default settings for one broker."""
-    with SidecarProcess(f"{HOST}:{broker_port}", patient=False) as process:
+def sidecar(broker_port: int, ca_file: Path | None = None) -> Iterator[Route]:
+    """Runs the sidecar with default settings for one broker, which has TLS if there is a ``ca_file``."""
+    tls = ca_file and {"cluster": {"security": {"protocol": "SSL", "ssl": {"ca_file": str(ca_file)}}}}
+    with SidecarProcess(f"{HOST}:{broker_port}", settings=tls, patient=False) as process:
         (node,) = process.nodes.values()
         yield Route(port=node.port, pid=process.pid)
 
 
 @contextmanager
-def haproxy(port: int, broker_port: int, buffer_bytes: int | None) -> Iterator[Route]:
-    """Runs HAProxy in TCP mode, with its default buffers or larger ones."""
+def haproxy(
+    port: int, broker_port: int, buffer_bytes: int | None, *, bind: str = "", server: str = ""
+) -> Iterator[Route]:
+    """Runs HAProxy in TCP mode, with its default buffers or larger ones, and further options of its two sides."""
     tune = "" if buffer_bytes is None else f"    tune.bufsize {buffer_bytes}\n"
     text = f"""global
     nbthread {HAPROXY_THREADS}
@@ -74,8 +87,8 @@ defaults
     timeout server 600s
 
 listen broker
-    bind {HOST}:{port}
-    server broker {HOST}:{broker_port}
+    bind {HOST}:{port} {bind}
+    server broker {HOST}:{broker_port} {server}
 """
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "haproxy.cfg"

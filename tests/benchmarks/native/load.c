@@ -1,11 +1,12 @@
 /* A client that costs next to nothing: sends one request again and again, and times the answers.
 
-   usage: load PORT CONNECTIONS IN_FLIGHT SECONDS REQUEST
+   usage: load PORT CONNECTIONS IN_FLIGHT SECONDS REQUEST PID
 
    REQUEST is a file with one whole frame; only its correlation id changes. Every answer brings the next request, all
-   that one reading of the socket allows in one writing. Answers must come in order. The first fifth of the time does
-   not count. Prints: the bytes of all answers, all answers, those that count, their seconds, and the median and the 99th percentile of their
-   times in microseconds. Ends with 3 and without a word when no answer came in time. One thread, one epoll loop. */
+   that one reading of the socket allows in one writing. Answers must come in order. The time begins when every
+   connection has had an answer, and its first fifth does not count. Prints: the bytes of all answers, all answers, those
+   that count, their seconds, the median and the 99th percentile of their times in microseconds, and the CPU seconds of
+   the process PID meanwhile. Ends with 3 and without a word when no answer came in time. One thread, one epoll loop. */
 
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -21,7 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { INPUT = 1 << 18, HEADER = 8, EVENTS = 256, SAMPLES = 1 << 22 };
+enum { INPUT = 1 << 18, HEADER = 8, EVENTS = 256, SAMPLES = 1 << 22, SETUP_S = 30 };
 
 struct connection {
     int fd;
@@ -39,18 +40,20 @@ static size_t request_size;
 static uint32_t in_flight;
 static uint32_t *samples_ns;
 static size_t all_answers, answers, sampled, received;
-static int counts, loop;
+static int counts, loop, served;
 
 static void die(const char *what) {
     fprintf(stderr, "load: %s: %s\n", what, errno ? strerror(errno) : "the connection was closed");
     exit(1);
 }
 
-static double now_s(void) {
+static double seconds_of(clockid_t clock) {
     struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
+    clock_gettime(clock, &now);
     return now.tv_sec + now.tv_nsec / 1e9;
 }
+
+static double now_s(void) { return seconds_of(CLOCK_MONOTONIC); }
 
 static uint32_t int32_at(const char *at) {
     uint32_t value;
@@ -98,7 +101,7 @@ static void answered(struct connection *c, double at_s) {
         answers++;
         if (sampled < SAMPLES) samples_ns[sampled++] = (at_s - c->sent_s[c->next_id % in_flight]) * 1e9;
     }
-    c->next_id++;
+    if (!c->next_id++) served++;
 }
 
 static void take(struct connection *c, const char *at, size_t left) {
@@ -152,16 +155,18 @@ static void load_request(const char *path) {
 int main(int argc, char **argv) {
     struct sockaddr_in address = {.sin_family = AF_INET};
     struct epoll_event events[EVENTS];
-    double seconds, start_s, from_s, end_s, at_s;
-    int connections, on = 1;
-    if (argc != 6) {
-        fprintf(stderr, "usage: load PORT CONNECTIONS IN_FLIGHT SECONDS REQUEST\n");
+    double seconds, from_s, end_s, at_s, cpu_s = 0;
+    clockid_t cpu;
+    int connections, on = 1, begun = 0;
+    if (argc != 7) {
+        fprintf(stderr, "usage: load PORT CONNECTIONS IN_FLIGHT SECONDS REQUEST PID\n");
         return 2;
     }
     connections = atoi(argv[2]);
     in_flight = atoi(argv[3]);
     seconds = atof(argv[4]);
     load_request(argv[5]);
+    if ((errno = clock_getcpuclockid(atoi(argv[6]), &cpu))) die("PID");
     samples_ns = malloc(SAMPLES * sizeof *samples_ns);
     loop = epoll_create1(0);
     address.sin_port = htons(atoi(argv[1]));
@@ -179,14 +184,18 @@ int main(int argc, char **argv) {
         if (epoll_ctl(loop, EPOLL_CTL_ADD, c->fd, &event)) die("epoll_ctl");
     }
     for (int i = 0; i < connections; i++) ask(&all[i], in_flight);
-    start_s = now_s();
-    from_s = start_s + seconds / 5;
-    end_s = start_s + seconds;
-    for (at_s = start_s; at_s < end_s; at_s = now_s()) {
+    from_s = end_s = now_s() + SETUP_S;
+    for (at_s = now_s(); at_s < end_s; at_s = now_s()) {
         int count = epoll_wait(loop, events, EVENTS, 100);
+        if (!begun && served == connections) {
+            begun = 1;
+            from_s = at_s + seconds / 5;
+            end_s = at_s + seconds;
+        }
         if (!counts && at_s >= from_s) {
             counts = 1;
             from_s = at_s;
+            cpu_s = seconds_of(cpu);
         }
         for (int i = 0; i < count; i++) {
             struct connection *c = events[i].data.ptr;
@@ -199,9 +208,10 @@ int main(int argc, char **argv) {
             }
         }
     }
+    cpu_s = seconds_of(cpu) - cpu_s;
     qsort(samples_ns, sampled, sizeof *samples_ns, by_size);
     if (!sampled) return 3; /* No answer came in time: nothing is broken, but there is nothing to say. */
-    printf("%zu %zu %zu %f %f %f\n", received, all_answers, answers, at_s - from_s, samples_ns[sampled / 2] / 1e3,
-           samples_ns[sampled * 99 / 100] / 1e3);
+    printf("%zu %zu %zu %f %f %f %f\n", received, all_answers, answers, at_s - from_s, samples_ns[sampled / 2] / 1e3,
+           samples_ns[sampled * 99 / 100] / 1e3, cpu_s);
     return 0;
 }
