@@ -28,7 +28,16 @@ from typing import Any, Final
 
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Channel
-from tidegate.sidecar.core.exchanges.exchange import Exchange, PlainExchange, Request
+from tidegate.sidecar.core.exchanges.exchange import (
+    DELIVERED,
+    FORWARDED,
+    QUEUED,
+    READY,
+    SENT,
+    SETTLED,
+    Exchange,
+    Request,
+)
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.session import Session
 
@@ -125,7 +134,8 @@ class ClientConnection:
 
     def forward(self, request: Request, correlation_id: int, now_ms: float) -> Exchange:
         """Adds the exchange of a plain request that is sent upstream."""
-        exchange = PlainExchange(self, request, correlation_id, now_ms)
+        exchange = Exchange(self, request, correlation_id, NEVER, now_ms, FORWARDED)
+        exchange.sent_ms = now_ms
         self.exchanges.append(exchange)
         self.upstream_in_flight.append(exchange)
         if self.upstream is not None:
@@ -146,7 +156,7 @@ class ClientConnection:
     def take_local(self, request: Request, correlation_id: int, arrived: Seq, now_ms: float) -> Exchange:
         """Adds a request that the sidecar responds to itself; the caller calls `add_response` next."""
         self.track_relayed()
-        exchange = Exchange(self, request, correlation_id, arrived, now_ms)
+        exchange = Exchange(self, request, correlation_id, arrived, now_ms, SETTLED)
         self.exchanges.append(exchange)
         return exchange
 
@@ -166,7 +176,12 @@ class ClientConnection:
     def can_follow_upstream(self) -> bool:
         """Returns whether a new gated read may be sent upstream at once, behind all earlier requests."""
         reads = self._reads_sent
-        return not (self._queue or self._writes_sent) and (not reads or _all_on(self.upstream, reads))
+        if self._queue or self._writes_sent:
+            return False
+        # A read that was forwarded has passed this check for those before it.
+        return not reads or (
+            not reads[-1].may_be_resent if reads[-1].state is FORWARDED else _all_on(self.upstream, reads)
+        )
 
     def send_read_upstream(
         self, request: Request, correlation_id: int, arrived: Seq, now_ms: float, process: int, incarnation: int
@@ -175,7 +190,7 @@ class ClientConnection:
         assert self.upstream is not None, "the upstream connection is open"
         if self.relayed:
             self.track_relayed()
-        exchange = Exchange(self, request, correlation_id, arrived, now_ms)
+        exchange = Exchange(self, request, correlation_id, arrived, now_ms, FORWARDED)
         exchange.eligible_ms = exchange.sent_ms = now_ms
         exchange.sent = arrived
         exchange.channel = self.upstream
@@ -204,7 +219,9 @@ class ClientConnection:
 
     def sent(self, exchange: Exchange, channel: Channel, now_ms: float) -> None:
         """Records that the exchange at the front of the queue is sent on ``channel`` now."""
-        self.drop_front(exchange)
+        self._dequeue(exchange)
+        at_once = exchange.kind is Kind.READ and channel is self.upstream and exchange.sent == exchange.arrived
+        exchange.enter(FORWARDED if at_once else SENT)
         exchange.channel = channel
         exchange.sent_ms = now_ms
         channel.load.in_flight += 1
@@ -221,7 +238,11 @@ class ClientConnection:
             self.waiting_request_bytes += len(exchange.request.payload)
 
     def drop_front(self, exchange: Exchange) -> None:
-        """Removes the exchange at the front of the queue."""
+        """Removes the exchange at the front of the queue: it is never sent."""
+        self._dequeue(exchange)
+        exchange.enter(SETTLED)
+
+    def _dequeue(self, exchange: Exchange) -> None:
         assert self._queue[0] is exchange, "only the front of the queue may be removed"
         self._queue.pop(0)
         self.waiting_request_bytes -= len(exchange.request.payload)
@@ -250,13 +271,14 @@ class ClientConnection:
     def delivered(self, exchange: Exchange) -> None:
         """Removes a plain exchange that `is_next`: its response was delivered."""
         assert self.exchanges[0] is exchange, "responses are delivered in the order of requests"
-        self.exchanges.pop(0)
+        self.exchanges.pop(0).enter(DELIVERED)
 
     def forwarded(self, exchange: Exchange) -> None:
         """Removes a plain exchange that `is_next`: its response came from upstream and was delivered at once."""
         assert self.exchanges[0] is exchange is self.upstream_in_flight[0], (
             "responses are delivered in the order of requests"
         )
+        exchange.enter(DELIVERED)
         del self.exchanges[0], self.upstream_in_flight[0]
         if self.upstream is not None:
             self.upstream.load.in_flight -= 1
@@ -264,8 +286,7 @@ class ClientConnection:
     def is_only_waiting_for(self, exchange: Exchange) -> bool:
         """Returns whether a read took the fast path, its response is next to deliver, and nothing is queued."""
         return (
-            exchange.channel is self.upstream
-            and exchange.sent_ms == exchange.arrived_ms
+            exchange.state is FORWARDED
             and not exchange.overtaken
             and self.exchanges[0] is exchange is self.upstream_in_flight[0]
             and not (self._queue or self.closed)
@@ -280,6 +301,7 @@ class ClientConnection:
         """The broker has responded to a read or write, so that others may become eligible."""
         if exchange.channel is None:
             return
+        exchange.enter(SETTLED)
         if exchange.channel is not self.upstream:
             exchange.channel.load.in_flight -= 1
             self.waiting_request_bytes -= len(exchange.request.payload)
@@ -297,13 +319,15 @@ class ClientConnection:
 
     def add_response(self, exchange: Exchange, payload: bytes) -> None:
         """Keeps the response until all earlier ones are delivered; see `take_ready`."""
+        exchange.enter(READY)
         exchange.response = payload
         self.waiting_bytes += len(payload)
 
     def take_ready(self) -> Iterator[Exchange]:
         """Removes and yields the exchanges whose responses can be delivered now, in order."""
-        while self.exchanges and self.exchanges[0].response is not None:
+        while self.exchanges and self.exchanges[0].state is READY:
             exchange = self.exchanges.pop(0)
+            exchange.enter(DELIVERED)
             self.waiting_bytes -= len(exchange.response or b"")
             yield exchange
 
@@ -321,7 +345,7 @@ class ClientConnection:
             return False
         # A response that has arrived may still be processed, or wait for a position.
         return not any(
-            exchange.response is None and (exchange.kind is Kind.PLAIN or exchange.channel is self.upstream)
+            exchange.state is not READY and (exchange.kind is Kind.PLAIN or exchange.channel is self.upstream)
             for exchange in self.exchanges
         )
 
@@ -363,7 +387,8 @@ class ClientConnection:
         reads whose responses wait for it are put back too, because its new response may show more than theirs.
         """
         for read in self.exchanges[self.exchanges.index(exchange) :]:
-            if read is exchange or (read.kind is Kind.READ and read.response is not None and read.sent != NEVER):
+            if read is exchange or (read.kind is Kind.READ and read.state is READY and read.sent != NEVER):
+                read.enter(QUEUED)
                 self.waiting_bytes -= len(read.response or b"")
                 read.channel = read.bound = read.stamp = read.response = None
                 read.eligible_ms, read.sent, read.overtaken = now_ms, NEVER, False
@@ -377,15 +402,13 @@ class ClientConnection:
     def unanswered_writes(self) -> list[Exchange]:
         """The writes that were sent and have no response: they may take effect all the same."""
         return [
-            exchange
-            for exchange in self.exchanges
-            if exchange.kind is Kind.WRITE and exchange.channel is not None and exchange.response is None
+            exchange for exchange in self.exchanges if exchange.kind is Kind.WRITE and exchange.state in (SENT, SETTLED)
         ]
 
     @property
     def unanswered(self) -> list[Exchange]:
         """The exchanges without a response for the client, in order."""
-        return [exchange for exchange in self.exchanges if exchange.response is None]
+        return [exchange for exchange in self.exchanges if exchange.state is not READY]
 
     @property
     def in_flight(self) -> int:
@@ -410,7 +433,7 @@ class ClientConnection:
     def _is_behind_write(self, read: Exchange) -> bool:
         """Returns whether an earlier write has no response; a read that is sent again may have later ones behind it."""
         earlier = self.exchanges[: self.exchanges.index(read)]
-        return any(exchange.kind is Kind.WRITE and exchange.response is None for exchange in earlier)
+        return any(exchange.kind is Kind.WRITE and exchange.state is not READY for exchange in earlier)
 
 
 def _all_on(channel: Channel | None, reads: list[Exchange]) -> bool:

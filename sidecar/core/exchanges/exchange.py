@@ -3,7 +3,8 @@
 `ClientConnection` keeps exchanges in order, and `sidecar.core.routing.gate` sends them; there are no decisions here.
 """
 
-from typing import TYPE_CHECKING
+from enum import IntEnum, auto
+from typing import TYPE_CHECKING, Final
 
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
@@ -89,6 +90,36 @@ class Request:
         self.validate_only = False
 
 
+class State(IntEnum):
+    """Where an exchange is; only `ClientConnection` changes that."""
+
+    QUEUED = auto()
+    """A gated request that has not been sent: it is held, or behind one that is."""
+    FORWARDED = auto()
+    """A plain request or a read that went upstream when it arrived; its response may take the fast path."""
+    SENT = auto()
+    """Any other request that is with a broker, until the gate accepts or drops its response."""
+    SETTLED = auto()
+    """No broker owes a response: the one that came is held back, or the sidecar builds its own."""
+    READY = auto()
+    """The response waits for earlier ones."""
+    DELIVERED = auto()
+
+
+# Looking up a member takes longer than a call in Python 3.11.
+QUEUED, FORWARDED, SENT, SETTLED, READY, DELIVERED = State
+
+TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
+    QUEUED: (FORWARDED, SENT, SETTLED),
+    FORWARDED: (DELIVERED, READY, SETTLED),
+    SENT: (SETTLED,),
+    SETTLED: (READY, QUEUED),
+    READY: (DELIVERED, QUEUED),
+    DELIVERED: (),
+}
+"""The states that may follow each. A read is queued again if its response is lost or rejected, or an earlier one's."""
+
+
 class Exchange:
     """A request and its response.
 
@@ -147,12 +178,20 @@ class Exchange:
         "sent_ms",
         "stalled",
         "stamp",
+        "state",
         "token",
     )
 
     def __init__(
-        self, connection: "ClientConnection", request: Request, correlation_id: int, arrived: Seq, now_ms: float
+        self,
+        connection: "ClientConnection",
+        request: Request,
+        correlation_id: int,
+        arrived: Seq,
+        now_ms: float,
+        state: State = QUEUED,
     ) -> None:
+        self.state = state
         self.connection = connection
         self.request = request
         self.correlation_id = correlation_id
@@ -177,6 +216,11 @@ class Exchange:
         self.rejection: Rejection | None = None
         self.recent: DecidedRead | None = None
         self.creates = self.stalled = self.pinned = self.overtaken = False
+
+    def enter(self, state: State) -> None:
+        """Changes the state, as `TRANSITIONS` allows."""
+        assert state in TRANSITIONS[self.state], f"an exchange that is {self.state.name} cannot become {state.name}"
+        self.state = state
 
     @property
     def is_read_only(self) -> bool:
@@ -208,36 +252,3 @@ def process_behind(channel: Channel, broker: Broker | None) -> tuple[int, int]:
         return GONE, channel.incarnation
     # If the channel is connected to an earlier process after all, that one is gone and cannot respond.
     return broker.incarnation, broker.incarnation
-
-
-class PlainExchange(Exchange):
-    """The exchange of a plain request. To save time, fields that only gated requests need are constants."""
-
-    __slots__ = ()
-
-    arrived = NEVER
-    bound = None
-    channel = None
-    creates = False
-    eligible_ms = 0.0
-    incarnation = -1
-    kind = Kind.PLAIN
-    overtaken = False
-    prevented = False
-    process = -1
-    queued_ms = 0.0
-    recent = None
-    rejection = None
-    sent = NEVER
-    stalled = False
-    stamp = None
-    pinned = False
-
-    def __init__(self, connection: "ClientConnection", request: Request, correlation_id: int, now_ms: float) -> None:
-        self.connection = connection
-        self.request = request
-        self.correlation_id = correlation_id
-        self.arrived_ms = self.sent_ms = now_ms
-        self.held_or_upstream_ms = self.blocked_since_ms = 0.0
-        self.response = None
-        self.token = UNKNOWN_OFFSET

@@ -6,7 +6,7 @@ functions only look at a `ClientConnection`; how long a delay may last is decide
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.exchange import READY, Exchange
 from tidegate.sidecar.core.sessions.apis import Kind
 
 
@@ -16,7 +16,7 @@ def blocking_read(connection: ClientConnection) -> Exchange | None:
     None while the order does not allow it to be sent: then an earlier request is what blocks.
     """
     for exchange in connection.exchanges:
-        if exchange.kind is Kind.READ and exchange.response is None and exchange not in connection.upstream_in_flight:
+        if exchange.kind is Kind.READ and exchange.state is not READY and exchange not in connection.upstream_in_flight:
             if exchange.channel is not None:
                 return exchange
             eligible = connection.eligible()
@@ -39,7 +39,7 @@ def blocking_exchanges(connection: ClientConnection) -> list[Exchange]:
     if not _responses_wait(connection):
         return []
     last = max((i for i, exchange in enumerate(connection.exchanges) if _has_arrived(exchange)), default=0)
-    return [exchange for exchange in connection.exchanges[:last] if exchange.response is None]
+    return [exchange for exchange in connection.exchanges[:last] if exchange.state is not READY]
 
 
 def waits_for_another_broker(connection: ClientConnection) -> bool:
@@ -56,11 +56,11 @@ def has_delayed_responses(connection: ClientConnection) -> bool:
 def has_delayed_acknowledgements(connection: ClientConnection) -> bool:
     """Returns whether a Produce response has arrived that is not delivered yet."""
     exchanges = connection.exchanges
-    return any(each.response is not None and each.request.api_key == ApiKey.PRODUCE for each in exchanges)
+    return any(each.state is READY and each.request.api_key == ApiKey.PRODUCE for each in exchanges)
 
 
 def _first_unanswered(connection: ClientConnection) -> Exchange | None:
-    return next((exchange for exchange in connection.exchanges if exchange.response is None), None)
+    return next((exchange for exchange in connection.exchanges if exchange.state is not READY), None)
 
 
 def _anything_waits(connection: ClientConnection) -> bool:
@@ -86,4 +86,4 @@ def _has_responses_behind(exchange: Exchange | None) -> bool:
 
 def _has_arrived(exchange: Exchange) -> bool:
     """Returns whether a response has arrived, at least in part."""
-    return exchange.response is not None or exchange is exchange.connection.left_with_broker
+    return exchange.state is READY or exchange is exchange.connection.left_with_broker

@@ -7,7 +7,7 @@ from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel, Load
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.exchanges.exchange import Exchange, Request, State
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 
 
@@ -268,3 +268,20 @@ def test_a_closing_client_gets_acknowledgements_behind_its_held_read() -> None:
     line.connection.upstream_responded()
     line.connection.add_response(produce, b"acknowledged")
     assert not line.connection.only_reads_wait
+
+
+def test_a_read_goes_through_its_states_and_cannot_skip_one() -> None:
+    line = Line()
+    read = line.queue(Kind.READ)
+    with pytest.raises(AssertionError, match="QUEUED cannot become READY"):
+        line.connection.add_response(read, b"answer")
+    for step, state in (
+        (lambda: line.goes(read, line.other), State.SENT),
+        (lambda: line.connection.settle(read), State.SETTLED),
+        (lambda: line.connection.requeue(read, 2.0), State.QUEUED),
+        (lambda: line.goes(read, line.upstream), State.SENT),
+        (lambda: line.answered(read), State.READY),
+        (lambda: list(line.connection.take_ready()), State.DELIVERED),
+    ):
+        step()
+        assert read.state is state

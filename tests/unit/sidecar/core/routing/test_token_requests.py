@@ -30,6 +30,8 @@ def test_the_token_after_a_read_includes_what_it_showed() -> None:
     at_rest(talk, 1, 2)
     client = talk.client(1)
     talk.request(client, METADATA)
+    talk.head(quorum(10))
+    talk.shows(1, 10)
     talk.respond(talk.last[-1])
     assert talk.token() == []
     assert talk.head(quorum(12)) == ["token: 12"]
@@ -57,6 +59,7 @@ def test_a_token_from_elsewhere_binds_its_session_only() -> None:
     other = talk.client(1, session="other")
     talk.request(other, METADATA)
     talk.head(quorum(10))
+    talk.shows(1, 10)
     talk.respond(talk.last[-1])
     talk.shows(1, 10)
     assert talk.token("service", merged=12) == []
