@@ -119,6 +119,17 @@ async def test_expose_state_keeps_the_state_in_responses(cluster: Backend) -> No
             assert response.tags().token >= 0
 
 
+@pytest.mark.parametrize("through_sidecar", [False, True])
+@pytest.mark.parametrize(("software", "gets_state"), [("sarama", False), ("librdkafka", True)])
+async def test_sarama_gets_no_state(cluster: Backend, through_sidecar: bool, software: str, gets_state: bool) -> None:
+    async with serving(cluster.bootstrap_servers, **EXPOSED) as sidecar:
+        await carrying(sidecar)
+        async with await StateClient.open(sidecar.nodes[1] if through_sidecar else cluster.broker(1).address) as client:
+            await client.ask(ApiKey.API_VERSIONS, 3, {"client_software_name": software, "client_software_version": "1"})
+            for api_key, (version, body) in {**PLAIN, **GATED}.items():
+                assert ((await client.ask(api_key, version, body)).state is not None) is gets_state, ApiKey(api_key)
+
+
 # Clients that implement the proposal
 
 

@@ -106,8 +106,12 @@ class BrokerApis:
                 f"unsupported {name} v{api_version}; supported: v{api.min_version}-{api.max_version}"
             )
 
-    async def handle(self, payload: bytes, client: Client = ANONYMOUS_CLIENT) -> bytes:
+    async def handle(self, payload: bytes, client: Client = ANONYMOUS_CLIENT, *, reads_tags: bool = True) -> bytes:
         """Handle one request; returns the payload of the response.
+
+        Args:
+            reads_tags: Whether the client can read tagged fields in a response header. If not, the response has a
+                ConsistencyState only if the request has one, which a sidecar has added.
 
         Raises:
             CloseWithoutResponse: The API or version is not supported.
@@ -134,7 +138,8 @@ class BrokerApis:
         position = ConsistencyState(
             cluster_id=self._node_info.cluster_id, consistency_token=max(self._publication.offset, offset)
         )
-        response_header = ResponseHeader(correlation_id=correlation_id, consistency_state=position)
+        state = position if reads_tags or header.consistency_state is not None else None
+        response_header = ResponseHeader(correlation_id=correlation_id, consistency_state=state)
         return encode_response_header(response_header, api_key, api_version) + body
 
     async def _wait_for_state(self, header: RequestHeader, arrival: float) -> int:

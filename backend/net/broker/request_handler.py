@@ -9,6 +9,7 @@ import asyncio
 import secrets
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final, final
 
 from tidegate.backend.metadata.access.client import Client
@@ -25,7 +26,7 @@ from tidegate.backend.net.listener.login_limits import LoginLimits
 from tidegate.backend.net.listener.sasl_authenticator import IllegalSaslState, SaslAuthenticator
 from tidegate.backend.net.listener.sasl_server import AuthenticatedPrincipal, CredentialStore
 from tidegate.backend.net.listener.security import Security
-from tidegate.codec import encode_response
+from tidegate.codec import CodecError, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
 from tidegate.codec.error_codes import ErrorCode
@@ -37,6 +38,8 @@ SASL_FRAME_BYTES_MAX: Final = 512 * 1024
 FAILED_AUTHENTICATION_DELAY_S: Final = 0.1
 """Kafka's `connection.failed.authentication.delay.ms`."""
 _SASL_APIS: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
+_READS_NO_TAGS: Final = frozenset({"sarama"})
+"""Client software that takes a response header to have a fixed length, and fails on a tagged field in it."""
 
 
 @final
@@ -67,6 +70,7 @@ class BrokerRequestHandler:
             )
             self._authenticator = SaslAuthenticator(store, security.session_lifetime_ms)
         self._client = connection.client
+        self._reads_tags = True
 
     @property
     def frame_bytes_max(self) -> int:
@@ -95,7 +99,11 @@ class BrokerRequestHandler:
             # Without SASL, or after authentication: Kafka's brokers return this error in all versions of both APIs.
             self._apis.check_version(api_key, api_version)
             return _encode(api_key, api_version, correlation_id, _UNEXPECTED_SASL)
-        return await self._apis.handle(payload, self._client)
+        if api_key == ApiKey.API_VERSIONS:
+            # What is wrong with the request is said below.
+            with suppress(CodecError):
+                self._reads_tags &= _decode(payload).get("client_software_name") not in _READS_NO_TAGS
+        return await self._apis.handle(payload, self._client, reads_tags=self._reads_tags)
 
     def _reject(self, payload: bytes, error: IllegalSaslState) -> CloseAfterResponse | CloseWithoutResponse:
         """How to close the connection after a request that is not allowed in this state."""
