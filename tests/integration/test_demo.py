@@ -41,7 +41,7 @@ def test_only_direct_reads_are_stale() -> None:
     assert process.returncode == 0, errors
     (line,) = out.splitlines()
     document = json.loads(line)
-    assert document.keys() == {"direct", "sidecar", "seconds", "lag_ms", "read_ms_p50", "admin"}
+    assert document.keys() == {"direct", "sidecar", "seconds", "lag_ms", "read_ms_p50", "write_ms_p50", "admin"}
     direct, sidecar = document["direct"], document["sidecar"]
     assert min(direct["reads"], sidecar["reads"]) >= READS_MIN
     # One broker in three lags, but on a busy machine some reads come too late to be stale.
@@ -51,6 +51,7 @@ def test_only_direct_reads_are_stale() -> None:
     assert document["lag_ms"] == 500
     assert 15 <= document["seconds"] <= took_s + 0.1
     assert all(document["read_ms_p50"][route] > 0 for route in ("direct", "sidecar"))
+    assert document["write_ms_p50"]["sidecar"] >= 500, "a write waits for the late broker"
     assert errors.startswith("tidegate demo: broker 3 applies every change 500 ms late; ")
 
 

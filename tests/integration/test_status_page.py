@@ -9,12 +9,28 @@ from tests.support.browser import Browser
 from tests.support.fake_broker import FakeCluster
 from tests.support.programs import program
 from tests.support.raw_client import RawConnection
+from tests.support.state_client import StateClient
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
+from tidegate.codec.api_keys import ApiKey
+
+pytestmark = pytest.mark.slow
 
 STATE = "document.getElementById('state').textContent"
 TEXT = "document.getElementById('main').innerText"
 AWAY = "net::ERR_"
 """The browser itself reports each request that nobody answers."""
+BROKEN_NUMBERS = r"""(() => {
+  const texts = document.createTreeWalker(document.getElementById("main"), NodeFilter.SHOW_TEXT), broken = [];
+  for (let text; (text = texts.nextNode()); ) {
+    for (const found of text.data.matchAll(/\d+(\s\d{3})+|\d+\s(ms|s)\b|\d+/g)) {
+      const range = new Range();
+      range.setStart(text, found.index);
+      range.setEnd(text, found.index + found[0].length);
+      if (new Set([...range.getClientRects()].map((part) => part.top)).size > 1) broken.push(found[0]);
+    }
+  }
+  return broken;
+})()"""
 
 
 @pytest.fixture(autouse=True)
@@ -62,3 +78,28 @@ async def test_the_page_asks_for_the_token(tmp_path: Path) -> None:
                 await browser.evaluate("document.querySelector('#login button').click()")
                 await browser.until(outcome)
             assert all("401" in error for error in browser.errors), browser.errors
+
+
+async def test_a_held_write_on_a_narrow_screen() -> None:
+    async with FakeCluster(2, offset=123_456_487) as cluster, Browser.start() as browser:
+        cluster.brokers[1].handlers[ApiKey.UPDATE_FEATURES] = lambda request: {}
+        config = settings(cluster.brokers[1].address, consistency={"write_barrier": "effective"})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
+                await client.ask(ApiKey.METADATA, 12)
+                cluster.commit(seen_by=(1,))
+                await client.send(ApiKey.UPDATE_FEATURES, 1, {"timeout_ms": 600_000})
+                await browser.until(rf"/every broker to show offset 123\s456\s488/.test({TEXT})")
+                for width in range(320, 400, 5):
+                    size = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": True}
+                    await browser.send("Emulation.setDeviceMetricsOverride", **size)
+                    assert await browser.evaluate(BROKEN_NUMBERS) == []
+                    assert await browser.evaluate("document.documentElement.scrollWidth") <= width
+                cluster.brokers[2].position = cluster.offset
+                await browser.until(f"{TEXT}.includes('488 to take effect')")
+                cluster.commit()
+                await client.receive()
+            await browser.until(rf"/late broker\s+1\s+of 1 held write/.test({TEXT})")
+            assert browser.errors == []

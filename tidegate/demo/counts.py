@@ -10,7 +10,7 @@ from typing import Any, Final, final
 from tidegate.demo.changes import ReadResult
 
 LATENCIES: Final = 5000
-"""The median covers this many of the latest reads."""
+"""The median covers this many of the latest reads, or writes."""
 
 
 @final
@@ -28,12 +28,22 @@ class ReadCounts:
     stale: int = 0
     failed: int = 0
     _latencies_ms: deque[float] = field(default_factory=lambda: deque(maxlen=LATENCIES))
+    _write_latencies_ms: deque[float] = field(default_factory=lambda: deque(maxlen=LATENCIES))
 
     def count(self, result: ReadResult, latency_ms: float) -> None:
         """Add a successful read."""
         self.reads += 1
         self.stale += result is ReadResult.STALE
         self._latencies_ms.append(latency_ms)
+
+    def count_write(self, latency_ms: float) -> None:
+        """Add a successful write."""
+        self._write_latencies_ms.append(latency_ms)
+
+    @property
+    def write_ms_p50(self) -> float | None:
+        """The median latency of writes; None before the first."""
+        return median(self._write_latencies_ms) if self._write_latencies_ms else None
 
     @property
     def read_ms_p50(self) -> float | None:
@@ -69,6 +79,10 @@ class Results:
             "seconds": round(self.seconds, 1),
             "lag_ms": self.lag_ms,
             "read_ms_p50": {"direct": _rounded(self.direct.read_ms_p50), "sidecar": _rounded(self.sidecar.read_ms_p50)},
+            "write_ms_p50": {
+                "direct": _rounded(self.direct.write_ms_p50),
+                "sidecar": _rounded(self.sidecar.write_ms_p50),
+            },
             "admin": self.admin,
         }
 

@@ -15,6 +15,10 @@ from tidegate.demo.counts import ReadCounts, Results
 BAR_CELLS: Final = 40
 _BAR_RECORDS_MIN: Final = 20
 """The minimum lag of a full bar, so that one or two records do not fill it."""
+_NO_RECORDS: Final = (
+    "This cluster keeps no records, so a producer hangs. "
+    "To produce, use `tidegate run` or `sidecar_for` with a real cluster."
+)
 
 
 @final
@@ -45,14 +49,15 @@ def page(snapshot: Snapshot) -> Group:
         Text(
             f"Tidegate demo, {results.seconds:.0f} s, until Ctrl-C. Watch it at http://{results.admin}/\n\n"
             f"Broker {snapshot.lagging} applies every change {results.lag_ms} ms late.\n"
-            "Each change, once acknowledged, is read back at once through every broker.\n"
+            "Each change, once acknowledged or seen, is read at once through every broker.\n"
         ),
         reads(results),
-        Text("\nThrough the sidecar, a read waits until a broker has the change.", style="dim"),
+        Text("\nThe sidecar sends reads where the change is, and holds writes for all brokers.", style="dim"),
         Text("\nMetadata records behind the head"),
         _bars(snapshot.lags),
         Text(""),
         _addresses(snapshot),
+        Text(_NO_RECORDS, style="dim"),
     )
 
 
@@ -71,7 +76,7 @@ def opening(snapshot: Snapshot) -> str:
     return (
         f"tidegate demo: broker {snapshot.lagging} applies every change {snapshot.results.lag_ms} ms late; "
         f"page http://{snapshot.results.admin}/, sidecar {snapshot.bootstrap}, brokers {snapshot.brokers}, "
-        f"metrics {' '.join(snapshot.scraped)}"
+        f"metrics {' '.join(snapshot.scraped)}. {_NO_RECORDS}"
     )
 
 
@@ -79,16 +84,15 @@ def reads(results: Results) -> Table:
     """Return the table that compares both routes."""
     table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 0))
     table.add_column("")
-    for name in ("reads", "stale", "", "p50 ms", "failed"):
+    for name in ("reads", "stale", "", "read ms", "write ms", "failed"):
         table.add_column(name, justify="right")
     for name, counts in (("direct", results.direct), ("through the sidecar", results.sidecar)):
-        p50 = counts.read_ms_p50
         table.add_row(
             name,
             str(counts.reads),
             Text(str(counts.stale), style="bold red" if counts.stale else "bold green"),
             f"{counts.stale_percent:.1f} %",
-            "-" if p50 is None else f"{p50:.1f}",
+            *("-" if p50 is None else f"{p50:.1f}" for p50 in (counts.read_ms_p50, counts.write_ms_p50)),
             str(counts.failed),
         )
     return table
@@ -121,4 +125,5 @@ def _summary(counts: ReadCounts) -> str:
     p50 = counts.read_ms_p50
     summary = f"{counts.reads} reads, {counts.stale} stale"
     summary += "" if p50 is None else f", p50 {p50:.1f} ms"
+    summary += "" if counts.write_ms_p50 is None else f", writes {counts.write_ms_p50:.1f} ms"
     return summary + (f", {counts.failed} failed" if counts.failed else "")

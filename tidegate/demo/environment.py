@@ -91,8 +91,6 @@ async def _start(stack: contextlib.AsyncExitStack, ports: range, report: Callabl
         {
             "cluster": {"bootstrap_servers": backend.bootstrap_servers},
             "listeners": [{"bind": f"{LOOPBACK}:{bootstrap}", "node_ports": f"{nodes[0]}-{nodes[-1]}"}],
-            # Behind a barrier, no read would have to be routed or held.
-            "consistency": {"write_barrier": "none"},
             "limits": {"drain_timeout_ms": DRAIN_TIMEOUT_MS},
             "admin": {"bind": f"{LOOPBACK}:{admin}"},
         },

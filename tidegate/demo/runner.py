@@ -50,6 +50,8 @@ def _log_to(console: Console) -> None:
         handler: logging.Handler = RichHandler(console=console, show_path=False)
     else:
         handler = logging.StreamHandler(sys.stderr)
+    # The workload writes one change after the other on purpose.
+    handler.addFilter(lambda record: "Bulk provisioning is faster" not in record.getMessage())
     logging.basicConfig(level=logging.WARNING, handlers=[handler], format="%(message)s", force=True)
 
 

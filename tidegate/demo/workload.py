@@ -1,4 +1,7 @@
-"""The workload: makes a change, and once it is acknowledged, reads it back through every broker at once.
+"""The workload: makes a change, and once it is acknowledged or seen, reads it through every broker at once.
+
+The sidecar acknowledges a write when all brokers have it. Another client of the service sees it sooner, and from then
+on its reads have to be kept from the late broker.
 
 Each worker makes every change on two paths at the same time, directly and through the sidecar, so that both have the
 same load. The workload treats both alike: it only gets their addresses.
@@ -19,7 +22,7 @@ from tidegate.demo.counts import ReadCounts
 
 WORKERS: Final = 4
 CHANGE_INTERVAL_S: Final = 0.2
-"""A worker's time between changes, or longer if reading one back takes longer."""
+"""A worker's time between changes, or longer if one takes longer."""
 SETTLE_RETRY_S: Final = 0.05
 FAILURES_LOGGED: Final = 5
 """The number of failures logged per path; the rest are only counted."""
@@ -33,11 +36,12 @@ class SetupFailed(Exception):
 
 @final
 class PathConnections:
-    """One worker's connections on one path, one to each broker."""
+    """One worker's connections on one path, to each broker one for reads and one for writes."""
 
     def __init__(self, nodes: Sequence[tuple[str, int]], counts: ReadCounts) -> None:
         self._connections = [Connection(host, port) for host, port in nodes]
-        self._writer = itertools.cycle(self._connections)
+        self._writers = [Connection(host, port) for host, port in nodes]
+        self._writer = itertools.cycle(self._writers)
         self._counts = counts
 
     async def set_up(self, topic: str) -> None:
@@ -58,20 +62,41 @@ class PathConnections:
             raise SetupFailed(str(error)) from error
 
     async def run(self, change: Change) -> None:
-        """Make a change, then read it back through all brokers at once."""
+        """Make a change, and read it through all brokers at once."""
+        async with asyncio.TaskGroup() as tasks:
+            writing = tasks.create_task(self._write(change))
+            if await self._is_seen(change, writing) or await writing:
+                await asyncio.gather(*(self._read(connection, change) for connection in self._connections))
+
+    async def _is_seen(self, change: Change, writing: asyncio.Task[bool]) -> bool:
+        """Poll the first broker; return whether it shows the change before the write has its response."""
+        while True:
+            await asyncio.wait([writing], timeout=SETTLE_RETRY_S)
+            if writing.done():
+                return False
+            try:
+                if change.evaluate(await _request(self._connections[0], change.read)) is ReadResult.FRESH:
+                    return True
+            except RequestFailed as error:
+                self._failed(str(error))
+                return False
+
+    async def _write(self, change: Change) -> bool:
+        sent_s = time.perf_counter()
         try:
             response = await _request(next(self._writer), change.write)
         except RequestFailed as error:
             self._failed(str(error))
-            return
+            return False
         if errors := [code for code in change.write_errors(response) if code]:
             self._failed(f"{change.write.api_key.name} failed with error {errors[0]}")
-            return
-        await asyncio.gather(*(self._read(connection, change) for connection in self._connections))
+            return False
+        self._counts.count_write(1000 * (time.perf_counter() - sent_s))
+        return True
 
     def close(self) -> None:
         """Close all connections."""
-        for connection in self._connections:
+        for connection in (*self._connections, *self._writers):
             connection.close()
 
     async def _read(self, connection: Connection, change: Change) -> None:

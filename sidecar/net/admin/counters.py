@@ -66,7 +66,8 @@ class Counters:
         requests: by (API key, decision of `DECISIONS`), all others.
         holds: by (API key, reason, outcome of `OUTCOMES`).
         given_up: by (node id, cause of `write_barrier.Cause`), responses to writes that did not wait for the broker.
-        prevented: by API key, reads whose own broker was behind what the session had seen.
+        prevented: by API key, reads that were kept from their own broker while it lacked a change of the session.
+        late_broker_seconds: of writes that a broker did not show yet, how long they were held until all did.
         probe_failures: by (node id, cause of `CAUSES`).
         opened: connections by side, including those closed since.
         closed: by (side, cause of `CAUSES`).
@@ -106,6 +107,7 @@ class Counters:
         self.upstream_seconds: defaultdict[int, Histogram] = defaultdict(Histogram)
         self.sidecar_seconds: defaultdict[int, Histogram] = defaultdict(Histogram)
         self.head_of_line_seconds: defaultdict[int, Histogram] = defaultdict(Histogram)
+        self.late_broker_seconds = Histogram()
         self.reloads: defaultdict[str, int] = defaultdict(int)
         self.audit_events_lost = 0
         self.internal_errors = 0

@@ -187,7 +187,7 @@ class SidecarCollector(Collector):
         )
         yield _counter(
             "stale_reads_prevented",
-            "Reads whose client's own broker was behind what the session had seen.",
+            "Reads that were kept from their own broker while it lacked a change that the session had made.",
             ("api",),
             _summed((*(((name,), 0) for name in gated), *(((api_name(k),), n) for k, n in counters.prevented.items()))),
         )
@@ -255,6 +255,12 @@ class SidecarCollector(Collector):
             _by_api(counters.request_seconds, passed),
         )
         yield _histogram("held_seconds", "Time that requests were held.", ("api",), _by_api(counters.held_seconds))
+        yield _histogram(
+            "write_barrier_late_seconds",
+            "Time that metadata writes were held for a broker that did not show them yet.",
+            (),
+            {(): counters.late_broker_seconds},
+        )
         yield _histogram(
             "upstream_seconds",
             "Time until the broker's response.",

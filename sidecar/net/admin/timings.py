@@ -47,6 +47,8 @@ class Timings:
         exchange, api_key = action.exchange, action.exchange.request.api_key
         self._counters.holds[api_key, action.why, action.outcome] += 1
         self._counters.held_seconds[api_key].observe(action.held_ms / 1000)
+        if action.late_ms:
+            self._counters.late_broker_seconds.observe(action.late_ms / 1000)
         exchange.held_or_upstream_ms += action.held_ms
         if exchange.blocked_since_ms:
             # The response to a write was held itself, before it waited for others.

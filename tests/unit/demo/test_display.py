@@ -16,6 +16,7 @@ def counts(*, fresh: int, stale: int, latency_ms: float = 1.234) -> ReadCounts:
     counts = ReadCounts()
     for result in [ReadResult.FRESH] * fresh + [ReadResult.STALE] * stale:
         counts.count(result, latency_ms)
+    counts.count_write(100 * latency_ms)
     return counts
 
 
@@ -57,6 +58,7 @@ def test_json_results(snapshot: Snapshot) -> None:
         "seconds": 12.0,
         "lag_ms": 500,
         "read_ms_p50": {"direct": 1.23, "sidecar": 2.5},
+        "write_ms_p50": {"direct": 123.4, "sidecar": 250.0},
         "admin": "127.0.0.1:9464",
     }
 
@@ -64,7 +66,7 @@ def test_json_results(snapshot: Snapshot) -> None:
 def test_no_median_before_the_first_read(snapshot: Snapshot) -> None:
     nothing = replace(snapshot.results, direct=ReadCounts(), sidecar=ReadCounts())
     assert nothing.document()["read_ms_p50"] == {"direct": None, "sidecar": None}
-    assert row(rendered(replace(snapshot, results=nothing)), "direct") == ["0", "0", "0.0", "%", "-", "0"]
+    assert row(rendered(replace(snapshot, results=nothing)), "direct") == ["0", "0", "0.0", "%", "-", "-", "0"]
 
 
 def test_median_latency() -> None:
@@ -76,8 +78,8 @@ def test_median_latency() -> None:
 
 def test_table_has_a_row_for_each_path(snapshot: Snapshot) -> None:
     lines = rendered(snapshot)
-    assert row(lines, "direct") == ["9", "3", "33.3", "%", "1.2", "0"]
-    assert row(lines, "through the sidecar") == ["9", "0", "0.0", "%", "2.5", "0"]
+    assert row(lines, "direct") == ["9", "3", "33.3", "%", "1.2", "123.4", "0"]
+    assert row(lines, "through the sidecar") == ["9", "0", "0.0", "%", "2.5", "250.0", "0"]
 
 
 def test_bar_length_is_the_lag(snapshot: Snapshot) -> None:
@@ -98,6 +100,7 @@ def test_table_lists_addresses_for_clients_and_prometheus(snapshot: Snapshot) ->
         "bootstrap.servers=127.0.0.1:19092",
         "Watch it at http://127.0.0.1:9464/\n",
         ".venv/bin/tidegate status --admin 127.0.0.1:9464 --watch",
+        "This cluster keeps no records",
         "http://127.0.0.1:9464/metrics",
         "http://127.0.0.1:9465/metrics",
     ):
@@ -114,8 +117,8 @@ def test_the_table_fits_into_24_lines(snapshot: Snapshot) -> None:
 def test_line_without_a_terminal(snapshot: Snapshot) -> None:
     snapshot.results.direct.failed = 2
     assert display.line(snapshot) == (
-        " 12.0 s  direct: 9 reads, 3 stale, p50 1.2 ms, 2 failed  "
-        "through the sidecar: 9 reads, 0 stale, p50 2.5 ms  lag: 1=0 2=1 3=30"
+        " 12.0 s  direct: 9 reads, 3 stale, p50 1.2 ms, writes 123.4 ms, 2 failed  "
+        "through the sidecar: 9 reads, 0 stale, p50 2.5 ms, writes 250.0 ms  lag: 1=0 2=1 3=30"
     )
     assert "page http://127.0.0.1:9464/, sidecar 127.0.0.1:19092, brokers 127.0.0.1:1,127.0.0.1:2" in display.opening(
         snapshot

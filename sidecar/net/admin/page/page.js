@@ -7,6 +7,7 @@ const REPORTS = ["/readyz", "/brokers", "/head", "/held", "/recent", "/metrics",
 const INTERVAL_MS = 1000;
 const TIMEOUT_MS = 5000;
 const RECENT_MAX = 8;
+const HELD_MAX = 4;
 const BROKERS_MAX = 50;
 const LAG_OF_FULL_BAR_MIN = 20;
 const TONES = { error: "bad", close: "bad", unproven: "warn" };
@@ -124,8 +125,17 @@ function showNumbers(text) {
   const reads = sum("tidegate_request_seconds_count");
   at("prevented").textContent = number(sum("tidegate_stale_reads_prevented_total"));
   at("prevented-detail").textContent =
-    `of ${count(reads, "metadata read")}. Directly, the responses would have been older than what the application had seen.`;
-  at("wait").textContent = reads ? `${digits((1000 * sum("tidegate_held_seconds_sum")) / reads)} ms` : "none";
+    `of ${count(reads, "metadata read")}. Their own broker lacked a change that the application had made.`;
+  const ofWrites = (name) => samples(text, name)
+    .filter((sample) => !gated.has(sample.api))
+    .reduce((total, sample) => total + sample.value, 0);
+  const writes = ofWrites("tidegate_held_seconds_count");
+  const late = sum("tidegate_write_barrier_late_seconds_count");
+  at("late-writes").textContent = number(late);
+  at("late-writes-detail").textContent = `of ${count(writes, "held write")}.`
+    + (late ? ` The last broker showed them after ${average(sum("tidegate_write_barrier_late_seconds_sum"), late)} on average.` : "");
+  at("write-wait").textContent = average(ofWrites("tidegate_held_seconds_sum"), writes);
+  at("wait").textContent = average(sum("tidegate_held_seconds_sum"), reads);
 
   const now = {
     start: sum("process_start_time_seconds"), cpu: sum("process_cpu_seconds_total"), seconds: performance.now() / 1000,
@@ -165,7 +175,8 @@ function showBrokers(brokers, head) {
     const [id, address, offset, text, bar] = row.querySelectorAll("b, span, td:nth-child(2), em, i");
     const [words, tone] = lagOf(broker);
     id.textContent = broker.node_id;
-    address.textContent = broker.address;
+    const port = broker.address.lastIndexOf(":");
+    address.replaceChildren(broker.address.slice(0, port), element("wbr"), broker.address.slice(port));
     offset.textContent = broker.visible_offset === null ? "–" : number(broker.visible_offset);
     bar.style.width = `${(100 * (broker.lag_records ?? 0)) / full}%`;
     text.textContent = words;
@@ -197,20 +208,29 @@ function lagOf(broker) {
 }
 
 function showHeld(held) {
-  at("held").replaceChildren(...held.slice(0, RECENT_MAX).map((read) => element("li", {},
+  at("held").replaceChildren(...held.slice(0, HELD_MAX).map((read) => element("li", {},
     element("time", {}, `for ${age(read.held_ms)}`),
-    element("div", {}, element("b", {}, read.api), ` waits for ${
-      read.waits_for === null ? "the end of the metadata log" : `offset ${number(read.waits_for)}`}`,
+    element("div", {}, element("b", {}, read.api), ` waits for ${awaited(read)}`,
     element("span", {}, ` (${read.why}), for another ${age(read.deadline_ms)} at most`)))));
-  if (held.length > RECENT_MAX) at("held").append(empty(`and ${number(held.length - RECENT_MAX)} more`));
+  if (held.length > HELD_MAX) at("held").append(empty(`and ${number(held.length - HELD_MAX)} more`));
   if (!held.length) at("held").append(empty("No request is waiting."));
+}
+
+function awaited(held) {
+  if (held.why === "new topic") return "the leaders to be ready";
+  if (held.why === "connecting") return "a connection to its broker";
+  if (held.waits_for === null) return "the end of the metadata log";
+  const offset = `offset ${number(held.waits_for)}`;
+  if (held.waits_for_effect) return `${offset} to take effect`;
+  // Some broker may show the offset already.
+  return held.why === "write barrier" ? `every broker to show ${offset}` : `a broker that it may use to confirm ${offset}`;
 }
 
 function showRecent(reads) {
   const notable = reads.filter((read) => read.decision !== "forward" || read.waited_ms > 0);
   const shown = alike(notable.length ? notable : reads).slice(0, RECENT_MAX);
   at("recent").replaceChildren(...shown.map(({ read, more }) => {
-    const [what, where, outcome] = clauses(read.text);
+    const [what, where, outcome] = clauses(unbroken(read.text));
     const tone = TONES[read.decision] ?? (read.answered_ms === null ? "quiet" : "good");
     return element("li", {},
       element("time", {}, read.ago_ms < 1000 ? "now" : `${age(read.ago_ms)} ago`),
@@ -244,14 +264,15 @@ function showDemo(demo) {
   at("demo").hidden = false;
   for (const path of ["direct", "sidecar"]) {
     const { reads, stale } = demo[path];
-    const p50 = demo.read_ms_p50[path];
+    const [read, write] = [demo.read_ms_p50[path], demo.write_ms_p50[path]];
     at(`${path}-stale`).textContent = reads ? `${digits((100 * stale) / reads)} %` : "0 %";
     at(`${path}-detail`).textContent =
-      `${number(stale)} of ${count(reads, "read")}${p50 === null ? "" : `, ${digits(p50)} ms at the median`}`;
+      `${number(stale)} of ${count(reads, "read")}.`
+      + (read === null || write === null ? "" : ` A read takes ${milliseconds(read)} at the median, a write ${milliseconds(write)}.`);
   }
   at("demo-detail").textContent =
-    `One broker in three applies each change ${number(demo.lag_ms)} ms late, and every change is read back at once through all of them.`
-    + " Through Tidegate, a read waits until a broker has the change.";
+    `One broker in three applies each change ${milliseconds(demo.lag_ms)} late. Once a change is acknowledged or seen, it is read through all of them.`
+    + " Through Tidegate, a read goes to a broker that has the change, and a write returns when all have it.";
   at("cost-title").textContent = "What it costs, together with the demo's cluster and clients";
 }
 
@@ -260,12 +281,16 @@ function showDemo(demo) {
 const number = (value) => Math.round(value).toLocaleString("en").replaceAll(",", "\u202f");
 const digits = (value) => (value >= 10 || value === 0 ? number(value) : value.toFixed(value >= 1 ? 1 : 2));
 const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
+const milliseconds = (ms) => `${digits(ms)}\u00a0ms`;
+const average = (seconds, times) => (times ? milliseconds((1000 * seconds) / times) : "none");
+// The sidecar's sentences are also for terminals, and have plain spaces in numbers and before units.
+const unbroken = (text) => text.replace(/(\d) (?=\d{3}\b)/g, "$1\u202f").replace(/(\d) (?=(ms|s|h)\b)/g, "$1\u00a0");
 
 function age(ms) {
-  if (ms < 1000) return `${number(ms)} ms`;
+  if (ms < 1000) return `${number(ms)}\u00a0ms`;
   const units = [["s", 1000, 120], ["min", 60_000, 120], ["h", 3_600_000, 48], ["days", 86_400_000, Infinity]];
   const [unit, length] = units.find(([, each, most]) => ms < each * most);
-  return `${number(ms / length)} ${unit}`;
+  return `${number(ms / length)}\u00a0${unit}`;
 }
 
 function element(name, properties = {}, ...children) {

@@ -45,6 +45,7 @@ TYPES = {
     "requests": "counter",
     "holds": "counter",
     "stale_reads_prevented": "counter",
+    "write_barrier_late_seconds": "histogram",
     "probe_failures": "counter",
     "write_barrier_given_up": "counter",
     "connections_opened": "counter",
