@@ -53,7 +53,7 @@ def replace_coordinators(payload: bytes, api_version: int, body_offset: int, rew
     Raises:
         CodecError: The bytes up to the last coordinator are malformed, or the version is unknown.
     """
-    fields, pace = response_fields(ApiKey.FIND_COORDINATOR, api_version), Pace(body_offset)
+    fields, pace = response_fields(ApiKey.FIND_COORDINATOR, api_version), Pace(0)
     # Up to v3 the only coordinator is the body itself.
     spans: Iterable[tuple[int, int]] = [(body_offset, len(payload))]
     if array := fields.get("coordinators"):
@@ -74,6 +74,7 @@ def replace_coordinators(payload: bytes, api_version: int, body_offset: int, rew
         if known[received] != received:
             pieces += (view[copied:at], known[received])
             copied = end
-        if pace.is_due(end):
+        # Coordinators are so short that their bytes take twice as long as others.
+        if pace.is_due(2 * end):
             yield
     return b"".join((*pieces, view[copied:])) if pieces else payload
