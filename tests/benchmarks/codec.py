@@ -1,8 +1,8 @@
 """CPU time of the codec's hot functions, compared with other libraries on the same bytes.
 
 Run with `python -m tests.benchmarks.codec`. The functions of a group alternate in rounds of a millisecond, which is
-shorter than a time slice; the best round of each is shown. Headers are compared with `struct`, bodies with our decoder,
-one made with construct, kio, kafka-python and aiokafka.
+shorter than a time slice; the best round of each is shown. A group has functions that do the same work: whole
+decoders are compared with those of kio, kafka-python and aiokafka, and the skipper with its other build.
 """
 
 import io
@@ -11,6 +11,7 @@ import sys
 import time
 import timeit
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 from aiokafka.protocol.fetch import FetchResponse_v11
@@ -20,7 +21,8 @@ from kafka.protocol.metadata.metadata import MetadataResponse
 from kio.index import load_response_schema
 from kio.serial import entity_reader
 
-from tidegate.codec import decode_response, encode_response
+from tests.unit.codec.test_skipper import interpreted
+from tidegate.codec import decode_response, encode_response, skipping
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.constructs import parse
@@ -38,14 +40,13 @@ from tidegate.codec.headers import (
     stamp_request,
 )
 from tidegate.codec.registry import response_table
-from tidegate.codec.skipper import Skipper
+from tidegate.codec.skipper import COMPILED
 from tidegate.codec.splice import replace_brokers
-from tidegate.codec.walk import node_endpoints, plan_of
 
-ROUNDS = 300
+ROUNDS = 100
 ROUND_S = 0.001
 SLOW_S = 0.005
-SLOW_ROUNDS = 12
+SLOW_ROUNDS = 5
 CHUNK_BYTES = 65536
 
 Calls = Mapping[str, Callable[[], object]]
@@ -129,37 +130,27 @@ def header_calls() -> Calls:
     }
 
 
-def metadata_calls(version: int) -> Calls:
-    """Returns the functions that rewrite and decode a Metadata response."""
-    payload = metadata_response(version, topics=10, partitions=100)
-    start = response_body_offset(payload, ApiKey.METADATA, version)
-    return {
-        "rewrite": lambda: replace_brokers(payload, ApiKey.METADATA, version, start, to_loopback),
-        **decoders(ApiKey.METADATA, version, payload, start),
-    }
+def skippers(key: ApiKey, version: int, payload: bytes) -> Calls:
+    """Returns the builds of the skipper, each finding the error codes and the end of a response in chunks."""
+    table, body = response_table(key), payload[response_body_offset(payload, key, version) :]
+    chunks = [body[at : at + CHUNK_BYTES] for at in range(0, len(body), CHUNK_BYTES)]
 
-
-def fetch_calls(version: int) -> Calls:
-    """Returns the functions that scan and decode a Fetch response with a megabyte of records."""
-    payload = fetch_response(version, partitions=500, record_bytes=2000)
-    start = response_body_offset(payload, ApiKey.FETCH, version)
-    chunks = [payload[at : at + CHUNK_BYTES] for at in range(0, len(payload), CHUNK_BYTES)]
-
-    def in_chunks() -> None:
-        skipper = Skipper()
-        skipper.start(plan_of(ApiKey.FETCH, version).header_and_before)
+    def skip(skipper, program):
+        skipper.start(program)
         for chunk in chunks:
-            skipper.feed(chunk, 0, len(chunk))
+            end = skipper.feed(chunk, 0, len(chunk))
+        assert end == len(chunk)
 
+    builds = ({"compiled": skipping} if COMPILED else {}) | {"interpreted": interpreted(bulk=True)}
+    shape = (table.body.fields, version, table.is_flexible(version))
     return {
-        "walk": lambda: node_endpoints(payload, ApiKey.FETCH, version, start),
-        f"walk in chunks of {CHUNK_BYTES} bytes": in_chunks,
-        **decoders(ApiKey.FETCH, version, payload, start),
+        name: partial(skip, build.Skipper(), build.skip_program(*shape, tags=True)) for name, build in builds.items()
     }
 
 
-def decoders(key: ApiKey, version: int, payload: bytes, start: int) -> Calls:
+def decoders(key: ApiKey, version: int, payload: bytes) -> Calls:
     """Returns the decoders of all libraries for the same response; aiokafka supports few versions."""
+    start = response_body_offset(payload, key, version)
     body = payload[start:]
     table = response_table(key)
     read = entity_reader(load_response_schema(key, version))
@@ -168,7 +159,7 @@ def decoders(key: ApiKey, version: int, payload: bytes, start: int) -> Calls:
         (key, version)
     )
     calls: dict[str, Callable[[], object]] = {
-        "decode (compiled)": lambda: decode_response(key, version, payload, start),
+        "decode (Tidegate)": lambda: decode_response(key, version, payload, start),
         "decode (construct)": lambda: parse(table, version, body),
         "decode (kio)": lambda: read(body, 0),
         "decode (kafka-python)": lambda: theirs.decode(body, version=version),
@@ -181,10 +172,25 @@ def decoders(key: ApiKey, version: int, payload: bytes, start: int) -> Calls:
 def groups() -> Iterator[tuple[str, Calls]]:
     """Yields the groups; the others of a group are compared with its first."""
     yield "headers", header_calls()
-    for version in (5, 12):
-        yield f"Metadata v{version}, 10 topics of 100 partitions", metadata_calls(version)
-    for version in (4, 11, 17):
-        yield f"Fetch v{version}, 500 partitions, 1 MB", fetch_calls(version)
+    long = [
+        *((ApiKey.METADATA, version, 1000, metadata_response(version, 10, 100)) for version in (5, 12)),
+        *((ApiKey.FETCH, version, 500, fetch_response(version, 500, 2000)) for version in (11, 17)),
+    ]
+    short = [
+        (
+            ApiKey.PRODUCE,
+            12,
+            count,
+            response(ApiKey.PRODUCE, 12, {"responses": [{"name": "t", "partition_responses": [{}] * count}]}),
+        )
+        for count in (1, 24)
+    ]
+    for calls, cases in ((decoders, long), (skippers, short + long)):
+        for key, version, partitions, payload in cases:
+            yield f"{calls.__name__}: {key.name} v{version}, {partitions} partitions", calls(key, version, payload)
+    payload = metadata_response(12, 10, 100)
+    start = response_body_offset(payload, ApiKey.METADATA, 12)
+    yield "METADATA v12", {"replace_brokers": lambda: replace_brokers(payload, ApiKey.METADATA, 12, start, to_loopback)}
 
 
 def main() -> None:
