@@ -167,7 +167,7 @@ def _from_command(command: tuple[str, ...]) -> Token:
 
 def _from_aws(sasl: Sasl, region: str) -> Token:
     from aws_msk_iam_sasl_signer import MSKAuthTokenProvider as signer
-    from botocore.exceptions import BotoCoreError, ClientError  # type: ignore[import-untyped]
+    from botocore.exceptions import BotoCoreError, ClientError
 
     try:
         if sasl.aws_role_arn is not None:
