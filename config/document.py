@@ -102,6 +102,9 @@ def read_document(text: str, name: str, environment: Mapping[str, str]) -> Docum
         except yaml.reader.ReaderError as error:
             line = text.count("\n", 0, error.position) + 1
             reader.add_fault((), line, f"not YAML: character U+{error.character:04X} is not allowed")
+        except (ValueError, OverflowError):
+            # PyYAML does not check the number in an escape.
+            reader.add_fault((), max(reader.lines.values(), default=1), "not YAML: a number or a `\\U` is too large")
     return Document(
         name=name,
         value=value,

@@ -6,6 +6,7 @@ The first bytes tell the format, as in Java, where a store of the type JKS may b
 from __future__ import annotations
 
 import base64
+import os
 import re
 import warnings
 from pathlib import Path
@@ -35,7 +36,12 @@ def read_pem(source: Source, label: Label, password_file: Source | None = None, 
     Raises:
         ConfigError: the file cannot be read or opened.
     """
-    if isinstance(source, Path) and not own and (files := sorted(source.glob("????????.[0-9]"))):
+    if (
+        isinstance(source, Path)
+        and not own
+        and os.path.isdir(source)
+        and (files := sorted(source.glob("????????.[0-9]")))
+    ):
         return "".join(read_pem(file, label) for file in files if file.is_file())
     content = read_bytes(source)
     password = None if password_file is None else read_secret(password_file)

@@ -44,11 +44,13 @@ class Property:
 
     def fault(self, reason: str) -> Fault:
         """Return a fault of this property."""
+        if self.value.startswith(("'", '"')):
+            reason += "; quotes around a value are part of it"
         return Fault(name=self.source, line=self.line, path=printable(self.key), reason=reason)
 
     def inline(self) -> Inline:
         """Return the value in the place of a file."""
-        return Inline(str(self.fault("")), self.value)
+        return Inline(str(Fault(name=self.source, line=self.line, path=self.key, reason="")), self.value)
 
 
 def are_properties(content: bytes) -> bool:

@@ -9,7 +9,15 @@ from __future__ import annotations
 import re
 from typing import Annotated, Literal, TypeAlias
 
-from pydantic import BaseModel, ConfigDict, ValidationInfo, field_serializer, field_validator, model_validator
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    ValidationInfo,
+    field_serializer,
+    field_validator,
+    model_validator,
+)
 
 from tidegate.config import rules
 from tidegate.config.cipher_suites import CipherSuite
@@ -49,6 +57,7 @@ HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 INT32_MAX = 2**31 - 1
 TIB = 2**40
+_ONE_IF_EMPTY = BeforeValidator(lambda sections: [{}] if sections is None else sections)
 
 
 class Section(BaseModel):
@@ -294,7 +303,7 @@ class SidecarConfig(Section):
     """The whole configuration of a sidecar."""
 
     cluster: Cluster
-    listeners: Annotated[tuple[Listener, ...], Entries(1, 100)] = (Listener(),)
+    listeners: Annotated[tuple[Listener, ...], Entries(1, 100), _ONE_IF_EMPTY] = (Listener(),)
     consistency: Consistency = Consistency()
     limits: Limits = Limits()
     admin: Admin = Admin()

@@ -70,6 +70,8 @@ def _reason(model: type[BaseModel], path: KeyPath, kind: str, context: dict[str,
             return f"must be {_listed(key.choices, 'or')}"
         case "model_type" | "dict_type":
             return "must be a section: indented lines `key: value`, with a space after the colon"
+        case "string_unicode":
+            return "must be valid Unicode"
         case "tuple_type":
             return "must be a list, with `- ` before each entry"
         case _:

@@ -190,7 +190,7 @@ class Whole:
 
     def check(self, value: object) -> int:
         """Return the number; raises ValueError with the reason."""
-        if isinstance(value, str) and _WHOLE_NUMBER.fullmatch(value.strip(" \t\r\n")):
+        if isinstance(value, str) and _WHOLE_NUMBER.fullmatch(value := value.strip()):
             value = int(value)
         if not isinstance(value, int) or isinstance(value, bool) or not self.minimum <= value <= self.maximum:
             raise ValueError(f"must be a whole number from {self.minimum} to {self.maximum}")

@@ -10,6 +10,7 @@ import ssl
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import aiohttp
@@ -23,7 +24,7 @@ from tests.support.kafka.ports import free_ports
 from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
 from tidegate.codec.api_keys import ApiKey
-from tidegate.config.load import load_sidecar
+from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
 from tidegate.sidecar import app as product
@@ -351,3 +352,22 @@ def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> None:
     assert [found for found, _ in obeyed] == [config]
     reloader.check_files()
     assert len(obeyed) == 1
+
+
+def test_the_file_of_command_config_is_reloaded_and_failures_are_counted(tmp_path, monkeypatch):
+    file, counts, logins = tmp_path / "client.properties", defaultdict(int), []
+    text = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=app\nsasl.password="
+    file.write_text(f"{text}old")
+    app = SimpleNamespace(
+        config=from_arguments(bootstrap="127.0.0.1:9", command_config=file),
+        reconfigure=lambda _, files: logins.append(files.access.credentials.password),
+    )
+    reloader = reloading.Reloader(app, None, counts)
+    for password in ("", "rotated"):
+        file.write_text(text + password)
+        reloader.check_files()
+        reloader.check_files()
+    monkeypatch.setattr(reloading, "SecurityFiles", None)
+    with pytest.raises(TypeError):
+        reloader.reload("a bug")
+    assert (logins, counts) == (["rotated"], {"refused": 2, "done": 1})

@@ -197,3 +197,10 @@ def test_refused_credentials_are_left_alone_for_a_while() -> None:
     assert driver.login(third, ALICE) is not None
     driver.identities.login_refused(identity, "an identity that is gone")
     assert len(driver.identities) == 1
+
+
+@pytest.mark.parametrize(("mechanism", "warns"), [("AWS_MSK_IAM", True), ("GSSAPI", True), ("OAUTHBEARER", False)])
+def test_a_login_that_cannot_pass_a_proxy_gets_a_remedy(mechanism, warns, caplog):
+    driver = FakeDriver()
+    driver.handshakes(driver.client(), mechanism)
+    assert (mechanism in caplog.text and "--identity sidecar" in caplog.text) == warns

@@ -1,0 +1,183 @@
+"""A client's properties: what they become, what is refused with its line, and that no secret shows.
+
+That Kafka's own clients read them alike is in tests/integration/test_secured_clusters.py.
+"""
+
+import contextlib
+import random
+from pathlib import Path
+
+import pytest
+
+from tidegate.config.changes import changes
+from tidegate.config.cluster_arguments import load_cluster
+from tidegate.config.faults import ConfigError
+from tidegate.config.files import Inline
+from tidegate.config.load import from_arguments, load_security, load_sidecar, parse_sidecar
+
+SSL = "security.protocol=SSL\n"
+SASL = "security.protocol=SASL_SSL\nsasl.mechanism="
+PLAIN = f"{SASL}PLAIN\nsasl.jaas.config=a.PlainLoginModule required \\\n  username='app' password='hunter2';\n"
+OAUTH = f"{SASL}OAUTHBEARER\nsasl.jaas.config=a.OAuthBearerLoginModule required "
+ENDPOINT = "sasl.oauthbearer.token.endpoint.url="
+ENV = "config.providers=env\nconfig.providers.env.class=a.EnvVarConfigProvider\n"
+SECRET = Inline("", "hunter2")
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PASSWORD", "hunter2")
+    Path("secrets").write_text("kafka=hunter2\n")
+
+
+def saved(text, encoding="utf-8"):
+    Path("f").write_bytes(text.encode(encoding))
+    return "f"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+def test_however_it_is_saved(encoding, line_end):
+    sasl = load_security(saved(f"{PLAIN}# Zoë's\nacks=all\n".replace("\n", line_end), encoding)).sasl
+    assert (sasl.mechanism, sasl.username, sasl.password_file) == ("PLAIN", "app", SECRET)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("client.id=a\nschema.registry.ssl.truststore.location=x\ngroup.protocol=consumer", {"protocol": "PLAINTEXT"}),
+        (f"{PLAIN}security.protocol=plaintext", {"protocol": "PLAINTEXT", "mechanism": None}),
+        (f"{SSL}ssl.ca.location=probe", {"ca_file": None, "verify_hostname": True}),
+        (f"{SSL}ssl.truststore.location=Zoë.jks", {"ca_file": Path("Zoë.jks")}),
+        (f"{SSL}ssl.endpoint.identification.algorithm=", {"verify_hostname": False}),
+        (f"{SSL}ssl.endpoint.identification.algorithm=HTTPS", {"verify_hostname": True}),
+        (f"{SSL}ssl.enabled.protocols=TLSv1.3", {"min_version": "TLSv1.3"}),
+        (
+            f"{SSL}ssl.cipher.suites=TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, TLS_RSA_WITH_AES_128_CBC_SHA",
+            {"cipher_suites": ("ECDHE-RSA-CHACHA20-POLY1305", "AES128-SHA")},
+        ),
+        (ENV + PLAIN.replace("hunter2", "${env:PASSWORD}"), {"password_file": SECRET}),
+        (ENV.replace("EnvVar", "File") + PLAIN.replace("hunter2", "${env:secrets:kafka}"), {"password_file": SECRET}),
+        (PLAIN.replace("hunter2", "${env:PASSWORD}"), {"password_file": Inline("", "${env:PASSWORD}")}),
+        (PLAIN.replace("PLAIN", "SCRAM-SHA-256").replace(";", " tokenauth=true;"), {"extensions": ("tokenauth=true",)}),
+        (
+            f"{OAUTH}extension_logicalCluster='lkc-1';\n{ENDPOINT}file:///run/token",
+            {"token_file": Path("/run/token"), "extensions": ("logicalCluster=lkc-1",)},
+        ),
+        (
+            f"{OAUTH}clientId='a:b' clientSecret='c+';\n{ENDPOINT}https://h/t\nsasl.oauthbearer.header.urlencode=true",
+            {"client_id": "a%3Ab", "client_secret_file": Inline("", "c%2B")},
+        ),
+        (
+            f"{OAUTH}oauth.client.id=a oauth.client.secret=hunter2 oauth.token.endpoint.uri='https://h/t' "
+            "oauth.scope='b c' oauth.ssl.truststore.location=ca.pem oauth.ssl.truststore.type=PEM;",
+            {"client_secret_file": SECRET, "scope": "b c", "token_endpoint_ca_file": Path("ca.pem")},
+        ),
+        (
+            f"{OAUTH}awsProfileName=ops;\nsasl.login.callback.handler.class=a.IAMOAuthBearerLoginCallbackHandler",
+            {"mechanism": "AWS_MSK_IAM", "aws_profile": "ops"},
+        ),
+    ],
+)
+def test_meaning(text, expected):
+    security = load_security(saved(text))
+    keys = dict(security) | dict(security.ssl) | dict(security.sasl)
+    assert {key: keys[key] for key in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("security.protocol=TLS", "f:1: security.protocol: must be PLAINTEXT, SSL"),
+        (
+            "security.protocol='SSL'",
+            "f:1: security.protocol: must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; quotes",
+        ),
+        ("acks=1\nsecurty.protocol=SSL", "f:2: security.protocol is not set"),
+        ("export KAFKA_SECURITY_PROTOCOL=SSL", "f:1: security.protocol is not set"),
+        ("spring.kafka.security.protocol=SSL", "f:1: security.protocol is not set"),
+        ("sasl.password=hunter2", "f:1: security.protocol is not set"),
+        ("bootstrap.servers=h:hunter2", "f:1: bootstrap.servers: must have a port"),
+        ("security.protocol=SASL_SSL", "f:1: security.protocol: GSSAPI, the default, is not supported"),
+        (f"{SASL}PLAIN", "f:2: sasl.mechanism: needs username and password"),
+        (PLAIN.replace("PLAIN", "SCRAM"), "f:2: sasl.mechanism: must be PLAIN, SCRAM-SHA-256"),
+        (PLAIN.replace(";", ""), "f:3: sasl.jaas.config: must be one"),
+        (PLAIN.replace("\\", "\\ "), "f:3: sasl.jaas.config: must be one"),
+        (PLAIN.replace("Plain", "Krb5"), "f:3: sasl.jaas.config: must have the login module"),
+        (f"{PLAIN}sasl.login.class=a.Own", "f:5: sasl.login.class: is a security setting that is not supported"),
+        (f"{PLAIN}sasl.login.callback.handler.class=a.Own", "f:5: sasl.login.callback.handler.class: must be"),
+        (f"{SSL}ssl.trustore.location=x", "f:2: ssl.trustore.location: is a security setting"),
+        (f"{SSL}ssl.keystore.type=PKCS11", "f:2: ssl.keystore.type: must be JKS or PKCS12 or PEM"),
+        (f"{SSL}ssl.enabled.protocols=TLSv1.1", "f:2: ssl.enabled.protocols: must have TLSv1.2"),
+        (f"{SSL}ssl.cipher.suites=TLS_AES_256_GCM_SHA384", "f:2: ssl.cipher.suites: cannot restrict TLS 1.3"),
+        (f"{SSL}enable.ssl.certificate.verification=false", "f:2: enable.ssl.certificate.verification: must be true"),
+        (f"{SSL}ssl.ca.location=a\nssl.ca.pem=b", "f:3: ssl.ca.pem: cannot be combined with ssl.ca.location"),
+        (f"{SSL}ssl.key.pem=hunter2", "f:2: ssl.key.pem: needs"),
+        (f"{SSL}ssl.key.password=\\uhunter2", "f:2: has `\\u` without"),
+        (f"{OAUTH};", "f:2: sasl.mechanism: needs sasl.oauthbearer.token.endpoint.url"),
+        (f"{OAUTH}clientId=a clientSecret=b;\n{ENDPOINT}https://a:hunter2@h/", f"f:4: {ENDPOINT[:-1]}: must be https"),
+        (PLAIN.replace("app", "${env:NOT_SET}") + ENV, "f:3: sasl.jaas.config: the config provider has no value"),
+    ],
+)
+def test_what_cannot_be_honoured_is_an_error_with_its_line(text, expected):
+    with pytest.raises(ConfigError) as caught:
+        load_security(saved(text))
+    assert str(caught.value).startswith(expected)
+    assert "hunter2" not in str(caught.value)
+
+
+def test_a_damaged_file_is_an_error_or_still_secured():
+    draw = random.Random(1)
+    for _ in range(500):
+        text = draw.choice([PLAIN, f"{OAUTH}clientId=a clientSecret=b;\n{ENDPOINT}https://h/t"])
+        at = draw.randrange(len(text))
+        text = text[:at] + draw.choice([*"\\\n\0'=:;[ é#", "\\ud800", ""]) + text[at + draw.randrange(3) :]
+        with contextlib.suppress(ConfigError):
+            assert load_security(saved(text)).protocol == "SASL_SSL", text
+
+
+def test_a_secret_survives_a_reload_and_shows_nowhere():
+    old = from_arguments(bootstrap="h", command_config=saved(PLAIN.replace("hunter2", "old")))
+    outcome = changes(old, from_arguments(bootstrap="h", command_config=saved(PLAIN)))
+    assert outcome.live == ("cluster.security.sasl.password_file",)
+    assert outcome.config.cluster.security.sasl.password_file == SECRET
+    shown = f"{outcome!r} {outcome.config.model_dump()} {outcome.config.model_dump(mode='json')}"
+    assert "f:3: sasl.jaas.config password" in shown
+    assert "hunter2" not in shown
+
+
+def test_servers_of_the_file_are_the_default():
+    file = saved(f"{PLAIN}bootstrap.servers=SASL_SSL://a:1, b,")
+    for cluster, servers in (
+        (load_cluster(None, file), "a:1 b:9092"),
+        (load_cluster(["c:2", " [::1] "], file), "c:2 [::1]:9092"),
+        (from_arguments(command_config=file).cluster, "a:1 b:9092"),
+        (parse_sidecar("cluster: {command_config: f}", "y").cluster, "a:1 b:9092"),
+        (parse_sidecar("cluster: {command_config: f, bootstrap_servers: c}", "y").cluster, "c:9092"),
+    ):
+        assert (" ".join(map(str, cluster.bootstrap_servers)), cluster.security.sasl.username) == (servers, "app")
+    with pytest.raises(ConfigError, match="f: has no bootstrap"):
+        load_cluster(None, saved(PLAIN))
+
+
+def test_properties_in_the_wrong_place():
+    with pytest.raises(ConfigError, match="name it with --command-config"):
+        load_sidecar(saved(PLAIN))
+    with pytest.raises(ConfigError, match="command_config: cannot be combined"):
+        parse_sidecar("cluster: {command_config: f, security: {protocol: SSL}}", "y")
+    with pytest.raises(ConfigError, match="must have a client's properties"):
+        load_sidecar(saved("cluster: {command_config: f}"))
+
+
+def test_a_certificate_is_lent_only_on_request():
+    file = saved(f"{SSL}bootstrap.servers=h\nssl.keystore.location=user.p12")
+    with pytest.raises(ConfigError, match="--identity: must be sidecar"):
+        from_arguments(command_config=file)
+    assert from_arguments(command_config=file, identity="sidecar").listeners[0].identity == "sidecar"
+
+
+@pytest.mark.parametrize("service", ["b-1.a.c2.kafka", "boot-a.c1.kafka-serverless"])
+def test_the_region_of_msk_is_in_the_brokers_name(service):
+    cluster = load_cluster(f"{service}.eu-west-3.amazonaws.com:9098", saved(f"{SASL}AWS_MSK_IAM"))
+    assert cluster.security.sasl.aws_region == "eu-west-3"
