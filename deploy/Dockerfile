@@ -7,19 +7,21 @@ ARG PYTHON_IMAGE=python:3.11-slim-bookworm@sha256:a83ba18aef0f865b1a4a611c2cf460
 
 FROM ${PYTHON_IMAGE} AS build
 WORKDIR /src
+# The relay is compiled where there is a compiler; an image without apt-get has to bring its own, or runs it interpreted.
+RUN if command -v apt-get; then apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; fi
 RUN python3 -m venv /opt/tidegate
 COPY requirements/runtime.lock requirements/backend.lock requirements/
 ARG REQUIREMENTS=backend
 RUN /opt/tidegate/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements/${REQUIREMENTS}.lock
-COPY pyproject.toml README.md LICENSE ./
+COPY pyproject.toml setup.py README.md LICENSE ./
 COPY backend backend
 COPY codec codec
 COPY config config
 COPY sidecar sidecar
 COPY tidegate tidegate
-# The image needs no installer.
+# The image needs no installer and no compiler.
 RUN /opt/tidegate/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps --no-build-isolation . \
- && /opt/tidegate/bin/pip uninstall --yes --quiet setuptools pip
+ && /opt/tidegate/bin/pip uninstall --yes --quiet cython setuptools pip
 
 FROM ${PYTHON_IMAGE}
 LABEL org.opencontainers.image.title="tidegate" org.opencontainers.image.licenses="Apache-2.0"

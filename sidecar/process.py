@@ -7,11 +7,13 @@ import signal
 import sys
 from collections.abc import Callable
 from importlib import import_module
+from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
 import uvloop
 
+from tidegate.builds import running_build
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import descriptors, logs, memory, systemd
@@ -74,6 +76,7 @@ def run(config: SidecarConfig, source: Path | None = None) -> int:
 def _print_ready(line: str, config: SidecarConfig) -> None:
     # Now, so that the first scrape delays no client.
     import_module("tidegate.sidecar.net.admin.metrics")
+    log.info("running tidegate %s (%s)", version("tidegate"), running_build())
     memory.release_startup_memory()
     print_line(line, logging.INFO, config)
 

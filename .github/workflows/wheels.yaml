@@ -1,5 +1,7 @@
 name: Wheels
-on: [workflow_call, workflow_dispatch]
+on:
+  push: {tags: ["v*"]}
+  workflow_dispatch:
 permissions: {contents: read}
 
 jobs:

@@ -61,7 +61,9 @@ def _print_version(ctx: click.Context, _option: click.Parameter, requested: bool
     if requested and not ctx.resilient_parsing:
         from importlib.metadata import version
 
-        click.echo(f"tidegate {version('tidegate')}")
+        from tidegate.builds import running_build
+
+        click.echo(f"tidegate {version('tidegate')} ({running_build()})")
         ctx.exit()
 
 

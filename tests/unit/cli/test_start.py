@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tidegate.builds import running_build
+
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "config" / "examples" / "sidecar.yaml"
 SCRIPT = Path(sys.executable).with_name("tidegate")
@@ -133,4 +135,4 @@ def test_changes_needs_no_extra() -> None:
 
 def test_version() -> None:
     result = run(SCRIPT, "--version")
-    assert (result.returncode, result.stdout) == (0, f"tidegate {version('tidegate')}\n")
+    assert (result.returncode, result.stdout) == (0, f"tidegate {version('tidegate')} ({running_build()})\n")
