@@ -27,13 +27,14 @@ from tidegate.sidecar.net.admin.token_page import TokenPage
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.audit.audit_log import AuditLog
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS as CONNECT_TIMEOUT_MS
+from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.discovery import Discovery
 from tidegate.sidecar.net.brokers.links import Links
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.clients import drain
 from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.state_file import StateFile
-from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.driver import Driver, DriverSettings
 from tidegate.sidecar.readiness_log import ReadinessLog
 from tidegate.sidecar.reloading import CHECK_INTERVAL_S, Reloader, SecurityFiles, admin_token, audit_file, listener_tls
@@ -77,7 +78,14 @@ class App:
         self._stop, self._stop_now = asyncio.Event(), asyncio.Event()
         self._unexpected_seen: set[tuple[str, str]] = set()
         self._state = StateFile(config.state_file)
-        self._access = Access(config.cluster.security)
+        self._connector = connector = Connector(
+            config.cluster.security,
+            max(CONNECT_TIMEOUT_MS, config.cluster.probe.timeout_ms),
+            bootstrap=config.cluster.bootstrap_servers,
+            allowed_hosts=config.cluster.allowed_hosts,
+            frame_bytes_max=config.limits.frame_bytes,
+        )
+        self._access = connector.access
         driver = self.driver = Driver(
             core_of(config, start=random.randrange(1 << 16)),
             DriverSettings(
@@ -88,12 +96,12 @@ class App:
             ),
         )
         driver.responses = Responses(driver)
-        driver.links = self._links = Links(driver, self._access, self._advertised_hosts(config))
+        driver.links = links = Links(driver, connector)
         self._listeners = [self._listener(listener) for listener in config.listeners]
         driver.listeners = list(self._listeners)
         self._ports = {listener.name: listener.ports for listener in self._listeners}
         self._state.ports = self._ports
-        driver.discovery = self.discovery = Discovery(driver, config.cluster.bootstrap_servers, self._access)
+        driver.discovery = self.discovery = Discovery(links, config.cluster.bootstrap_servers, connector.timeout_ms)
         hosts = frozenset({socket.gethostname(), *(listener.advertised.host for listener in config.listeners)})
         self._admin = Admin(config.admin.bind, self._sources(documents), admin_token(config), hosts)
         self._reloader = Reloader(self, source, driver.counters.reloads)
@@ -123,7 +131,10 @@ class App:
         self.driver.handle(Tick())
         self._access.replace(security.access)
         self.discovery.use(config.cluster.bootstrap_servers)
-        self._links.hosts = self._advertised_hosts(config)
+        self._connector.hosts = AdvertisedHosts(
+            self._access, config.cluster.bootstrap_servers, config.cluster.allowed_hosts
+        )
+        self._connector.frame_bytes_max = limits.frame_bytes
         for listener, context, section in zip(self._listeners, security.contexts, config.listeners, strict=True):
             listener.reconfigure(context, section.security.allowed_clients)
         self._admin.token = security.admin_token
@@ -167,16 +178,21 @@ class App:
                 f"broker {n} has no port on listener {x.name}" for x in listeners for n in sorted(x.without_port)
             ],
             draining=self.draining,
+            needs_login=all(listener.lends_identity for listener in listeners),
         )
+
+    def rejected_login(self) -> str | None:
+        """Returns why, while all live brokers reject the sidecar's configured credentials; None if it has none."""
+        cluster = self.driver.core.cluster
+        if self._access.login is None or cluster.logged_in:
+            return None
+        return next(iter(cluster.refused_logins.values()), None)
 
     def _use_audit_file(self, file: AuditFile | None) -> None:
         self._audit.use(file)
         self.driver.audit = None if file is None else self._audit
 
     # Start
-
-    def _advertised_hosts(self, config: SidecarConfig) -> AdvertisedHosts:
-        return AdvertisedHosts(self._access, config.cluster.bootstrap_servers, config.cluster.allowed_hosts)
 
     def _listener(self, listener: ListenerConfig) -> Listener:
         ports = NodePorts(
@@ -285,7 +301,7 @@ class App:
                 for listener in self._listeners:
                     listener.retry()
                 if not self.draining:
-                    self._readiness_log.report(self.readiness())
+                    self._readiness_log.report(self.readiness(), self.driver.core.cluster.offer)
             await asyncio.sleep(READINESS_INTERVAL_S)
 
     def _ready_line(self) -> str:

@@ -1,4 +1,4 @@
-"""Connections to the nodes of a cluster without a running sidecar; the entry point for `tidegate changes`."""
+"""Connections to the nodes of a cluster without a running sidecar, for `tidegate changes` and the demo."""
 
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection

@@ -2,10 +2,15 @@
 
 import logging
 from collections.abc import Callable
+from typing import Final
 
+from tidegate.sidecar.core.cluster.offer import Offer
 from tidegate.sidecar.net.admin.reports import Readiness
 
 log = logging.getLogger("tidegate.app")
+
+UNKNOWN_REPORTS_MAX: Final = 40
+"""For so many reports, ten seconds, it is no cause for a warning that the cluster's offer is not known yet."""
 
 
 class ReadinessLog:
@@ -18,20 +23,27 @@ class ReadinessLog:
     def __init__(self, on_ready: Callable[[], None]) -> None:
         self._on_ready = on_ready
         self._last: Readiness | None = None
-        self._guarantee = "full"
+        self._logged = "full", Offer.HEAD
+        self._unknown_reports = 0
 
-    def report(self, now: Readiness) -> None:
+    def report(self, now: Readiness, offer: Offer) -> None:
         """Logs what has changed."""
         if self._last is None:
             if not now.ready:
+                if offer is Offer.NOTHING and self._logged != (now.guarantee, offer):
+                    # Brokers respond, so nothing else has said why.
+                    self._logged = now.guarantee, offer
+                    log.warning("not ready: %s", "; ".join(now.reasons))
                 return
             self._on_ready()
         elif self._last.ready and not now.ready:
             log.warning("not ready: %s", "; ".join(now.reasons))
         elif now.ready and not self._last.ready:
             log.info("ready again")
-        if now.ready and now.guarantee != self._guarantee:
-            self._guarantee = now.guarantee
+        self._unknown_reports = self._unknown_reports + 1 if now.ready and offer is Offer.UNKNOWN else 0
+        is_early = 0 < self._unknown_reports <= UNKNOWN_REPORTS_MAX
+        if now.ready and not is_early and (now.guarantee, offer) != self._logged:
+            self._logged = now.guarantee, offer
             level = logging.INFO if now.guarantee == "full" else logging.WARNING
             reasons = f": {'; '.join(now.reasons)}" if now.reasons else ""
             log.log(level, "the guarantee is now %s%s", now.guarantee, reasons)

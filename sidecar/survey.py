@@ -7,7 +7,8 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
 from tidegate.sidecar.core.cluster.view import Head
-from tidegate.sidecar.net.brokers.surveyor import TIMEOUTS, ClusterUnreachable, Surveyor, Timeouts
+from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
+from tidegate.sidecar.net.brokers.surveyor import TIMEOUTS, Surveyor, Timeouts
 from tidegate.sidecar.net.brokers.waiter import CaughtUp, NotCaughtUp, wait_caught_up
 
 __all__ = [
@@ -27,14 +28,17 @@ __all__ = [
 
 @contextlib.asynccontextmanager
 async def surveying(
-    bootstrap: Sequence[HostPort], security: ClusterSecurity, timeouts: Timeouts = TIMEOUTS
+    bootstrap: Sequence[HostPort],
+    security: ClusterSecurity,
+    timeouts: Timeouts = TIMEOUTS,
+    allowed_hosts: Sequence[str] = (),
 ) -> AsyncIterator[Surveyor]:
     """Provides a surveyor, and closes it on exit.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
     """
-    surveyor = Surveyor(bootstrap, security, timeouts)
+    surveyor = Surveyor(bootstrap, security, timeouts, allowed_hosts)
     try:
         yield surveyor
     finally:

@@ -23,11 +23,13 @@ from tidegate.sidecar.core.cluster.events import (
     ClusterDescribed,
     HeadFailed,
     HeadReceived,
+    LoginRefused,
     PositionReceived,
     ProbeClosed,
+    ProbeDelayed,
     ProbeOpened,
 )
-from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId
+from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel
@@ -121,7 +123,7 @@ class Sidecar:
         """
         if node_id is None:
             connections = Counter(connection.node_id for connection in self.connections.values())
-            node_id = min(self.cluster.live, key=lambda n: (connections[n], n), default=None)
+            node_id = min(self.cluster.live, key=lambda n: (is_bootstrap(n), connections[n], n), default=None)
         if node_id is None or node_id not in self.cluster.addresses:
             return None
         self._last_id += 1
@@ -138,6 +140,7 @@ class Sidecar:
             turn.next_seq()
             return turn.actions
         self._changes.reset_overdue_probes()
+        self._changes.check_offer()
         self._changes.check_head()
         self.gate.release_writes()
         self.gate.release_new_topics()
@@ -203,6 +206,11 @@ class Sidecar:
                 self.cluster.probe_opened(node_id, resolved_address)
             case ProbeClosed(node_id):
                 changes.invalidate(node_id, probe_closed=True)
+            case LoginRefused():
+                changes.login_refused(event)
+            case ProbeDelayed():
+                self.cluster.probe_delayed(event)
+                gate.review()
             case PositionReceived():
                 changes.position_received(event)
             case HeadReceived():

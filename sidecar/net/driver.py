@@ -25,7 +25,7 @@ from tidegate.sidecar.core.cluster.actions import (
     Watch,
 )
 from tidegate.sidecar.core.cluster.events import Address
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
     AskLeader,
@@ -377,8 +377,9 @@ class Driver:
             self.handle(ResponseBuilt(exchange, payload))
 
     def _watch(self, address: Address) -> None:
-        for listener in self.listeners:
-            listener.serve(address.node_id)
+        if not is_bootstrap(address.node_id):
+            for listener in self.listeners:
+                listener.serve(address.node_id)
         self.links.watch(address)
 
     def _unwatch(self, node_id: NodeId) -> None:
@@ -395,7 +396,9 @@ class Driver:
         client = self._clients.get(exchange.connection)
         if action.decision == "unproven" and client is not None:
             name = api_name(exchange.request.api_key)
-            self.warn(client.peer, f"received a possibly stale {name} response: no broker had caught up in time")
+            # An obstacle is logged once, with the guarantee.
+            if self.core.cluster.obstacle(exchange.connection.node_id) is None:
+                self.warn(client.peer, f"received a possibly stale {name} response: no broker had caught up in time")
 
     def _count_given_up(self, action: GaveUp) -> None:
         for node_id in action.node_ids:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
+from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -97,9 +97,6 @@ class BrokerLinks(Protocol):
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker; raises OSError or BrokerUnavailable."""
-
-    async def describe_cluster(self, node_id: NodeId) -> ClusterDescribed:
-        """Returns the cluster as this broker describes it; raises BrokerUnavailable."""
 
     def watch(self, address: Address) -> None:
         """Opens the link to a broker."""

@@ -11,7 +11,7 @@ import asyncio
 import sys
 from collections.abc import Sequence
 from typing import Any, Final
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
@@ -73,7 +73,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             if used:
                 reads, probes = asyncio.run(measure(args.seconds, writes=writes))
             else:
-                with patch.object(Link, "_detect_state", lambda self, connection: None):
+                with patch.object(Link, "_detect_state", AsyncMock(return_value=False)):
                     reads, probes = asyncio.run(measure(args.seconds, writes=writes))
             load = "reads, 10 writes/s" if writes else "reads"
             rates = f"{probes / args.seconds:15.1f}  {probes / reads:13.4f}"

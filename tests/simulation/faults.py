@@ -60,7 +60,7 @@ class Faults:
     def _start_again(self, node: Node) -> None:
         if node.process is None and node.node_id in self._members:
             behind = self._random.choice((3, 15, 30))
-            node.start(max(self._log.committed - self._random.randint(1, behind), 0), self._random.uniform(0, 400))
+            node.start(max(self._log.committed - self._random.randint(1, behind), 1), self._random.uniform(0, 400))
             self._clock.after(self._random.uniform(0, 30), self._world.application.visit, node.node_id)
             self._trace(f"broker {node.node_id} starts")
 
@@ -135,7 +135,7 @@ class Faults:
             cluster_id, epoch = f"cluster-{world.generation + 1}", self._random.randint(0, 20)
         else:
             cluster_id, epoch = world.cluster_id, max(1, self._log.epoch + self._random.randint(-3, 3))
-        world.replace_log(cluster_id, self._random.randint(0, 8), epoch)
+        world.replace_log(cluster_id, max(1, self._random.randint(0, 8)), epoch)
         for node_id in self._members:
             self._start_again(self._nodes[node_id])
         self._describe_later()

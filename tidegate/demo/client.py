@@ -9,16 +9,13 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any, Final
 
-from tidegate.codec import CodecError, decode_response, encode_request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.frames import FrameReader, frame
-from tidegate.codec.headers import RequestHeader, encode_request_header, peek_correlation_id, response_body_offset
+from tidegate.config.values import HostPort
+from tidegate.sidecar.connections import BrokerConnection, BrokerUnavailable
 
 CLIENT_ID: Final = "tidegate-demo"
 TIMEOUT_S: Final = 10.0
 FRAME_BYTES_MAX: Final = 10 << 20
-_READ_BYTES: Final = 1 << 16
-_CORRELATION_IDS: Final = 1 << 31
 
 
 class RequestFailed(Exception):
@@ -30,9 +27,7 @@ class Connection:
 
     def __init__(self, host: str, port: int) -> None:
         self.address = host, port
-        self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
-        self._frames = FrameReader(FRAME_BYTES_MAX)
-        self._correlation_id = 0
+        self._connection: BrokerConnection | None = None
 
     async def request(self, api_key: ApiKey, api_version: int, body: Mapping[str, Any]) -> dict[str, Any]:
         """Send a request and return the body of the response; not for concurrent use.
@@ -42,43 +37,21 @@ class Connection:
         """
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                return await self._request(api_key, api_version, body)
-        except (OSError, EOFError, CodecError) as error:  # a TimeoutError is an OSError
+                if self._connection is None:
+                    self._connection = BrokerConnection(HostPort(*self.address), FRAME_BYTES_MAX, CLIENT_ID)
+                    await self._connection.open(None, round(TIMEOUT_S * 1000))
+                return await self._connection.call(api_key, api_version, body)
+        except (OSError, BrokerUnavailable) as error:  # a TimeoutError is an OSError
             self.close()
             reason = str(error) or type(error).__name__
             raise RequestFailed(f"{api_key.name} to {self.address[0]}:{self.address[1]}: {reason}") from error
         except BaseException:
-            # If cancelled, the response would otherwise be read as the next request's.
+            # If cancelled, the next request would otherwise wait behind this one.
             self.close()
             raise
 
     def close(self) -> None:
         """Close the connection; the next request opens another."""
-        if self._streams is not None:
-            self._streams[1].close()
-            self._streams = None
-
-    async def _request(self, api_key: ApiKey, api_version: int, body: Mapping[str, Any]) -> dict[str, Any]:
-        if self._streams is None:
-            self._frames = FrameReader(FRAME_BYTES_MAX)
-            self._streams = await asyncio.open_connection(*self.address)
-        reader, writer = self._streams
-        self._correlation_id = (self._correlation_id + 1) % _CORRELATION_IDS
-        header = RequestHeader(
-            api_key=api_key, api_version=api_version, correlation_id=self._correlation_id, client_id=CLIENT_ID
-        )
-        writer.write(frame(encode_request_header(header) + encode_request(api_key, api_version, body)))
-        await writer.drain()
-        payload = await self._next_frame(reader)
-        if peek_correlation_id(payload) != self._correlation_id:
-            raise EOFError("the response belongs to another request")
-        return decode_response(api_key, api_version, payload, response_body_offset(payload, api_key, api_version))
-
-    async def _next_frame(self, reader: asyncio.StreamReader) -> bytes:
-        data = b""
-        while True:
-            for payload in self._frames.feed(data):
-                return payload
-            data = await reader.read(_READ_BYTES)
-            if not data:
-                raise EOFError("the connection was closed")
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None

@@ -69,7 +69,7 @@ class ProbeHead:
 
 @dataclass(frozen=True, slots=True)
 class Rediscover:
-    """Run discovery at once: a broker has reported another cluster id."""
+    """Run discovery at once: a broker has reported another cluster id, or accepts the login again."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,10 +52,34 @@ class ProbeOpened:
 
 @dataclass(frozen=True, slots=True)
 class ProbeClosed:
-    """The probe connection of a broker closed; ``cause`` is one of a fixed set, for metrics."""
+    """The probe connection of a broker closed, or could not be opened; ``cause`` is one of a fixed set."""
 
     node_id: NodeId
     cause: str
+
+
+@dataclass(frozen=True, slots=True)
+class LoginRefused:
+    """A broker responds, but has no probe connection: it rejects the sidecar's login, or there is none.
+
+    That holds until `ProbeOpened` or `ProbeClosed`.
+    """
+
+    node_id: NodeId
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeDelayed:
+    """The probe connection takes no request for a while.
+
+    Attributes:
+        throttled: because of a quota; otherwise it authenticates again.
+    """
+
+    node_id: NodeId
+    delay_ms: float
+    throttled: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,11 +102,16 @@ class PositionReceived:
 
 @dataclass(frozen=True, slots=True)
 class HeadReceived:
-    """A broker returned a DescribeQuorum response."""
+    """A broker returned a DescribeQuorum response.
+
+    Attributes:
+        connect_ms: how long the request waited for a connection.
+    """
 
     via: NodeId
     sent: Seq
     response: QuorumDescription
+    connect_ms: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,14 +119,16 @@ class HeadFailed:
     """DescribeQuorum failed.
 
     Attributes:
-        refused: the sidecar's principal is not authorized (error 31), or the broker does not support the API.
-        reason: if refused, Kafka's name of the error.
+        refused: the controllers are not the cause, so waiting for them does not help.
+        reason: Kafka's name of the error, or what happened instead of a response.
+        is_fault: refused in another way than Kafka's, which is error 31 or not to support the API.
     """
 
     via: NodeId
     sent: Seq
     refused: bool
     reason: str = ""
+    is_fault: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +147,7 @@ class ClusterDescribed:
 
 @dataclass(frozen=True, slots=True)
 class BrokersSeen:
-    """A response to a client names brokers that discovery has not found yet."""
+    """Brokers that discovery has not found: a response to a client names them, or they are bootstrap servers."""
 
     brokers: tuple[Address, ...]
 
@@ -126,6 +157,8 @@ ClusterEvent = (
     | ChannelClosed
     | ProbeOpened
     | ProbeClosed
+    | LoginRefused
+    | ProbeDelayed
     | PositionReceived
     | HeadReceived
     | HeadFailed

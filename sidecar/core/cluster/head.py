@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Head
 
@@ -19,6 +20,28 @@ METADATA_LOG: Final[Mapping[str, Any]] = {
     "topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]
 }
 """The body of a DescribeQuorum request."""
+
+REFUSALS: Final = frozenset({ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.UNSUPPORTED_VERSION})
+"""How Kafka refuses DescribeQuorum."""
+CONTROLLER_ERRORS: Final = frozenset(
+    {
+        ErrorCode.BROKER_NOT_AVAILABLE,
+        ErrorCode.FENCED_LEADER_EPOCH,
+        ErrorCode.LEADER_NOT_AVAILABLE,
+        ErrorCode.NETWORK_EXCEPTION,
+        ErrorCode.NOT_CONTROLLER,
+        ErrorCode.NOT_LEADER_OR_FOLLOWER,
+        ErrorCode.REQUEST_TIMED_OUT,
+        ErrorCode.UNKNOWN_LEADER_EPOCH,
+    }
+)
+"""Errors that end once a controller is active; with any other, waiting for the head does not help."""
+
+
+def error_of(response: Mapping[str, Any]) -> int:
+    """Returns the error code of a decoded DescribeQuorum response, or else that of its partition."""
+    codes = (partition["error_code"] for topic in response["topics"] for partition in topic["partitions"])
+    return int(response["error_code"] or next(codes, 0))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,7 +148,7 @@ def broker_max(brokers: Iterable[Broker], known: Head | None) -> Head | None:
 
     It holds as of the oldest of their probes. None while a live broker has not been probed, or no broker is live.
     """
-    live = [broker for broker in brokers if broker.up]
+    live = [broker for broker in brokers if broker.up and broker.positions]
     if not live or any(broker.visible == UNKNOWN_OFFSET for broker in live):
         return None
     offset = max(broker.visible for broker in live)

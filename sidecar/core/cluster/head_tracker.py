@@ -6,18 +6,13 @@ and `leadership` the rules for a response.
 
 from collections.abc import Collection
 
-from tidegate.sidecar.core.cluster.actions import ClusterTurn, LogMessage, ProbeHead
+from tidegate.sidecar.core.cluster.actions import ClusterTurn, ProbeHead
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import Verdict
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.leadership import Leadership
-from tidegate.sidecar.core.cluster.probing import HeadProbes, Pace
+from tidegate.sidecar.core.cluster.probing import FAULT_RETRY_MS, REFUSED_RETRY_MS, HeadProbes, Pace
 from tidegate.sidecar.core.cluster.view import Head
-
-REFUSED = (
-    "DescribeQuorum is refused: grant Describe on the cluster to the sidecar's principal. Until then, reads may miss a "
-    "change that their session has just made"
-)
 
 
 class HeadTracker:
@@ -25,12 +20,14 @@ class HeadTracker:
 
     Attributes:
         refusals: the brokers that refuse DescribeQuorum, with the error that each returns.
+        faulty: those of them that refuse in another way than Kafka does.
         unavailable: DescribeQuorum has had no response for a probe timeout, as when the controllers are down.
         problem: why the head is not confirmed; None if it is, or was not requested yet.
     """
 
     def __init__(self, turn: ClusterTurn, pace: Pace) -> None:
         self.refusals: dict[NodeId, str] = {}
+        self.faulty: set[NodeId] = set()
         self.unavailable = False
         self.problem: str | None = None
         self._turn = turn
@@ -38,7 +35,7 @@ class HeadTracker:
         self._probes = HeadProbes(pace)
         self._leadership = Leadership()
         self._unanswered_ms: float | None = None
-        self._refusal_logged = False
+        self._refused_by_all = False
 
     def received(self, event: HeadReceived, known: Head | None) -> Verdict | None:
         """Returns whether the head in a response replaces the known one; None if its request was lost before."""
@@ -46,11 +43,10 @@ class HeadTracker:
         sent_ms = self._probes.answered(event.via, event.sent)
         if sent_ms is None:
             return None
-        self._probes.allow(event.via)
-        self.refusals.pop(event.via, None)
-        if self._refusal_logged:
-            self._refusal_logged = False
-            self._log("info", "DescribeQuorum is authorized again: the full guarantee holds")
+        sent_ms += event.connect_ms
+        self._probes.served(now_ms - sent_ms)
+        self._allow(event.via)
+        self._refused_by_all = False
         verdict = self._leadership.evaluate(
             known, event.response, sent=event.sent, sent_ms=sent_ms, now=self._turn.seq, now_ms=now_ms
         )
@@ -69,10 +65,12 @@ class HeadTracker:
             return False
         self._probes.back_off(now_ms)
         if event.refused:
-            self._probes.refuse(event.via, now_ms)
+            self._probes.refuse(event.via, now_ms + (FAULT_RETRY_MS if event.is_fault else REFUSED_RETRY_MS))
             self.refusals[event.via] = event.reason
+            self.faulty = self.faulty | {event.via} if event.is_fault else self.faulty - {event.via}
         else:
-            self.problem = f"broker {event.via} did not respond to DescribeQuorum"
+            self._probes.served()
+            self.problem = f"DescribeQuorum through broker {event.via} failed: {event.reason or 'no response'}"
         return event.refused
 
     def are_refused(self, brokers: Collection[NodeId]) -> bool:
@@ -82,9 +80,7 @@ class HeadTracker:
     def refused_by_all(self) -> bool:
         """No live broker is left to ask; returns whether that is new."""
         self._unanswered_ms, self.unavailable = None, False
-        new, self._refusal_logged = not self._refusal_logged, True
-        if new:
-            self._log("warning", REFUSED)
+        new, self._refused_by_all = not self._refused_by_all, True
         return new
 
     def became_unavailable(self) -> bool:
@@ -99,10 +95,13 @@ class HeadTracker:
     def lost(self, node_id: NodeId) -> None:
         """The connection to this broker closed."""
         self._probes.lost(node_id)
+        if node_id in self.faulty:
+            # Perhaps it was shutting down.
+            self._allow(node_id)
 
     def forget(self, node_id: NodeId) -> None:
         """The broker left the cluster, or changed its address."""
-        self._probes.lost(node_id)
+        self.lost(node_id)
         self.refusals.pop(node_id, None)
 
     def prefer(self, node_id: NodeId) -> None:
@@ -128,5 +127,7 @@ class HeadTracker:
             wakeup = min(wakeup, self._unanswered_ms + self._timeout_ms)
         return wakeup
 
-    def _log(self, level: str, message: str) -> None:
-        self._turn.add(LogMessage(level, message))
+    def _allow(self, node_id: NodeId) -> None:
+        self._probes.allow(node_id)
+        self.refusals.pop(node_id, None)
+        self.faulty.discard(node_id)

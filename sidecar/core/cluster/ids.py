@@ -5,6 +5,12 @@ from typing import NewType
 NodeId = NewType("NodeId", int)
 """A broker's ``node.id``. Never translated: clients see the ids of the cluster."""
 
+
+def is_bootstrap(node_id: NodeId) -> bool:
+    """Returns whether this stands for a bootstrap server, whose own id is unknown; as in Kafka's clients."""
+    return node_id < 0
+
+
 Seq = NewType("Seq", int)
 """Sequence number of an event. Strictly increasing, so "sent after" never ties."""
 

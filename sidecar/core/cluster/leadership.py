@@ -4,7 +4,8 @@
 
 - **A leader that was suspended.** When it resumes, it stamps the queued fetches with its present time, so it seems to
   have a majority although another leader may have been elected. After a silence long enough for an election its
-  responses count only once a majority has fetched after the first of them.
+  responses count only once a majority has fetched after the first of them. Before the first head no silence can be
+  measured, so the same holds after a slow response.
 - **A recreated log.** The cluster was formatted again with the same cluster id, and starts with a low epoch and offset.
   The offset of one leader never goes back, and a deposed leader loses its lease: a leader that keeps the lease in a
   lower epoch leads another log.
@@ -15,6 +16,7 @@ from typing import Final
 from tidegate.sidecar.core.cluster import head as heads
 from tidegate.sidecar.core.cluster.head import LEASE_MS, QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, Seq
+from tidegate.sidecar.core.cluster.probing import HEDGE_MS
 from tidegate.sidecar.core.cluster.view import Head
 
 SILENCE_MS: Final = 1400.0
@@ -54,8 +56,12 @@ class Leadership:
                 verdict = Verdict.REGRESSED
             elif now_ms - self._confirmed_ms > SILENCE_MS and not self._is_followed(response):
                 verdict = Verdict.NO_LEASE
+        elif verdict is Verdict.CONFIRMED and known is None:
+            is_suspect = now_ms - sent_ms > HEDGE_MS or self._awake_ms is not None
+            if is_suspect and not self._is_followed(response):
+                verdict = Verdict.NO_LEASE
         if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED):
-            self._confirmed_ms, self._learned = sent_ms, now
+            self._confirmed_ms, self._learned = max(sent_ms, self._confirmed_ms), now
             self._awake_ms = self._other_log_ms = None
         return verdict
 

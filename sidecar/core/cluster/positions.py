@@ -20,6 +20,18 @@ def has_position(versions: Mapping[int, tuple[int, int]]) -> bool:
     return ApiKey.DESCRIBE_QUORUM in versions
 
 
+def is_reported(epoch: int, versions: Mapping[int, tuple[int, int]]) -> bool:
+    """Returns whether a broker with these versions claims a position; they are empty while unknown."""
+    return epoch >= 0 and (not versions or has_position(versions))
+
+
+def without_position(broker: Broker) -> Broker:
+    """Returns a broker that responds, but whose position cannot be found out: no promise on it would be resolved."""
+    if broker.visible != UNKNOWN_OFFSET:
+        broker = incarnation_ended(broker)
+    return replace(broker, up=True, positions=False, lists_no_brokers=False)
+
+
 def probed(
     broker: Broker,
     *,
@@ -39,8 +51,8 @@ def probed(
         carries_state: as in `Broker`.
     """
     versions = broker.versions if versions is None else versions
-    if offset is None or offset < 0 or (versions and not has_position(versions)):
-        return replace(broker, up=True, positions=False, versions=versions)
+    if offset is None or not is_reported(offset, versions):
+        return replace(without_position(broker), versions=versions)
     if offset < broker.visible and sent > broker.learned:
         broker = incarnation_ended(broker)
     broker = replace(broker, up=True, positions=True, versions=versions, carries_state=carries_state)

@@ -5,7 +5,7 @@ otherwise there is one every ``idle_interval_ms``. One probe serves all reads th
 the request rate, and hardly with the number of brokers. Responses to reads that carry the position count as probes.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
@@ -17,6 +17,8 @@ RETRY_MS = 20
 """Delay after a DescribeQuorum response that did not count."""
 REFUSED_RETRY_MS = 30_000
 """Delay before a broker that refused DescribeQuorum is tried again: the principal may have been authorized since."""
+FAULT_RETRY_MS = 5000
+"""The same after a refusal that may be a passing fault."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,15 +52,17 @@ class _Probe:
 
     Attributes:
         awaited_since_ms: since when requests wait for the broker, and it has shown nothing new; None: they do not.
+        muted_until_ms: the connection takes no request before.
     """
 
-    __slots__ = ("awaited_since_ms", "in_flight", "sent", "sent_ms")
+    __slots__ = ("awaited_since_ms", "in_flight", "muted_until_ms", "sent", "sent_ms")
 
     def __init__(self) -> None:
         self.in_flight = False
         self.sent: Seq = NEVER
         self.sent_ms = float("-inf")
         self.awaited_since_ms: float | None = None
+        self.muted_until_ms = float("-inf")
 
 
 class PositionProbes:
@@ -77,6 +81,16 @@ class PositionProbes:
     def closed(self, node_id: NodeId) -> None:
         """The probe connection closed; a probe in flight is lost."""
         self._probes.pop(node_id, None)
+
+    def mute(self, node_id: NodeId, until_ms: float) -> None:
+        """No probe is sent before this time, and the timeout of one in flight begins then."""
+        if (probe := self._probes.get(node_id)) is not None:
+            probe.muted_until_ms = max(probe.muted_until_ms, until_ms)
+
+    @property
+    def are_wanted(self) -> bool:
+        """Whether anything waits for a position."""
+        return bool(self._wanted)
 
     def want(self, node_ids: frozenset[NodeId]) -> None:
         """Probes these brokers as often as allowed, until the next call."""
@@ -117,26 +131,29 @@ class PositionProbes:
 
     def overdue(self, now_ms: float) -> list[NodeId]:
         """Returns the brokers whose probe has timed out."""
-        timeout_ms = self._pace.timeout_ms
-        return [n for n, probe in self._probes.items() if probe.in_flight and probe.sent_ms + timeout_ms <= now_ms]
+        return [n for n, probe in self._probes.items() if probe.in_flight and self._overdue_ms(probe) <= now_ms]
 
     def wakeup_ms(self) -> float:
         """Returns when `due` or `overdue` next returns a broker."""
         return min(
             (
-                probe.sent_ms + self._pace.timeout_ms if probe.in_flight else self._due_ms(node_id, probe)
+                self._overdue_ms(probe) if probe.in_flight else self._due_ms(node_id, probe)
                 for node_id, probe in self._probes.items()
             ),
             default=float("inf"),
         )
 
+    def _overdue_ms(self, probe: _Probe) -> float:
+        return max(probe.sent_ms, probe.muted_until_ms) + self._pace.timeout_ms
+
     def _due_ms(self, node_id: NodeId, probe: _Probe) -> float:
         if probe.in_flight:
             return float("inf")
-        if node_id not in self._wanted:
-            return probe.sent_ms + self._pace.idle_interval_ms
-        waited_ms = 0.0 if probe.awaited_since_ms is None else probe.sent_ms - probe.awaited_since_ms
-        return probe.sent_ms + max(self._wanted_interval_ms, min(waited_ms * WAITED_PART, LATE_INTERVAL_MS))
+        interval_ms: float = self._pace.idle_interval_ms
+        if node_id in self._wanted:
+            waited_ms = 0.0 if probe.awaited_since_ms is None else probe.sent_ms - probe.awaited_since_ms
+            interval_ms = max(self._wanted_interval_ms, min(waited_ms * WAITED_PART, LATE_INTERVAL_MS))
+        return max(probe.sent_ms + interval_ms, probe.muted_until_ms)
 
 
 class HeadProbes:
@@ -155,6 +172,8 @@ class HeadProbes:
         self._attempts = pace.start
         self._preferred: NodeId | None = None
         self._wanted = False
+        self._last_was_refused = False
+        self._round_trip_ms = 0.0
 
     def want(self, wanted: bool) -> None:
         """Requests the head as often as allowed, until the next call with False."""
@@ -176,13 +195,18 @@ class HeadProbes:
         self._preferred = None
         self._attempts += 1
 
-    def refuse(self, via: NodeId, now_ms: float) -> None:
+    def refuse(self, via: NodeId, retry_ms: float) -> None:
         """This broker refused DescribeQuorum. Others may not: each applies the ACLs that it has read so far."""
-        self._refused[via] = now_ms + REFUSED_RETRY_MS
+        self._refused[via] = retry_ms
+        self._last_was_refused = True
 
     def allow(self, via: NodeId) -> None:
-        """This broker responded to DescribeQuorum."""
+        """This broker no longer counts as one that refuses."""
         self._refused.pop(via, None)
+
+    def served(self, round_trip_ms: float = 0.0) -> None:
+        """A broker took the request, and responded after this time."""
+        self._last_was_refused, self._round_trip_ms = False, round_trip_ms
 
     def are_refused(self, through: Iterable[NodeId]) -> bool:
         """Returns whether all these brokers have refused DescribeQuorum."""
@@ -195,9 +219,9 @@ class HeadProbes:
             # Another process may have read other ACLs.
             self._refused[node_id] = float("-inf")
 
-    def due(self, now_ms: float, seq: Seq, through: Iterable[NodeId]) -> NodeId | None:
+    def due(self, now_ms: float, seq: Seq, through: Collection[NodeId]) -> NodeId | None:
         """Returns the broker to send DescribeQuorum to now; None if it is too early, or no broker is left to try."""
-        if self._due_ms() > now_ms:
+        if self._due_ms(through) > now_ms:
             return None
         free = sorted(
             node_id
@@ -212,15 +236,22 @@ class HeadProbes:
         self._last_sent_ms = now_ms
         return via
 
-    def wakeup_ms(self, through: Iterable[NodeId]) -> float:
+    def wakeup_ms(self, through: Collection[NodeId]) -> float:
         """Returns when `due`, given the same brokers, next returns one."""
         free = [self._refused.get(node_id, float("-inf")) for node_id in through if node_id not in self._in_flight]
-        return max(self._due_ms(), min(free)) if free else float("inf")
+        return max(self._due_ms(through), min(free)) if free else float("inf")
 
-    def _due_ms(self) -> float:
+    def _due_ms(self, through: Collection[NodeId]) -> float:
         pace = self._pace
-        if self._in_flight:
+        interval: float
+        if self._last_was_refused and any(n not in self._refused and n not in self._in_flight for n in through):
+            # Probably all refuse, and reads wait until that is known.
+            interval = RETRY_MS
+        elif self._in_flight:
             interval = HEDGE_MS if self._wanted else pace.timeout_ms
+        elif self._wanted:
+            interval = pace.min_interval_ms
         else:
-            interval = pace.min_interval_ms if self._wanted else pace.idle_interval_ms
+            # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
+            interval = max(pace.idle_interval_ms - max(0.0, self._round_trip_ms - HEDGE_MS), pace.idle_interval_ms / 2)
         return max(self._last_sent_ms + interval, self._not_before_ms)

@@ -1,25 +1,40 @@
 """The state of the cluster: brokers, their metadata positions, the head, and the probes that keep them current.
 
 Owns the current `View`. Knows nothing of clients or sessions: `sidecar.core.routing.cluster_changes` calls `want` with
-what they wait for. The rules are elsewhere: `positions` reads the response to one probe, `standstill` compares several,
-`head_tracker` requests the head, and `probing` has the schedule.
+what they wait for. The rules are elsewhere: `positions` reads the response to one probe, `evidence` compares several,
+`head_tracker` requests the head, `probing` has the schedule, and `offer` says what all that amounts to.
 """
 
 from dataclasses import replace
 from enum import Enum
 from types import MappingProxyType
+from typing import Final
 
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster import head as heads
-from tidegate.sidecar.core.cluster import positions
+from tidegate.sidecar.core.cluster import obstacles, positions
 from tidegate.sidecar.core.cluster.actions import ClusterTurn, LogMessage, Probe, Rediscover, Unwatch, Watch
-from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, HeadFailed, HeadReceived, PositionReceived
+from tidegate.sidecar.core.cluster.events import (
+    Address,
+    ClusterDescribed,
+    HeadFailed,
+    HeadReceived,
+    LoginRefused,
+    PositionReceived,
+    ProbeDelayed,
+)
+from tidegate.sidecar.core.cluster.evidence import Evidence
 from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq, is_bootstrap
 from tidegate.sidecar.core.cluster.lag import LagTimes
+from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
 from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
-from tidegate.sidecar.core.cluster.standstill import STANDSTILL, StandstillDetector
 from tidegate.sidecar.core.cluster.view import Broker, Channel, Load, View
+
+THROTTLE_MS_MIN: Final = 250
+"""A read needs up to four probes, one after the other: with shorter delays they fit into a second."""
+LINGER_MS: Final = 10_000
+"""How long an obstacle counts that shows only now and then; a quota's window is about as long."""
 
 
 class Guarantee(Enum):
@@ -35,6 +50,9 @@ class Cluster:
 
     Attributes:
         view: the current state, as an immutable value.
+        offer: what can be found out about the metadata log.
+        evidence: whether positions are offsets in that log.
+        refused_logins: the brokers that do not let the sidecar in, with the reason.
         cluster_id_doubted: a broker has reported another cluster id, and discovery has not run since.
         addresses: the advertised address of each broker.
         fenced: the same of those that the controllers have fenced. One that still responds to probes is in both.
@@ -46,6 +64,10 @@ class Cluster:
 
     def __init__(self, turn: ClusterTurn, pace: Pace) -> None:
         self.view = View()
+        self.pace = pace
+        self.offer = Offer.UNKNOWN
+        self.evidence = Evidence()
+        self.refused_logins: dict[NodeId, str] = {}
         self.cluster_id: str | None = None
         self.controller_id = -1
         self.cluster_id_doubted = False
@@ -58,7 +80,9 @@ class Cluster:
         self.head_tracker = HeadTracker(turn, pace)
         self._turn = turn
         self._position_probes = PositionProbes(pace)
-        self._standstill = StandstillDetector()
+        self._false_positions: set[NodeId] = set()
+        self._throttled_until_ms: dict[NodeId, float] = {}
+        self._other_address_until_ms: dict[NodeId, float] = {}
         self._lag_times = LagTimes()
         self._next_incarnation: dict[NodeId, int] = {}
         self._highest_offsets: dict[NodeId, Offset] = {}
@@ -80,8 +104,11 @@ class Cluster:
         present = {address.node_id for address in event.brokers}
         self.fenced = {address.node_id: address for address in event.fenced}
         # A fenced broker that responds to probes still serves its clients.
-        self._forget([n for n in self.addresses if n not in present and not self.view.brokers[n].up])
+        absent = [n for n in self.addresses if n not in present and not is_bootstrap(n)]
+        self._forget([n for n in absent if not self.view.brokers[n].up])
         self.seen(event.brokers)
+        if not all(map(is_bootstrap, self.live)):
+            self._forget([n for n in self.addresses if is_bootstrap(n)])
         return other
 
     def seen(self, brokers: tuple[Address, ...]) -> None:
@@ -100,6 +127,13 @@ class Cluster:
                 self._put(Broker(node_id=address.node_id, incarnation=incarnation))
                 self._turn.add(Watch(address))
 
+    def is_news(self, address: Address) -> bool:
+        """Returns whether to take an address from a response to a client; discovery knows better, if it can log in."""
+        known = self.addresses.get(address.node_id)
+        if known is None:
+            return True
+        return (known.host, known.port) != (address.host, address.port) and bool(self.live) and not self.logged_in
+
     def _forget(self, node_ids: list[NodeId]) -> None:
         brokers = dict(self.view.brokers)
         for node_id in node_ids:
@@ -107,35 +141,84 @@ class Cluster:
             self._position_probes.closed(node_id)
             self.head_tracker.forget(node_id)
             self._lag_times.forget(node_id)
+            self.evidence.forget(node_id)
+            self._false_positions.discard(node_id)
+            for obstacle in (self.refused_logins, self._throttled_until_ms, self._other_address_until_ms):
+                obstacle.pop(node_id, None)
             for known in (brokers, self.addresses, self.loads, self.probed_ms, self._highest_offsets):
                 known.pop(node_id, None)
             for key in [key for key in self.channels if key[0] == node_id]:
                 del self.channels[key]
             self._turn.add(Unwatch(node_id))
         self.view = replace(self.view, brokers=MappingProxyType(brokers))
+        self._update_offer()
 
     # Positions
 
     def probe_opened(self, node_id: NodeId, resolved_address: str) -> None:
         """The probe connection opened; the next `probe` requests the position."""
         if node_id in self.addresses:
+            if node_id in self.refused_logins and not self.logged_in:
+                self._turn.add(Rediscover())
             self._position_probes.opened(node_id)
             self._put(replace(self.view.brokers[node_id], resolved_address=resolved_address))
+
+    def login_refused(self, event: LoginRefused) -> Broker | None:
+        """A broker serves clients, but cannot be probed."""
+        if event.node_id not in self.addresses:
+            return None
+        self._position_probes.closed(event.node_id)
+        self.head_tracker.lost(event.node_id)
+        self.refused_logins[event.node_id] = event.reason
+        broker = replace(positions.without_position(self.view.brokers[event.node_id]), throttled=False)
+        self._put(broker)
+        return broker
+
+    def probe_delayed(self, event: ProbeDelayed) -> None:
+        """A broker that mutes the probe connection is not down."""
+        now_ms, broker = self._turn.now_ms, self.view.brokers.get(event.node_id)
+        self._position_probes.mute(event.node_id, now_ms + event.delay_ms)
+        if broker is not None and event.throttled and event.delay_ms >= THROTTLE_MS_MIN:
+            self._throttled_until_ms[event.node_id] = now_ms + event.delay_ms + LINGER_MS
+            self._put(replace(broker, throttled=True))
+
+    def other_address_used(self, node_id: NodeId) -> None:
+        """A read was forwarded on a connection that no probe covers."""
+        self._other_address_until_ms[node_id] = self._turn.now_ms + LINGER_MS
 
     def probed(self, event: PositionReceived) -> Broker | None:
         """Takes a position; returns None if it does not belong to the probe in flight."""
         if not self._position_probes.answered(event.node_id, event.sent):
             return None
         self.probed_ms[event.node_id] = self._turn.now_ms
+        self.refused_logins.pop(event.node_id, None)
+        broker = self.view.brokers[event.node_id]
+        if broker.throttled and self._turn.now_ms >= self._throttled_until_ms[event.node_id]:
+            broker = replace(broker, throttled=False)
         broker = positions.probed(
-            self.view.brokers[event.node_id],
+            broker,
             sent=event.sent,
-            offset=event.offset,
+            offset=self._credible_position(event),
             versions=event.versions,
             carries_state=event.carries_state,
         )
         self._put(broker)
         return broker
+
+    def _credible_position(self, event: PositionReceived) -> Offset | None:
+        """Adds a probe to the evidence; returns its position unless that cannot be one."""
+        node_id, epoch, evidence = event.node_id, event.offset, self.evidence
+        self._false_positions.discard(node_id)
+        if epoch is None or not positions.is_reported(epoch, event.versions or {}):
+            return None
+        evidence.epoch_received(node_id, epoch, self._turn.seq, is_promised=event.carries_state)
+        # A broker serves no client before it has read its own registration, which is never the first record.
+        if epoch == 0 or evidence.is_above_head(node_id):
+            self._false_positions.add(node_id)
+            return None
+        is_awaited = self._position_probes.are_wanted
+        evidence.check_standstill(self._turn.now_ms, has_head=not self.head_is_refused, is_awaited=is_awaited)
+        return epoch
 
     def is_another_log(self, event: PositionReceived) -> bool:
         """Returns whether a position belongs to a recreated log, where DescribeQuorum is refused.
@@ -203,6 +286,7 @@ class Cluster:
         if probe_closed:
             self._position_probes.closed(node_id)
             self.head_tracker.lost(node_id)
+            self.refused_logins.pop(node_id, None)
         broker = self.view.brokers.get(node_id)
         if broker is None:
             return None
@@ -221,10 +305,18 @@ class Cluster:
             self.view = replace(self.view, head=heads.advanced(known, event.response, event.sent))
             self.head_ms = self._turn.now_ms
             self._lag_times.update(self.view, self.head_ms)
-            self._watch_standstill(event.response.high_watermark - 1)
+            self._compare_positions(event.response.high_watermark - 1, event.sent)
             if verdict is heads.Verdict.REGRESSED:
                 self._log("warning", f"{verdict.value}: all sessions start again")
         return verdict
+
+    def _compare_positions(self, head: Offset, sent: Seq) -> None:
+        self.evidence.head_confirmed(head, sent, self._turn.seq)
+        for node_id, broker in self.view.brokers.items():
+            if broker.up and broker.positions and self.evidence.is_above_head(node_id):
+                self._false_positions.add(node_id)
+                self._put(positions.without_position(broker))
+        self._update_offer()
 
     def head_failed(self, event: HeadFailed) -> None:
         """DescribeQuorum failed. Once all live brokers have refused it, their highest position replaces the head."""
@@ -232,6 +324,7 @@ class Cluster:
             if self.head_tracker.refused_by_all():
                 self.view = replace(self.view, head=None)
             self._update_head_from_brokers()
+            self._update_offer()
 
     @property
     def head_is_refused(self) -> bool:
@@ -239,7 +332,7 @@ class Cluster:
 
         Then their highest position replaces the head.
         """
-        brokers = self.live or list(self.view.brokers)
+        brokers = self.logged_in or list(self.view.brokers)
         return bool(brokers) and self.head_tracker.are_refused(brokers)
 
     @property
@@ -260,7 +353,7 @@ class Cluster:
     def want(self, node_ids: frozenset[NodeId], *, head: bool) -> None:
         """Probes these brokers, and the head, as often as allowed until the next call."""
         if head and self.head_is_refused:
-            node_ids |= {node_id for node_id, broker in self.view.brokers.items() if broker.up}
+            node_ids |= {node_id for node_id, broker in self.view.brokers.items() if broker.up and broker.positions}
         self._position_probes.want(node_ids)
         self.head_tracker.want(head and not self.head_is_refused)
 
@@ -273,17 +366,17 @@ class Cluster:
         turn = self._turn
         for node_id in self._position_probes.due(turn.now_ms, turn.seq):
             turn.add(Probe(node_id, turn.seq))
-        self.head_tracker.probe(self.live)
+        self.head_tracker.probe(self.logged_in)
 
     def wakeup_ms(self) -> float:
         """Returns when `probe` next has something to send."""
-        return min(self._position_probes.wakeup_ms(), self.head_tracker.wakeup_ms(self.live))
+        return min(self._position_probes.wakeup_ms(), self.head_tracker.wakeup_ms(self.logged_in))
 
     # Guarantee
 
     @property
     def live(self) -> list[NodeId]:
-        """The brokers whose probe connection is open, by ascending node id."""
+        """The brokers that respond, by ascending node id."""
         return sorted(node_id for node_id, broker in self.view.brokers.items() if broker.up)
 
     @property
@@ -292,39 +385,72 @@ class Cluster:
         return sorted(self.live, key=lambda node_id: -self.view.brokers[node_id].visible)
 
     @property
+    def logged_in(self) -> list[NodeId]:
+        """The live brokers whose probe connection is open, by ascending node id."""
+        return [node_id for node_id in self.live if node_id not in self.refused_logins]
+
+    @property
     def promises_nothing(self) -> bool:
-        """Whether the live brokers report no positions, or none that follow the head, so that reads cannot be gated."""
-        live = [broker for broker in self.view.brokers.values() if broker.up]
-        return bool(live) and (self._standstill.stands_still or not any(broker.positions for broker in live))
+        """Whether no live broker has a position, so that reads cannot be gated."""
+        return self.offer is Offer.NOTHING
+
+    @property
+    def is_impaired(self) -> bool:
+        """Whether the cluster claims to have a head and positions, but one of them is not to be had."""
+        if self.offer is Offer.NOTHING:
+            return bool(self.refused_logins or self._false_positions or self.evidence.stands_still)
+        return bool(self.head_tracker.faulty) and self.head_is_refused
+
+    def obstacle(self, node_id: NodeId) -> str | None:
+        """Returns why reads of a live broker may be forwarded without a proof; None if they are not."""
+        broker, now_ms = self.view.brokers.get(node_id), self._turn.now_ms
+        if broker is None or not broker.up:
+            return None
+        if node_id in self.refused_logins:
+            return obstacles.no_login(self.refused_logins[node_id])
+        if not broker.positions:
+            return obstacles.NOT_AN_OFFSET if node_id in self._false_positions else obstacles.NO_POSITION
+        if self.evidence.stands_still:
+            return obstacles.STANDSTILL
+        if broker.throttled:
+            return obstacles.THROTTLED
+        return obstacles.OTHER_ADDRESS if now_ms < self._other_address_until_ms.get(node_id, now_ms) else None
 
     def guarantee(self) -> tuple[Guarantee, list[str]]:
         """Returns what the sidecar can guarantee now, and the reasons if that is not everything."""
-        if not self.live:
+        live = self.live
+        if not live:
             return Guarantee.NONE, ["no broker is reachable"]
-        if self._standstill.stands_still:
-            return Guarantee.NONE, [STANDSTILL]
-        if self.promises_nothing:
-            return Guarantee.NONE, ["the brokers report no metadata position: they are not in KRaft mode"]
-        reasons = []
-        if self.head_is_refused:
-            reasons.append("DescribeQuorum is refused: the sidecar's principal lacks Describe on the cluster")
+        reasons = obstacles.by_cause({n: cause for n in live if (cause := self.obstacle(n))}, len(live))
+        if self.offer is Offer.NOTHING:
+            return Guarantee.NONE, reasons
+        if self.offer is Offer.POSITIONS and self.head_tracker.refusals:
+            reasons.append(obstacles.no_head(self.head_tracker.refusals.values()))
         elif self.head_tracker.problem:
             reasons.append(f"head not confirmed: {self.head_tracker.problem}")
         elif self.view.head is None:
             reasons.append("head not confirmed: no response to DescribeQuorum yet")
+        elif self.offer is not Offer.HEAD:
+            reasons.append(obstacles.NO_EVIDENCE)
         return (Guarantee.DEGRADED if reasons else Guarantee.FULL), reasons
 
     def lag_ms(self, node_id: NodeId, now_ms: float) -> float:
         """Returns how long the head has been known to be above the broker's position; 0 if it is not."""
         return self._lag_times.lag_ms(node_id, now_ms)
 
-    def _watch_standstill(self, head: Offset) -> None:
-        stood_still = self._standstill.stands_still
-        self._standstill.update(self.view.brokers, head, self._turn.now_ms)
-        if self._standstill.stands_still and not stood_still:
-            self._log("warning", f"{STANDSTILL}. Until they move, reads are forwarded without waiting")
-        elif stood_still and not self._standstill.stands_still:
-            self._log("info", "the brokers' metadata positions move again: reads wait for them again")
+    def _update_offer(self) -> None:
+        self.offer = TRANSITIONS[self.offer][self._finding()]
+
+    def _finding(self) -> Finding:
+        live, head = [broker for broker in self.view.brokers.values() if broker.up], self.view.head
+        if not live:
+            return Finding.NO_BROKER
+        if self.evidence.stands_still or not any(broker.positions for broker in live):
+            return Finding.NO_POSITIONS
+        if self.head_is_refused:
+            return Finding.NO_HEAD
+        is_proven = head is not None and head.leader_epoch >= 0 and self.evidence.follows_head
+        return Finding.BOTH if is_proven else Finding.PENDING
 
     def _put(self, broker: Broker) -> None:
         known = self.view.brokers.get(broker.node_id)
@@ -332,6 +458,7 @@ class Cluster:
             self._position_probes.moved(broker.node_id)
         self.view = replace(self.view, brokers=MappingProxyType({**self.view.brokers, broker.node_id: broker}))
         self._update_head_from_brokers()
+        self._update_offer()
 
     def _log(self, level: str, message: str) -> None:
         self._turn.add(LogMessage(level, message))

@@ -1,18 +1,17 @@
 """A snapshot of a cluster for `tidegate lag` and `tidegate wait`: its head, and the position of each broker.
 
-`sidecar.net.brokers.surveyor` sends the requests: first for the head, then for every position. So the lag counts the
+`sidecar.net.brokers.surveyor` waits first for a new head, then for every position. So the lag counts the
 records that were committed before the head was read and that the broker had not applied after that. A broker may have
 applied later records too; then its lag is 0, never negative.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.cluster.error_names import error_name
-from tidegate.sidecar.core.cluster.head import QuorumDescription, Verdict, advanced, evaluate
+from tidegate.sidecar.core.cluster import obstacles
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, Seq
+from tidegate.sidecar.core.cluster.offer import Offer
+from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Head
 
 NO_DESCRIBE_QUORUM = "the brokers do not offer DescribeQuorum"
@@ -20,6 +19,21 @@ NO_POSITION = "reports no metadata position: not a KRaft broker"
 _REFUSED = (
     "DescribeQuorum was refused with CLUSTER_AUTHORIZATION_FAILED; the principal needs Describe on the cluster resource"
 )
+_VERDICTS = {
+    Offer.HEAD: (
+        "this login gets the full guarantee on this cluster: a change can be used as soon as it is acknowledged, reads "
+        "never go back, and level linearizable holds."
+    ),
+    Offer.POSITIONS: (
+        "this login gets the brokers' positions, but not the head: reads never go back, and a change can be used as "
+        "soon as it is acknowledged if brokers can be asked for it. Level linearizable does not hold."
+    ),
+    Offer.NOTHING: (
+        "this cluster shows no positions: a change can be used as soon as it is acknowledged if brokers can be asked "
+        "for it. Reads are forwarded as they come, and may go back."
+    ),
+    Offer.UNKNOWN: "it is not known yet what this login gets on this cluster.",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,17 +73,28 @@ class Survey:
     Attributes:
         brokers: all brokers of the cluster, by ascending node id.
         listed_at: a position that the broker which listed them had reached before that; -1 when unknown.
+        offer: what the cluster offers to this login, as far as that is known.
+        weaknesses: why a sidecar with this login would not have the full guarantee, with the remedies.
     """
 
     cluster_id: str | None
     head: Head | NoHead
     brokers: tuple[BrokerPosition, ...]
     listed_at: Offset = UNKNOWN_OFFSET
+    offer: Offer = Offer.UNKNOWN
+    weaknesses: tuple[str, ...] = ()
 
     @property
     def answered(self) -> bool:
         """Whether any broker responded."""
         return any(position.answered for position in self.brokers)
+
+    def verdict(self) -> list[str]:
+        """Returns what a sidecar with this login gets, and what would give more; a line each."""
+        verdict = _VERDICTS[self.offer]
+        if self.offer is Offer.HEAD and self.weaknesses:
+            verdict = "this cluster offers this login the full guarantee, but it does not hold for all reads now."
+        return [f"Verdict: {verdict}", *(f"In the way of more: {weakness}." for weakness in self.weaknesses)]
 
     def lag_records(self, position: BrokerPosition) -> int | None:
         """Returns how many committed records the broker had not applied; None if that is unknown."""
@@ -78,18 +103,16 @@ class Survey:
         return max(0, self.head.offset - position.offset)
 
 
-def read_head(known: Head | None, response: Mapping[str, Any], sent: Seq) -> Head | NoHead:
-    """Returns the head of a decoded DescribeQuorum response, or why it has none."""
-    error_code = response["error_code"]
-    if error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-        return NoHead(reason=_REFUSED, refused=True)
-    if error_code:
-        refused = error_code == ErrorCode.UNSUPPORTED_VERSION
-        return NoHead(reason=f"DescribeQuorum failed with {error_name(error_code)}", refused=refused)
-    description = QuorumDescription.from_response(response)
-    if description is None:
-        return NoHead(reason="DescribeQuorum returned an error about the metadata log")
-    verdict = evaluate(known, description)
-    if verdict is not Verdict.CONFIRMED:
-        return NoHead(reason=verdict.value)
-    return advanced(known, description, sent)
+def head_since(cluster: Cluster, since: Seq) -> Head | NoHead:
+    """Returns the head if a leader has confirmed it to a request sent after ``since``, or why none has."""
+    head, tracker = cluster.view.head, cluster.head_tracker
+    if head is not None and head.leader_epoch >= 0 and head.probe_sent > since:
+        return head
+    if not cluster.logged_in:
+        return NoHead(reason="no broker is connected")
+    if not cluster.head_is_refused:
+        return NoHead(reason=tracker.problem or "DescribeQuorum had no response in time")
+    refusals = set(tracker.refusals.values())
+    if refusals == {ErrorCode.UNSUPPORTED_VERSION.name}:
+        return NoHead(reason=NO_DESCRIBE_QUORUM, refused=True)
+    return NoHead(reason=_REFUSED if obstacles.HEAD_DENIED in refusals else obstacles.no_head(refusals), refused=True)

@@ -17,14 +17,15 @@ class Broker:
 
     Attributes:
         incarnation: counts possible restarts of the broker; a position is valid for one incarnation.
-        up: the probe connection is open.
+        up: it responds: to probes, or by rejecting the sidecar's login.
         visible: offset of the metadata image that its responses show; -1 when unknown.
         effective: ACLs, credentials and quotas up to here are applied: the last but one position that was seen.
         probe_sent: when the last probe with a response was sent; the positions are at least those of that time.
         learned: when ``visible`` became known; a probe that was sent later cannot find less.
         carries_state: it implements KIP-1243: its response headers have a ConsistencyState.
         versions: the supported API versions, API key to (lowest, highest); empty until known.
-        positions: False if it reports no position, as in ZooKeeper mode: then nothing can be guaranteed.
+        positions: False if its position cannot be found out; `state.Cluster.obstacle` says why.
+        throttled: a quota has lately delayed its probes by more than reads should wait for them.
         lists_no_brokers: at this position its Metadata responses list no broker, as those of fenced brokers may.
         resolved_address: the IP address and port that its probe connection is connected to.
     """
@@ -39,6 +40,7 @@ class Broker:
     carries_state: bool = False
     versions: Mapping[int, tuple[int, int]] = field(default_factory=lambda: MappingProxyType({}))
     positions: bool = True
+    throttled: bool = False
     lists_no_brokers: bool = False
     resolved_address: str = ""
 

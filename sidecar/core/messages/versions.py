@@ -50,11 +50,13 @@ class ApiVersions:
         error_code: 35, with a body of version 0, if the broker does not support the requested version.
         versions: API key to (lowest, highest).
         position: the broker's metadata position; None if the response has no such field.
+        throttle_time_ms: how long the broker mutes the connection.
     """
 
     error_code: int
     versions: Mapping[int, tuple[int, int]]
     position: int | None
+    throttle_time_ms: int = 0
 
 
 def read_api_versions(payload: bytes, api_version: int, body_offset: int) -> ApiVersions:
@@ -65,7 +67,12 @@ def read_api_versions(payload: bytes, api_version: int, body_offset: int) -> Api
     """
     version, error_code = _body_version(payload, api_version, body_offset)
     offered, end = _offered(payload, version, body_offset + _ERROR_CODE_BYTES)
-    return ApiVersions(error_code=error_code, versions=offered.versions, position=_position(payload, version, end))
+    return ApiVersions(
+        error_code=error_code,
+        versions=offered.versions,
+        position=_position(payload, version, end),
+        throttle_time_ms=int.from_bytes(payload[end : end + _THROTTLE_BYTES], "big", signed=True),
+    )
 
 
 def narrow_api_versions(payload: bytes, api_version: int, body_offset: int) -> bytes:

@@ -13,10 +13,11 @@ from tidegate.sidecar.core.cluster.events import (
     ClusterDescribed,
     HeadFailed,
     HeadReceived,
+    LoginRefused,
     PositionReceived,
 )
 from tidegate.sidecar.core.cluster.head import Verdict
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.exchanges.turn import Turn
@@ -41,6 +42,7 @@ class ClusterChanges:
         self._channels = channels
         self._turn = turn
         self._waiting_for: frozenset[NodeId] = frozenset()
+        self._promised_nothing = False
 
     # Brokers
 
@@ -56,7 +58,7 @@ class ClusterChanges:
         gone = [action.node_id for action in self._turn.actions if isinstance(action, Unwatch)]
         for node_id in gone:
             self._broker_gone(node_id)
-            if node_id not in cluster.addresses:
+            if node_id not in cluster.addresses and not is_bootstrap(node_id):
                 is_fenced = node_id in cluster.fenced
                 why = "was fenced by the controllers" if is_fenced else "is no longer listed by the cluster"
                 text = f"broker {node_id} {why}"
@@ -105,7 +107,8 @@ class ClusterChanges:
         if after is None:
             return
         if not before.up:
-            self._turn.add(LogMessage("info", f"broker {event.node_id} is up at metadata offset {after.visible}"))
+            where = f" at metadata offset {after.visible}" if after.positions else ""
+            self._turn.add(LogMessage("info", f"broker {event.node_id} is up{where}"))
         self._broker_changed(before, after)
         if self._cluster.view.head is not head:
             self._head_confirmed()
@@ -129,6 +132,19 @@ class ClusterChanges:
         after = self._cluster.invalidate(node_id, probe_closed=probe_closed)
         if before is not None and after is not None:
             self._broker_changed(before, after)
+
+    def login_refused(self, event: LoginRefused) -> None:
+        """A broker can no longer be probed, but serves clients."""
+        before = self._cluster.view.brokers.get(event.node_id)
+        after = self._cluster.login_refused(event)
+        if before is not None and after is not None:
+            self._broker_changed(before, after)
+
+    def check_offer(self) -> None:
+        """Starts all sessions again when positions end or return: without them, nothing is recorded."""
+        if self._cluster.promises_nothing != self._promised_nothing:
+            self._promised_nothing = not self._promised_nothing
+            self._reset_sessions()
 
     def _broker_changed(self, before: Broker, broker: Broker) -> None:
         """Resolves promises with a broker's new position, or turns them into promises on the head if it restarted."""
@@ -154,9 +170,12 @@ class ClusterChanges:
 
     def head_received(self, event: HeadReceived) -> None:
         """A broker has responded to DescribeQuorum."""
-        promised_nothing = self._cluster.promises_nothing
+        before = self._cluster.view.brokers
         verdict = self._cluster.head_received(event)
-        if verdict is Verdict.REGRESSED or self._cluster.promises_nothing != promised_nothing:
+        above_head = [b for b in self._cluster.view.brokers.values() if b.positions != before[b.node_id].positions]
+        for broker in above_head:
+            self._broker_changed(before[broker.node_id], broker)
+        if verdict is Verdict.REGRESSED or above_head:
             self._reset_sessions()
         if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED):
             self._head_confirmed()
@@ -213,7 +232,11 @@ class ClusterChanges:
             if not bound.head_promised:
                 nodes.update(self._to_probe(held))
         self._waiting_for = frozenset(nodes)
-        self._cluster.want(self._waiting_for, head=head)
+        if self._cluster.promises_nothing:
+            self._cluster.want(frozenset(), head=False)
+        else:
+            brokers = self._cluster.view.brokers
+            self._cluster.want(frozenset(n for n in nodes if n in brokers and brokers[n].positions), head=head)
 
     def _to_probe(self, held: HeldRead) -> list[NodeId]:
         """Returns the brokers to probe for a held read: the only one allowed, or those with the highest positions."""

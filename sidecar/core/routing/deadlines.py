@@ -100,6 +100,9 @@ class Deadlines:
         if closes:
             gate.barrier.release_all(connection)
             self._turn.add(CloseClient(connection, "wait_timeout", exchange))
+        elif gate.fallback.withholds_reads:
+            _, reasons = self._cluster.guarantee()
+            self._turn.add(Refuse(exchange, f"level linearizable cannot be served: {'; '.join(reasons)}"))
         else:
             self._turn.add(Refuse(exchange, explain(held, now_ms)))
 

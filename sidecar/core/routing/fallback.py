@@ -1,21 +1,24 @@
 """Chooses a broker for a read that can wait no longer, although no broker is known to have caught up.
 
-A read stops waiting at its own deadline (``on_timeout``), or because it delays produce or fetch. Such responses are
-counted and logged as unproven. `sidecar.core.routing.gate` sends the read.
+A read stops waiting at its own deadline (``on_timeout``), because it delays produce or fetch, or because the sidecar
+cannot find out how far its broker is. Such responses are counted and logged as unproven. `sidecar.core.routing.gate`
+sends the read.
 """
 
+from dataclasses import replace
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import Offset
+from tidegate.sidecar.core.cluster.ids import NEVER, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Channel
+from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.candidates import CandidateFinder
 from tidegate.sidecar.core.routing.holds import HeldRead
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
-from tidegate.sidecar.core.sessions.bounds import Bound, is_visible
+from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
+from tidegate.sidecar.core.sessions.levels import Level
 
 STALLED: Final = "stalled"
 """The outcome of a hold that delayed produce or fetch."""
@@ -46,6 +49,57 @@ class Fallback:
         own = self.own(exchange) if stall_is_over and follows in (None, exchange.connection.upstream) else None
         return own or self.freshest(exchange, bound, follows)
 
+    @property
+    def withholds_reads(self) -> bool:
+        """Whether reads fail that other levels would serve with less of a guarantee."""
+        return self.settings.level is Level.LINEARIZABLE and self._cluster.is_impaired
+
+    def unprovable(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
+        """Returns the client's own connection if waiting would bring no proof for this read, there or elsewhere."""
+        own = self._own_without_proof(exchange, bound, follows)
+        if own is None:
+            return None
+        brokers = self._cluster.view.brokers
+        broker = brokers[own.node_id]
+        if _can_prove(broker):
+            if broker.resolved_address == own.resolved_address:
+                return None
+            # Very likely the same process: the read waits as if that were certain, but counts as unproven.
+            as_probed = replace(own, resolved_address=broker.resolved_address)
+            if not satisfies(bound, broker, as_probed, effective=exchange.request.effective):
+                return None
+        elif _is_behind(bound, broker, NEVER):
+            return None
+        found = self._candidates.find(exchange, bound, follows)
+        if any(_can_prove(brokers[n]) for n in (*found.openable, *(channel.node_id for channel in found.channels))):
+            return None
+        if _can_prove(broker):
+            self._cluster.other_address_used(own.node_id)
+        return own
+
+    def _unanswered(self, held: HeldRead) -> Channel | None:
+        """Returns the client's own connection if a read timed out only because its broker's position is unknown."""
+        own = self._own_without_proof(held.exchange, held.bound, held.follows)
+        if own is None:
+            return None
+        brokers = self._cluster.view.brokers
+        broker = brokers[own.node_id]
+        is_hindered = (
+            not broker.positions
+            or (broker.resolved_address != own.resolved_address and not held.bound.head_promised)
+            or any(other.up and other.throttled for other in brokers.values())
+        )
+        return own if is_hindered and not _is_behind(held.bound, broker, held.exchange.arrived) else None
+
+    def _own_without_proof(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
+        """Returns the client's own connection if level and order allow it, and its broker is live."""
+        if self.settings.level is Level.LINEARIZABLE or bound.unreachable or exchange.rejection:
+            return None
+        own = self.own(exchange)
+        return (
+            own if own is not None and follows in (None, own) and self._cluster.view.brokers[own.node_id].up else None
+        )
+
     def freshest(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the connection to the broker with the highest position, if the order allows any."""
         candidates = self._candidates.find(exchange, bound, follows)
@@ -75,7 +129,8 @@ class Fallback:
         upstream = exchange.connection.upstream
         if held.bound.unreachable and self._requirements.broker_checks_state(exchange) and upstream is not None:
             return upstream, OnTimeout.ERROR.value
-        channel = None
+        if (channel := self._unanswered(held)) is not None:
+            return channel, OnTimeout.STALE.value
         if on_timeout is OnTimeout.STALE:
             channel = self.own(exchange)
         elif on_timeout is OnTimeout.FRESHEST:
@@ -91,3 +146,15 @@ class Fallback:
         if broker is None or not broker.supports(request.api_key, request.api_version):
             return False
         return not (broker.lists_no_brokers and request.api_key == ApiKey.METADATA)
+
+
+def _can_prove(broker: Broker) -> bool:
+    """Returns whether probes tell soon how far this broker is."""
+    return broker.up and broker.positions and not broker.throttled
+
+
+def _is_behind(bound: Bound, broker: Broker, since: Seq) -> bool:
+    """Returns whether a broker lacked what is required when it was last asked, which was after ``since``."""
+    return (
+        not bound.head_promised and broker.probe_sent > since and max(bound.visible, bound.effective) > broker.visible
+    )

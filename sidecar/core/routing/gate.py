@@ -27,7 +27,7 @@ from tidegate.sidecar.core.routing.position_waits import PositionWaits
 from tidegate.sidecar.core.routing.prevented_reads import PreventedReads
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.routed_reads import RoutedReads
-from tidegate.sidecar.core.routing.settings import GateSettings
+from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.stalls import Stalls
 from tidegate.sidecar.core.routing.token_requests import TokenRequests
 from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
@@ -213,12 +213,20 @@ class Gate:
             # The read ahead of it has its response, which may have shown more than was required so far.
             exchange.bound = None
         bound = self.requirements.capture(exchange)
+        if self.fallback.withholds_reads:
+            self._hold(exchange, bound, follows, is_visible=False)
+            return False
         decision = decide(self._candidates.find(exchange, bound, follows), cluster.view, cluster.loads, self._turn.seq)
         own, is_sent = cluster.view.brokers.get(connection.node_id), isinstance(decision, Forward)
         self.wanted_probes_changed |= self.prevented.decided(exchange, bound, own, is_sent=is_sent)
         if decision.open_channel is not None and connection.identity is not None:
             self.opening.open(decision.open_channel, connection.identity)
         if not isinstance(decision, Forward):
+            if (upstream := self.fallback.unprovable(exchange, bound, follows)) is not None:
+                held_why = self.release(exchange, OnTimeout.STALE.value) if held is not None else None
+                exchange.stamp = None
+                self.send(exchange, upstream, "unproven", bound, held_why)
+                return True
             self._hold(exchange, bound, follows, is_visible=decision.is_visible)
             return False
         if exchange.rejection and self._turn.now_ms >= self._deadline_ms(exchange):

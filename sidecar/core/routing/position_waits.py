@@ -38,7 +38,9 @@ class PositionWaits:
         if not self._cluster.head_is_refused:
             return False
         broker = self._cluster.view.brokers.get(exchange.channel.node_id)
-        return broker is not None and broker.up and broker.positions and broker.incarnation == exchange.incarnation
+        if broker is None or broker.throttled or self._cluster.promises_nothing:
+            return False
+        return broker.up and broker.positions and broker.incarnation == exchange.incarnation
 
     def add(self, exchange: Exchange, payload: bytes, seq: Seq) -> None:
         """Adds a response."""

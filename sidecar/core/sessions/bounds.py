@@ -304,7 +304,8 @@ def is_visible(bound: Bound, broker: Broker, channel: Channel) -> bool:
     elsewhere = _effective_elsewhere(bound, broker, covered=covered)
     if elsewhere is None:
         return False
-    visible = max(channel.position, broker.visible) if covered else channel.position
+    shown = channel.position if broker.positions else UNKNOWN_OFFSET
+    visible = max(shown, broker.visible) if covered else shown
     return visible >= max(bound.visible, bound.effective, elsewhere)
 
 

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from tidegate.config.values import HostPort
 from tidegate.context import ConsistencyContext
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is_bootstrap
 from tidegate.sidecar.core.cluster.state import Cluster, Guarantee
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -62,7 +62,13 @@ class Facts:
 
 
 def readiness(
-    cluster: Cluster, *, fault: str | None, unbound: Sequence[str], without_port: Sequence[str], draining: bool
+    cluster: Cluster,
+    *,
+    fault: str | None,
+    unbound: Sequence[str],
+    without_port: Sequence[str],
+    draining: bool,
+    needs_login: bool = False,
 ) -> Readiness:
     """Returns whether the sidecar is ready.
 
@@ -71,6 +77,7 @@ def readiness(
         unbound: a text for every node port that is not bound yet.
         without_port: a text for every broker without a node port; responses omit these brokers.
         draining: the sidecar is shutting down.
+        needs_login: all clients use the sidecar's login.
     """
     guarantee, weaknesses = cluster.guarantee()
     if without_port and guarantee is Guarantee.FULL:
@@ -79,7 +86,7 @@ def readiness(
     if fault is not None:
         blocking.append(f"the cluster has not been described yet: {fault}")
     blocking += unbound
-    if not cluster.live:
+    if not (cluster.logged_in if needs_login else cluster.live):
         blocking += weaknesses
         weaknesses = []
     reasons = (*blocking, *without_port, *weaknesses)
@@ -93,7 +100,9 @@ def broker_rows(core: Sidecar, ports: Mapping[str, NodePorts], now_ms: float) ->
         ports: node ports by listener name; `port` in a row is the first listener's.
     """
     node_ids = core.cluster.addresses.keys() | core.cluster.fenced.keys()
-    return [_broker_row(core.cluster, node_id, ports, now_ms) for node_id in sorted(node_ids)]
+    return [
+        _broker_row(core.cluster, node_id, ports, now_ms) for node_id in sorted(node_ids) if not is_bootstrap(node_id)
+    ]
 
 
 def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts], now_ms: float) -> Row:

@@ -29,8 +29,8 @@ async def resolve(host: str, port: int) -> list[tuple[str, int]]:
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (ValueError, OverflowError) as error:
-        raise OSError(errno.EINVAL, "no valid host name and port") from error
-    return [(str(entry[4][0]), port) for entry in found]
+        raise socket.gaierror(errno.EINVAL, "no valid host name and port") from error
+    return list(dict.fromkeys((str(entry[4][0]), port) for entry in found))
 
 
 class AdvertisedHosts:
@@ -45,24 +45,27 @@ class AdvertisedHosts:
         self._bootstrap = list(bootstrap)
         self._allowed = allowed
 
-    async def resolve(self, host: str, port: int, failures: int = 0) -> tuple[str, int]:
-        """Returns an address of a host, and the port: the next one after each failure to connect.
+    async def resolve(self, host: str, port: int) -> list[tuple[str, int]]:
+        """Returns the allowed addresses of a host, each with the port.
 
         Raises:
             OSError: it does not resolve.
             BrokerUnavailable: it is not allowed.
         """
         addresses = await resolve(host, port)
-        address = addresses[failures % len(addresses)]
         if any(server.host == host for server in self._bootstrap):
-            return address
+            return addresses
         if self._allowed:
             if not any(fnmatchcase(host.lower(), pattern.lower()) for pattern in self._allowed):
                 raise BrokerUnavailable("connect", f"{host} is not an allowed host; {_REMEDY}")
-        elif not self._access.verifies_brokers and _is_public(address[0]) and not await self._has_public_bootstrap():
-            why = f"{host} has a public address ({address[0]}), but no bootstrap server has; {_REMEDY}, or use TLS"
+            return addresses
+        private = [address for address in addresses if not _is_public(address[0])]
+        if private == addresses or self._access.verifies_brokers or await self._has_public_bootstrap():
+            return addresses
+        if not private:
+            why = f"{host} has a public address ({addresses[0][0]}), but no bootstrap server has; {_REMEDY}, or use TLS"
             raise BrokerUnavailable("connect", why)
-        return address
+        return private
 
     async def _has_public_bootstrap(self) -> bool:
         for server in self._bootstrap:

@@ -1,4 +1,4 @@
-"""A Kafka client connection of the sidecar itself, for discovery, probes and routed reads.
+"""A Kafka client connection of Tidegate itself: for discovery, probes, routed reads, the commands and the demo.
 
     connect        opens it: TCP, TLS, ApiVersions and SASL, within one timeout
     send, relay    send a request and pass the response to a callback; `call` and `api_versions` await it
@@ -11,8 +11,10 @@ It authenticates again before its session expires (KIP-368); requests wait meanw
 import asyncio
 import itertools
 import logging
+import math
 import random
 import ssl
+import time
 from collections.abc import Callable, Mapping
 from importlib import metadata as packages
 from types import MappingProxyType
@@ -21,6 +23,7 @@ from typing import Any, Final, cast
 from tidegate.codec import CodecError, decode_response, encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.frames import SIZE_BYTES, FrameReader, explain_prefix, frame, frame_buffer
 from tidegate.codec.headers import (
     RequestHeader,
@@ -32,11 +35,18 @@ from tidegate.codec.headers import (
 from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import known_versions, response_table
+from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.core.messages.versions import ApiVersions, read_api_versions
 from tidegate.sidecar.core.sessions.apis import api_name
-from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, BrokerUnavailable, closed_error, connect_error
-from tidegate.sidecar.net.brokers.host_addresses import open_connection
+from tidegate.sidecar.net.backoff import enable_keepalive
+from tidegate.sidecar.net.brokers.broker_unavailable import (
+    CLOSED,
+    BrokerUnavailable,
+    closed_error,
+    connect_error,
+    in_time,
+)
 from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls, resolved_address_of, tls_arguments
 from tidegate.sidecar.net.credentials.sasl import Login, LoginFailed, login
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
@@ -51,9 +61,14 @@ API_VERSIONS_VERSION: Final = 3
 """The first version of ApiVersions whose response has the broker's metadata position."""
 
 _CORRELATION_ID_MASK: Final = 0x7FFFFFFF
+_METADATA_WITHOUT_CREATION: Final = 4
 _LOGIN_KEYS: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 _REAUTHENTICATE_AFTER_S_MIN: Final = 1.1
 """Brokers reject a second authentication within one second."""
+_THROTTLE_MS_MAX: Final = 30_000
+"""No longer throttle is believed: a client's request would time out."""
+IDLE_S: Final = 1.5
+"""After this time without a response, a load balancer may have forgotten the connection."""
 
 OnResponse = Callable[[bytes], None]
 
@@ -66,26 +81,36 @@ class BrokerConnection(asyncio.Protocol):
     """A connection to one broker; created by `connect`.
 
     Attributes:
+        address: where it leads.
+        on_lost: called with the cause when it is closed, by whichever side.
         versions: the broker's supported versions, (lowest, highest) by API key.
         position: the offset of its metadata image when the connection was opened; None if it reports none.
         reauthenticate_after_s: time between authentications; None if the session does not expire.
     """
 
-    def __init__(self, frame_bytes_max: int, on_lost: Callable[[str], None] | None) -> None:
+    def __init__(self, address: HostPort, frame_bytes_max: int, client_id: str = CLIENT_ID) -> None:
+        self.address = address
+        self.on_lost: Callable[[str], None] | None = None
         self.versions: Mapping[int, tuple[int, int]] = MappingProxyType({})
         self.position: int | None = None
         self.reauthenticate_after_s: float | None = None
         self._frames = FrameReader(frame_bytes_max)
-        self._on_lost = on_lost
+        self._client_id = client_id
+        self._api_versions_version = API_VERSIONS_VERSION
+        self._on_delay: Callable[[float, bool], None] | None = None
+        self._muted_until_s = self._received_s = self._round_trip_s = self._login_s = 0.0
+        self._session_ends_s = math.inf
+        self._idle_check: asyncio.TimerHandle | None = None
+        self._fault: BrokerUnavailable | None = None
         self._transport: asyncio.Transport | None = None
         self._waiting: dict[int, OnResponse] = {}
         self._calls: set[asyncio.Future[bytes]] = set()
         self._ids = itertools.count(1)
         self._responses = 0
+        self._negotiates = False
         self._unauthenticated = True
         self._cause: str | None = None
         self._is_tls = False
-        self._tls_fault: ssl.SSLError | None = None
         self._login: Login | None = None
         self._timeout_ms = 0
         self._reauthentication_timer: asyncio.TimerHandle | None = None
@@ -98,11 +123,14 @@ class BrokerConnection(asyncio.Protocol):
         """Stores the transport."""
         self._transport = cast(asyncio.Transport, transport)
         self._is_tls = transport.get_extra_info("ssl_object") is not None
+        if (connection := transport.get_extra_info("socket")) is not None:
+            enable_keepalive(connection)
         if self._cause is not None:
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
         """Passes each response to its callback; closes the connection if a response matches no request."""
+        self._received_s = time.monotonic()
         try:
             for payload in self._frames.feed(data):
                 on_response = self._waiting.pop(peek_correlation_id(payload), None)
@@ -117,16 +145,19 @@ class BrokerConnection(asyncio.Protocol):
         """Fails the requests in flight and notifies the owner."""
         if isinstance(exc, ssl.SSLError):
             # With TLS 1.3 a broker rejects our certificate after the handshake has succeeded on our side.
-            self._tls_fault = exc
+            self._fault = BrokerUnavailable("tls", explain_tls(exc, "the broker"))
             self._cause = self._cause or "tls"
-        self._cause = self._cause or self._explain_first_bytes() or "closed"
+        has_expired = time.monotonic() >= self._session_ends_s
+        self._cause = self._cause or self._explain_first_bytes() or ("login" if has_expired else "closed")
+        if self._idle_check is not None:
+            self._idle_check.cancel()
         self._cancel_reauthentication()
         self._waiting.clear()
         for response in self._calls:
             if not response.done():
-                response.set_exception(self._closed_error())
-        if self._on_lost is not None:
-            self._on_lost(self._cause)
+                response.set_exception(self.closed_error())
+        if self.on_lost is not None:
+            self.on_lost(self._cause)
 
     # Requests
 
@@ -144,6 +175,27 @@ class BrokerConnection(asyncio.Protocol):
     def in_flight(self) -> int:
         """The number of requests without a response."""
         return len(self._waiting)
+
+    def ensure_open(self) -> None:
+        """Raises `BrokerUnavailable` with the cause if the connection is closed."""
+        if not self.is_open:
+            raise self.closed_error()
+
+    def report_delays(self, on_delay: Callable[[float, bool], None]) -> None:
+        """Says from now on when requests have to wait: for how many ms, and whether because of a quota."""
+        self._on_delay = on_delay
+        self._throttled((self._muted_until_s - time.monotonic()) * 1000)
+
+    def check_if_idle(self, probe_timeout_ms: int) -> None:
+        """Closes an idle connection soon if it leads nowhere any more; to be called before a request is sent.
+
+        That request may take long for good reasons; the ApiVersions request that this puts ahead of it does not.
+        """
+        idle_s = time.monotonic() - max(self._received_s, self._muted_until_s)
+        if idle_s > IDLE_S and self.is_open and not self._waiting and self._queued_requests is None:
+            timeout_s = probe_timeout_ms / 4000 + 2 * self._round_trip_s
+            check = self._idle_check = asyncio.get_running_loop().call_later(timeout_s, self.close, "timeout")
+            self.send_api_versions(lambda _: check.cancel())
 
     def send(
         self,
@@ -164,7 +216,7 @@ class BrokerConnection(asyncio.Protocol):
             api_key=api_key,
             api_version=api_version,
             correlation_id=correlation_id,
-            client_id=CLIENT_ID,
+            client_id=self._client_id,
             consistency_state=state,
         )
         payload = encode_request_header(header) + encode_request(api_key, api_version, body)
@@ -189,16 +241,27 @@ class BrokerConnection(asyncio.Protocol):
             BrokerUnavailable: the connection was closed, or the response is malformed.
             LongResponse: the response has more than ``bytes_max``.
         """
-        payload = await self._response_to(api_key, api_version, body)
+        payload = await self.response_to(api_key, api_version, body)
         if bytes_max is not None and len(payload) > bytes_max:
             raise LongResponse
+        return await self.decode(payload, api_key, api_version, piecewise=bytes_max is not None)
+
+    async def decode(self, payload: bytes, api_key: int, api_version: int, *, piecewise: bool = True) -> dict[str, Any]:
+        """Returns the body of a response on this connection.
+
+        Raises:
+            BrokerUnavailable: it is malformed.
+        """
         try:
             start = response_body_offset(payload, api_key, api_version)
-            if len(payload) <= PAUSE_BYTES or bytes_max is None:
-                return decode_response(api_key, api_version, payload, start)
-            return (await in_pieces(read_piecewise(payload, start, response_table(api_key), api_version)))[0]
+            if piecewise and len(payload) > PAUSE_BYTES:
+                body, _ = await in_pieces(read_piecewise(payload, start, response_table(api_key), api_version))
+            else:
+                body = decode_response(api_key, api_version, payload, start)
         except CodecError as error:
             raise self._malformed_response(error) from error
+        self._throttled(body.get("throttle_time_ms", 0))
+        return body
 
     async def call_newest(self, api_key: int, body: Mapping[str, Any], bytes_max: int | None = None) -> dict[str, Any]:
         """The same in the newest version that both sides support.
@@ -209,24 +272,50 @@ class BrokerConnection(asyncio.Protocol):
         """
         if (version := self.version(api_key)) is None:
             raise BrokerUnavailable("versions", f"it supports no version of {api_name(api_key)} that Tidegate supports")
+        if api_key == ApiKey.METADATA and body["topics"] and version < _METADATA_WITHOUT_CREATION:
+            raise BrokerUnavailable("versions", f"Metadata v{version} would create the topics that it asks for")
         return await self.call(api_key, version, body, bytes_max)
 
     async def api_versions(self) -> ApiVersions:
         """Sends ApiVersions; returns the broker's supported versions and metadata position. Needs no privilege.
 
         Raises:
-            BrokerUnavailable: as `call`, or the broker is older than Kafka 2.4 and rejects this version.
+            BrokerUnavailable: as `call`, or the response has an error.
         """
-        payload = await self._response_to(ApiKey.API_VERSIONS, API_VERSIONS_VERSION, SOFTWARE)
+        self._negotiates = True
+        version, sent_s = self._api_versions_version, time.monotonic()
+        payload = await self.response_to(ApiKey.API_VERSIONS, version, SOFTWARE)
+        self._round_trip_s = time.monotonic() - sent_s
         try:
-            body_offset = response_body_offset(payload, ApiKey.API_VERSIONS, API_VERSIONS_VERSION)
-            response = read_api_versions(payload, API_VERSIONS_VERSION, body_offset)
+            response = self._read_api_versions(payload)
         except CodecError as error:
             raise self._malformed_response(error) from error
+        if response.error_code == ErrorCode.UNSUPPORTED_VERSION and version > 0:
+            # Before Kafka 2.4 the response does not say which versions are supported.
+            _, highest = response.versions.get(ApiKey.API_VERSIONS, (0, 0))
+            self._api_versions_version, self._responses = max(0, min(highest, version - 1)), 0
+            return await self.api_versions()
         if response.error_code:
-            name = error_name(response.error_code)
-            raise BrokerUnavailable("versions", f"ApiVersions v{API_VERSIONS_VERSION} failed with {name}")
+            raise BrokerUnavailable("versions", f"ApiVersions v{version} failed with {error_name(response.error_code)}")
         return response
+
+    def send_api_versions(self, on_response: Callable[[ApiVersions], None]) -> None:
+        """The same with a callback, once the version is negotiated."""
+        version = self._api_versions_version
+        self.send(ApiKey.API_VERSIONS, version, SOFTWARE, lambda payload: on_response(self._read_api_versions(payload)))
+
+    def _read_api_versions(self, payload: bytes) -> ApiVersions:
+        version = self._api_versions_version
+        response = read_api_versions(payload, version, response_body_offset(payload, ApiKey.API_VERSIONS, version))
+        self._throttled(response.throttle_time_ms)
+        return response
+
+    def _throttled(self, throttle_ms: float) -> None:
+        if throttle_ms > 0:
+            throttle_ms = min(throttle_ms, _THROTTLE_MS_MAX)
+            self._muted_until_s = time.monotonic() + throttle_ms / 1000
+            if self._on_delay is not None:
+                self._on_delay(throttle_ms, True)
 
     def version(self, api_key: int) -> int | None:
         """Returns the newest version that both sides support; None if there is none."""
@@ -255,27 +344,40 @@ class BrokerConnection(asyncio.Protocol):
 
     # Opening
 
-    async def negotiate(self, credentials: Login | None, timeout_ms: int) -> None:
-        """Requests the broker's versions and position, and authenticates if credentials are given.
-
-        Args:
-            timeout_ms: of later authentications; the caller limits this one.
+    async def open(self, tls: ClientTls | None, timeout_ms: int) -> None:
+        """Opens TCP and TLS; the caller sets the timeout.
 
         Raises:
-            BrokerUnavailable: with the cause.
+            OSError: it fails.
         """
-        response = await self.api_versions()
-        self.versions, self.position = response.versions, response.position
+        host, port = self.address.host, self.address.port
+        await asyncio.get_running_loop().create_connection(lambda: self, host, port, **tls_arguments(tls, timeout_ms))
+
+    async def log_in(self, credentials: Login | None, timeout_ms: int) -> None:
+        """Authenticates if credentials are given, now and before each session expires.
+
+        Raises:
+            BrokerUnavailable: with the cause; the connection is closed.
+        """
         if credentials is not None:
             self._unauthenticated = False
             self._login, self._timeout_ms = credentials, timeout_ms
-            await self._log_in(credentials)
+            try:
+                await self._log_in(credentials)
+            except BaseException:
+                self.close("negotiation")
+                raise
+        self.ensure_open()
 
     async def _log_in(self, credentials: Login) -> None:
+        began_s = time.monotonic()
         try:
-            lifetime_ms = await login(self, credentials.current())
+            async with in_time(self._timeout_ms, f"no response within {self._timeout_ms} ms"):
+                lifetime_ms = await login(self, credentials.current())
         except LoginFailed as error:
             raise BrokerUnavailable("login", str(error)) from error
+        self._login_s = time.monotonic() - began_s
+        self._session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
         self.reauthenticate_after_s = None
         if lifetime_ms > 0 and self.is_open:
             # The jitter keeps a broker's connections from authenticating all at once.
@@ -293,13 +395,16 @@ class BrokerConnection(asyncio.Protocol):
         """Authenticates again; other requests are queued, because brokers reject them during SASL authentication."""
         assert self._login is not None, "it has authenticated before"
         self._queued_requests = []
+        if self._on_delay is not None:
+            self._on_delay((self._login_s + max(0.0, self._muted_until_s - time.monotonic())) * 1000, False)
         try:
-            async with asyncio.timeout(self._timeout_ms / 1000):
-                await self._log_in(self._login)
-        except (BrokerUnavailable, TimeoutError) as error:
-            why = f"no response within {self._timeout_ms} ms" if isinstance(error, TimeoutError) else error
-            log.warning("re-authentication failed, the connection is closed: %s", why)
-            self.close("login")
+            await self._log_in(self._login)
+        except BrokerUnavailable as error:
+            # A rejected probe connection is logged once for all brokers, with the guarantee.
+            level = logging.WARNING if self._on_delay is None else logging.INFO
+            log.log(level, "re-authentication failed, the connection is closed: %s", error)
+            self._fault = error
+            self.close(error.cause)
             return
         waiting, self._queued_requests = self._queued_requests, None
         for framed, correlation_id, on_response in waiting:
@@ -312,9 +417,15 @@ class BrokerConnection(asyncio.Protocol):
 
     # Steps
 
-    async def _response_to(self, api_key: int, api_version: int, body: Mapping[str, Any]) -> bytes:
-        if not self.is_open:
-            raise self._closed_error()
+    async def response_to(
+        self, api_key: int, api_version: int, body: Mapping[str, Any], state: ConsistencyState | None = None
+    ) -> bytes:
+        """Sends a request and returns the payload of the response.
+
+        Raises:
+            BrokerUnavailable: the connection was closed.
+        """
+        self.ensure_open()
         response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
         def resolve(payload: bytes) -> None:
@@ -323,7 +434,7 @@ class BrokerConnection(asyncio.Protocol):
 
         self._calls.add(response)
         try:
-            self.send(api_key, api_version, body, resolve)
+            self.send(api_key, api_version, body, resolve, state)
             return await response
         finally:
             self._calls.discard(response)
@@ -352,10 +463,13 @@ class BrokerConnection(asyncio.Protocol):
             return None
         return explain_prefix(self._frames.first_bytes)
 
-    def _closed_error(self) -> BrokerUnavailable:
+    def closed_error(self) -> BrokerUnavailable:
+        """Returns why the connection was closed."""
         cause = self._cause or "closed"
-        if self._tls_fault is not None:
-            return BrokerUnavailable("tls", explain_tls(self._tls_fault, "the broker"))
+        if self._fault is not None:
+            return BrokerUnavailable(cause, str(self._fault))
+        if cause == "closed" and not self._negotiates:
+            return BrokerUnavailable(cause, CLOSED)
         return closed_error(cause, self._responses, is_tls=self._is_tls, unauthenticated=self._unauthenticated)
 
 
@@ -369,7 +483,7 @@ async def connect(
     tls: ClientTls | None = None,
     on_lost: Callable[[str], None] | None = None,
 ) -> BrokerConnection:
-    """Opens a connection and authenticates.
+    """Opens a connection to one address and authenticates; `connector` is for names.
 
     Args:
         on_lost: called with the cause when the connection is closed after this function has returned.
@@ -378,22 +492,18 @@ async def connect(
         BrokerUnavailable: with the cause, within ``timeout_ms``.
     """
     ready = False
-
-    def lost(cause: str) -> None:
-        if ready and on_lost is not None:
-            on_lost(cause)
-
-    connection = BrokerConnection(frame_bytes_max, lost)
+    connection = BrokerConnection(HostPort(host, port), frame_bytes_max)
     try:
         async with asyncio.timeout(timeout_ms / 1000):
-            await open_connection(lambda: connection, host, port, tls_arguments(tls, timeout_ms))
-            await connection.negotiate(credentials, timeout_ms)
-        ready = connection.is_open
+            await connection.open(tls, timeout_ms)
+            response = await connection.api_versions()
+            connection.versions, connection.position = response.versions, response.position
+            await connection.log_in(credentials, timeout_ms)
+        ready = True
     except (OSError, UnicodeError) as error:
         raise connect_error(error, host, tls, timeout_ms) from error
     finally:
         if not ready:
             connection.close("negotiation")
-    if not ready:
-        raise BrokerUnavailable("closed", CLOSED)
+    connection.on_lost = on_lost
     return connection

@@ -3,10 +3,12 @@
 The messages omit the address: the caller adds it.
 """
 
+import asyncio
+import contextlib
 import os
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
@@ -19,6 +21,7 @@ _REASONS: Final[Mapping[str, str]] = MappingProxyType(
         "http": "this is the port of an HTTP server; use the port of a Kafka broker",
         "protocol": "the response is not in Kafka's protocol; use the port of a Kafka broker",
         "timeout": "no response in time",
+        "login": "the session has expired",
         "ours": "the connection was closed by Tidegate",
     }
 )
@@ -51,6 +54,20 @@ class BrokerUnavailable(Exception):
     def __init__(self, cause: str, message: str) -> None:
         super().__init__(message)
         self.cause = cause
+
+
+@contextlib.asynccontextmanager
+async def in_time(timeout_ms: int, message: str = _REASONS["timeout"]) -> AsyncIterator[None]:
+    """Limits the wait for a broker.
+
+    Raises:
+        BrokerUnavailable: the time has passed.
+    """
+    try:
+        async with asyncio.timeout(timeout_ms / 1000):
+            yield
+    except TimeoutError as error:
+        raise BrokerUnavailable("timeout", message) from error
 
 
 def connect_error(

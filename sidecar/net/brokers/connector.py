@@ -1,46 +1,138 @@
-"""Opens connections with the credentials of a section `cluster.security`, for commands that run without a sidecar."""
+"""Opens the connections of the sidecar itself and of the commands.
+
+They go to allowed hosts only, to the first address that responds, and at a limited rate: managed services count new
+connections, and what the sidecar uses up its clients lack.
+"""
 
 import asyncio
+import time
+from collections import deque
+from collections.abc import Hashable, Sequence
+from enum import Enum
 from typing import Final, final
 
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
+from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
+from tidegate.sidecar.net.brokers.broker_unavailable import connect_error
+from tidegate.sidecar.net.brokers.staggered import first_success
 from tidegate.sidecar.net.credentials.access import Access
 
-TIMEOUT_MS: Final = 5000
+TIMEOUT_MS: Final = 10_000
+"""A client's default ``socket.connection.setup.timeout.ms``. TCP, TLS, ApiVersions and SCRAM take seven round trips."""
 FRAME_BYTES_MAX: Final = 16 << 20
-_CONNECTS_AT_ONCE: Final = 64
+NEXT_ADDRESS_S: Final = 0.25
+CONNECTS_MAX: Final = 3
+WINDOW_S: Final = 1.05
+"""`CONNECTS_MAX` connections to a broker begin in this time: a second, and a margin for their way there."""
+_YIELD_S: Final = 0.02
+
+
+class Priority(Enum):
+    """How a connection counts towards the limit.
+
+    Attributes:
+        PROBE: it is the first of those that wait; without it a broker is down.
+        NORMAL: it waits.
+        CLIENT: it does not count: it follows from a client's login, once, as the client's own connections do.
+    """
+
+    PROBE = "probe"
+    NORMAL = "normal"
+    CLIENT = "client"
 
 
 @final
 class Connector:
-    """Opens a limited number of connections at a time.
+    """Opens connections to the nodes of one cluster.
 
     Args:
-        timeout_ms: for opening one, including authentication.
+        bootstrap, allowed_hosts: see `AdvertisedHosts`.
+
+    Attributes:
+        access: TLS and the login.
+        hosts: the hosts that nodes may be advertised at.
+        timeout_ms: for opening a connection, and again for its login.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
     """
 
-    def __init__(self, security: ClusterSecurity, timeout_ms: int = TIMEOUT_MS) -> None:
-        self._access = Access(security)
-        self._timeout_ms = timeout_ms
-        self._slots = asyncio.Semaphore(_CONNECTS_AT_ONCE)
+    def __init__(
+        self,
+        security: ClusterSecurity,
+        timeout_ms: int = TIMEOUT_MS,
+        *,
+        bootstrap: Sequence[HostPort] = (),
+        allowed_hosts: Sequence[str] = ("*",),
+        frame_bytes_max: int = FRAME_BYTES_MAX,
+    ) -> None:
+        self.access = Access(security)
+        self.hosts = AdvertisedHosts(self.access, bootstrap, allowed_hosts)
+        self.timeout_ms = timeout_ms
+        self.frame_bytes_max = frame_bytes_max
+        self._begun: deque[tuple[float, Hashable]] = deque()
 
-    async def connect(self, address: HostPort) -> BrokerConnection:
-        """Opens a connection and authenticates.
+    async def connect(self, server: HostPort) -> BrokerConnection:
+        """Opens a connection and logs in.
 
         Raises:
             BrokerUnavailable: with the cause.
         """
-        async with self._slots:
+        connection = await self.open(server, await self.resolve(server))
+        await connection.log_in(self.access.login, self.timeout_ms)
+        return connection
+
+    async def resolve(self, server: HostPort) -> list[HostPort]:
+        """Returns the addresses of a server.
+
+        Raises:
+            BrokerUnavailable: its name does not resolve, or is not allowed.
+        """
+        try:
+            async with asyncio.timeout(self.timeout_ms / 1000):
+                return [HostPort(*address) for address in await self.hosts.resolve(server.host, server.port)]
+        except OSError as error:
+            raise connect_error(error, server.host, None, self.timeout_ms) from error
+
+    async def open(
+        self, server: HostPort, addresses: Sequence[HostPort], priority: Priority = Priority.NORMAL
+    ) -> BrokerConnection:
+        """Returns a connection to the first of a server's addresses that responds to ApiVersions; without a login.
+
+        Raises:
+            BrokerUnavailable: none does.
+        """
+        tls = self.access.tls(server.host)
+
+        async def attempt(address: HostPort) -> BrokerConnection:
+            # Behind one address, the name in the TLS handshake may choose the broker.
+            await self._wait_for_turn((address, tls and server.host), priority)
             return await connect(
                 address.host,
                 address.port,
-                tls=self._access.tls(address.host),
-                credentials=self._access.login,
-                timeout_ms=self._timeout_ms,
-                frame_bytes_max=FRAME_BYTES_MAX,
+                tls=tls,
+                credentials=None,
+                timeout_ms=self.timeout_ms,
+                frame_bytes_max=self.frame_bytes_max,
             )
+
+        connection, failures = await first_success(addresses, attempt, delay_s=NEXT_ADDRESS_S)
+        if connection is None:
+            # An address that has responded tells more than one that has not.
+            raise min(failures.values(), key=lambda error: error.cause in ("connect", "timeout"))
+        return connection
+
+    async def _wait_for_turn(self, broker: Hashable, priority: Priority) -> None:
+        if priority is Priority.CLIENT:
+            return
+        while True:
+            now_s = time.monotonic()
+            while self._begun and self._begun[0][0] + WINDOW_S <= now_s:
+                self._begun.popleft()
+            begun_s = [at_s for at_s, other in self._begun if other == broker]
+            if len(begun_s) < CONNECTS_MAX:
+                self._begun.append((now_s, broker))
+                return
+            await asyncio.sleep(begun_s[0] + WINDOW_S - now_s + (0 if priority is Priority.PROBE else _YIELD_S))

@@ -2,96 +2,133 @@
 
 It sends a DescribeCluster request, which needs no privilege, on a connection that is open. If a thousand sidecars
 connected and logged in each time, they would keep the brokers busy, most of all while one is down.
+
+A sidecar that cannot log in still serves clients that can: the bootstrap servers stand in as brokers, and the
+responses to the clients name the real ones.
 """
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.values import HostPort
-from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is_bootstrap
+from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_S_MAX, Backoff
-from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.credentials.access import Access
-
-if TYPE_CHECKING:
-    # `tidegate wait` uses `describe`, and starts sooner without it.
-    from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
+from tidegate.sidecar.net.brokers.staggered import first_success
+from tidegate.sidecar.net.brokers.watcher import Watcher
 
 log = logging.getLogger("tidegate.discovery")
 
 INTERVAL_S: Final = 5.0
 RETRY_S: Final = 0.5
+NEXT_SERVER_S: Final = 1.0
+_FIRST_STAND_IN: Final = -2
+"""The node id of the first bootstrap server; -1 means no node."""
+_LASTING_CAUSES: Final = frozenset({"http", "login", "tls_alert", "tls_hello", "versions"})
+
+
+class ClusterUnreachable(ConnectionError):
+    """No broker described the cluster; the message has one line for each server that was tried.
+
+    Attributes:
+        is_lasting: every server has refused the login, or is no broker's port, so waiting does not help.
+    """
+
+    def __init__(self, message: str, *, is_lasting: bool = False) -> None:
+        super().__init__(message)
+        self.is_lasting = is_lasting
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The cluster as one server describes it.
+
+    Attributes:
+        position: one that the server had reached before; -1 when unknown.
+        connection: the one that was opened for it, if any.
+    """
+
+    cluster: ClusterDescribed
+    server: HostPort
+    position: Offset
+    connection: BrokerConnection | None = None
+
+    def close(self) -> None:
+        """Closes its connection."""
+        if self.connection is not None:
+            self.connection.close()
 
 
 async def describe(connection: BrokerConnection) -> ClusterDescribed:
     """Returns the cluster as this broker describes it.
 
     Raises:
-        BrokerUnavailable: it does not respond, is a controller, or supports none of our versions of DescribeCluster.
+        BrokerUnavailable: it does not respond, is a controller, or lists no brokers.
     """
     if ApiKey.METADATA not in connection.versions and ApiKey.VOTE in connection.versions:
         raise BrokerUnavailable("versions", "this is the port of a controller; use the port of a broker")
-    response = await connection.call_newest(ApiKey.DESCRIBE_CLUSTER, {"include_fenced_brokers": True})
+    response = None
+    if connection.version(ApiKey.DESCRIBE_CLUSTER) is not None:
+        response = await connection.call_newest(ApiKey.DESCRIBE_CLUSTER, {"include_fenced_brokers": True})
+    if response is None or response["error_code"]:
+        # What every client relies on; it lacks only the fenced brokers.
+        response = await connection.call_newest(ApiKey.METADATA, NO_TOPICS)
     brokers: dict[bool, list[Address]] = {False: [], True: []}
     for found in response["brokers"]:
-        address = Address(NodeId(found["broker_id"]), found["host"], found["port"], found["rack"])
-        brokers[found.get("is_fenced", False)].append(address)
+        node_id = NodeId(found["broker_id"] if "broker_id" in found else found["node_id"])
+        brokers[found.get("is_fenced", False)].append(Address(node_id, found["host"], found["port"], found.get("rack")))
+    if not brokers[False]:
+        raise BrokerUnavailable("protocol", "returned no brokers")
     return ClusterDescribed(
-        cluster_id=response["cluster_id"],
-        controller_id=response["controller_id"],
+        cluster_id=response.get("cluster_id"),
+        controller_id=response.get("controller_id", -1),
         brokers=tuple(brokers[False]),
         fenced=tuple(brokers[True]),
     )
 
 
 class Discovery:
-    """Keeps the core's set of brokers up to date.
+    """Keeps a watcher's set of brokers up to date.
+
+    Args:
+        timeout_ms: for a response.
 
     Attributes:
-        fault: why the last attempt failed; None if it succeeded.
+        fault: why the last attempt of `run` failed; None if it succeeded.
+        described: set once there are brokers to serve.
         rounds: the number of attempts.
     """
 
-    def __init__(self, driver: "Driver", bootstrap: Sequence[HostPort], access: Access) -> None:
+    def __init__(self, watcher: Watcher, bootstrap: Sequence[HostPort], timeout_ms: int) -> None:
         self.fault: str | None = "the cluster has not been described yet"
         self.described = asyncio.Event()
         self.rounds = 0
-        self._driver = driver
+        self._watcher = watcher
+        self._cluster = watcher.cluster
+        self._timeout_ms = timeout_ms
         self._bootstrap = list(bootstrap)
         self._bootstrap_comes_first = False
-        self._access = access
         self._refresh_requested = asyncio.Event()
-        self._login_rejected = False
+        self._refusing: set[HostPort] = set()
         self._backoff = Backoff()
 
     async def run(self) -> None:
         """Runs until cancelled."""
         while True:
             self._refresh_requested.clear()
-            found = await self._describe_cluster()
+            delay_s = await self._round()
             self.rounds += 1
-            if found is not None:
-                self._driver.handle(found)
-                self.described.set()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._delay_s(found)):
+                async with asyncio.timeout(delay_s):
                     await self._refresh_requested.wait()
-
-    def _delay_s(self, found: ClusterDescribed | None) -> float:
-        """Returns when the next attempt is due, in seconds."""
-        if found is None and self._login_rejected:
-            return max(RETRY_S, self._backoff.failed(self, LOGIN_BACKOFF_S_MAX))
-        self._backoff.succeeded(self)
-        return INTERVAL_S if found is not None and self._all_up() else RETRY_S
-
-    def _all_up(self) -> bool:
-        return all(broker.up for broker in self._driver.core.cluster.view.brokers.values())
 
     def refresh(self) -> None:
         """Starts the next attempt now instead of at the next interval."""
@@ -103,57 +140,91 @@ class Discovery:
             self._bootstrap, self._bootstrap_comes_first = list(bootstrap), True
             self.refresh()
 
-    async def _describe_cluster(self) -> ClusterDescribed | None:
-        faults: list[str] = []
-        self._login_rejected = False
-        for server, node_id in self._candidates().items():
-            address = str(server)
-            try:
-                found = await self._ask(server, node_id)
-            except (OSError, BrokerUnavailable) as error:
-                faults.append(str(error) if address in str(error) else f"{address}: {error}")
-                self._login_rejected |= isinstance(error, BrokerUnavailable) and error.cause == "login"
-                continue
-            if found.brokers:
-                if self.fault is not None:
-                    text = f"cluster {found.cluster_id} has {len(found.brokers)} brokers"
-                    self._driver.log_throttle.log(log, logging.INFO, text)
-                self.fault = None
-                self._bootstrap_comes_first &= server not in self._bootstrap
-                return found
-            faults.append(f"{address} returned no brokers")
-        # Sorted, so that the throttle recognises a repeated text.
-        self.fault = "; ".join(sorted(faults))
-        self._driver.log_throttle.log(log, logging.WARNING, f"cannot describe the cluster: {self.fault}")
-        return None
+    async def list_brokers(self) -> Listing:
+        """Asks once, and reports the brokers to the watcher.
 
-    def _candidates(self) -> dict[HostPort, NodeId | None]:
-        """Returns the live brokers, the most up-to-date one first to avoid stale lists, then the bootstrap servers."""
-        cluster = self._driver.core.cluster
-        live = [(cluster.addresses[node_id], node_id) for node_id in cluster.live_by_position]
-        known: dict[HostPort, NodeId | None] = {HostPort(at.host, at.port): node_id for at, node_id in live}
-        bootstrap = {server: known.get(server) for server in self._bootstrap}
-        return bootstrap | known if self._bootstrap_comes_first else known | bootstrap
+        The live brokers are asked, the most up-to-date one first to avoid stale lists, then the bootstrap servers.
 
-    async def _ask(self, server: HostPort, node_id: NodeId | None) -> ClusterDescribed:
-        if node_id is not None:
-            return await self._in_time(self._driver.links.describe_cluster(node_id))
-        connection = await connect(
-            server.host,
-            server.port,
-            tls=self._access.tls(server.host),
-            credentials=self._access.login,
-            timeout_ms=self._driver.connect_timeout_ms,
-            frame_bytes_max=self._driver.limits.frame_bytes,
+        Raises:
+            ClusterUnreachable: none of them described the cluster.
+        """
+        cluster = self._cluster
+        live = [cluster.addresses[n] for n in cluster.live_by_position if n not in cluster.refused_logins]
+        known = {HostPort(at.host, at.port): at.node_id for at in live}
+        faults: dict[HostPort, BrokerUnavailable] = {}
+        groups = [list(known), self._bootstrap]
+        self._refusing.clear()
+
+        async def ask(server: HostPort) -> Listing:
+            if server in known and known[server] in cluster.logged_in:
+                return await self._ask_broker(server, known[server])
+            return await self._ask_server(server)
+
+        for servers in reversed(groups) if self._bootstrap_comes_first else groups:
+            listing, failures = await first_success(servers, ask, delay_s=NEXT_SERVER_S)
+            if listing is not None:
+                self._bootstrap_comes_first &= listing.server not in self._bootstrap
+                self._watcher.described(listing.cluster, listing.server, listing.connection)
+                return listing
+            faults |= {server: failures[server] for server in servers}
+        raise ClusterUnreachable(
+            "\n".join(f"{server}: {error}" for server, error in faults.items()),
+            is_lasting=all(error.cause in _LASTING_CAUSES for error in faults.values()),
         )
-        try:
-            return await self._in_time(describe(connection))
-        finally:
-            connection.close()
 
-    async def _in_time(self, described: Awaitable[ClusterDescribed]) -> ClusterDescribed:
+    async def _round(self) -> float:
+        """Makes one attempt; returns when the next is due, in seconds."""
         try:
-            async with asyncio.timeout(self._driver.connect_timeout_ms / 1000):
-                return await described
-        except TimeoutError as error:
-            raise BrokerUnavailable("timeout", "the broker did not describe the cluster in time") from error
+            found = (await self.list_brokers()).cluster
+        except ClusterUnreachable as error:
+            # Sorted, so that the throttle recognises a repeated text.
+            self.fault = "; ".join(sorted(str(error).splitlines()))
+            if not self._refusing:
+                self._log(logging.WARNING, f"cannot describe the cluster: {self.fault}")
+                return RETRY_S
+            self._use_stand_ins()
+            return max(RETRY_S, self._backoff.failed(self, LOGIN_BACKOFF_S_MAX))
+        if self.fault is not None:
+            self._log(logging.INFO, f"cluster {found.cluster_id} has {len(found.brokers)} brokers")
+        self.fault = None
+        self.described.set()
+        self._backoff.succeeded(self)
+        brokers = self._cluster.view.brokers
+        return INTERVAL_S if all(b.up and not is_bootstrap(n) for n, b in brokers.items()) else RETRY_S
+
+    def _use_stand_ins(self) -> None:
+        """Lets clients reach the bootstrap servers that reject the sidecar, unless they can reach a broker."""
+        if not self._cluster.live:
+            stand_ins = tuple(
+                Address(NodeId(_FIRST_STAND_IN - index), server.host, server.port)
+                for index, server in enumerate(self._bootstrap)
+                if server in self._refusing
+            )
+            self._watcher.owner.handle(BrokersSeen(stand_ins))
+            self.described.set()
+
+    async def _ask_broker(self, server: HostPort, node_id: NodeId) -> Listing:
+        position = self._cluster.view.brokers[node_id].visible
+        return Listing(await self._describe(self._watcher.link(node_id).probe_connection), server, position)
+
+    async def _ask_server(self, server: HostPort) -> Listing:
+        connector = self._watcher.connector
+        connection = await connector.open(server, await connector.resolve(server))
+        try:
+            await connection.log_in(connector.access.login, connector.timeout_ms)
+            found = await self._describe(connection)
+        except BaseException as error:
+            connection.close()
+            if isinstance(error, BrokerUnavailable) and error.cause in ("login", "closed"):
+                self._refusing.add(server)
+            raise
+        position = connection.position if has_position(connection.versions) else None
+        return Listing(found, server, UNKNOWN_OFFSET if position is None else position, connection)
+
+    async def _describe(self, connection: BrokerConnection) -> ClusterDescribed:
+        async with in_time(self._timeout_ms, "the cluster was not described in time"):
+            return await describe(connection)
+
+    def _log(self, level: int, text: str) -> None:
+        if (throttle := self._watcher.owner.log_throttle) is not None:
+            throttle.log(log, level, text)

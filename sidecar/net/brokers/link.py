@@ -1,60 +1,52 @@
-"""The sidecar's own connections to one broker: one for probes, one for DescribeQuorum, and a channel for the routed
-reads of each identity.
+"""The watcher's connections to one broker: one for probes, and one for DescribeQuorum.
 
-The probe connection stays open while the broker is watched; the others are opened on demand. All of them use the same
-resolved address, so that a probed position holds for all of them (docs/design/consistency.md, "Routing").
+The probe connection stays open while the broker is watched. DescribeQuorum has its own, opened on demand: a broker
+handles the requests of a connection in order, and this one blocks while the active controller hangs. All connections
+use the same resolved address, so that a probed position holds for all of them (docs/design/consistency.md, "Routing").
 """
 
 import asyncio
 import logging
 import random
 import socket
-from collections.abc import Callable, Set
+import time
+from collections.abc import Callable, Coroutine, Set
+from functools import partial
 from ipaddress import ip_address
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.headers import response_body_offset
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.core.cluster.events import (
     Address,
-    ChannelClosed,
-    ChannelOpened,
+    ClusterEvent,
     HeadFailed,
     HeadReceived,
+    LoginRefused,
     PositionReceived,
     ProbeClosed,
+    ProbeDelayed,
     ProbeOpened,
 )
-from tidegate.sidecar.core.cluster.head import METADATA_LOG, QuorumDescription
-from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, Seq
-from tidegate.sidecar.core.cluster.positions import has_position
+from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
+from tidegate.sidecar.core.cluster.ids import Seq
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry, state_in
-from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.messages.versions import read_api_versions
+from tidegate.sidecar.core.messages.versions import ApiVersions
+from tidegate.sidecar.net.admin.counters import Counters
+from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, LOGIN_BACKOFF_S_MAX, Backoff
-from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
-from tidegate.sidecar.net.brokers.broker_connection import (
-    API_VERSIONS_VERSION,
-    NO_TOPICS,
-    SOFTWARE,
-    BrokerConnection,
-    connect,
-)
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.effects import Brokers, NotProvable, wait_for_effect
-from tidegate.sidecar.net.credentials.access import Access, Endpoint
-from tidegate.sidecar.net.credentials.sasl import Login, LoginFailed, known_credential
-from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
+from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, BrokerUnavailable, in_time
+from tidegate.sidecar.net.brokers.connector import Connector, Priority
+from tidegate.sidecar.net.credentials.access import Endpoint
+from tidegate.sidecar.net.credentials.sasl import Login
 
 log = logging.getLogger("tidegate.links")
 
-CHANNEL_IDLE_S: Final = 300.0
-"""Channels idle for longer are closed; brokers close idle connections after ten minutes by default."""
-_IDLE_CHECK_S_MIN: Final = 1.0
-_REFUSALS: Final = frozenset({ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.UNSUPPORTED_VERSION})
+REFUSED_CHECK_S: Final = 1.0
+"""How often a broker that rejects the login is checked for being up; logins are tried less often."""
 
 
 def is_own(own: Set[tuple[str, int]], host: str, port: int) -> bool:
@@ -74,133 +66,133 @@ def _is_local(host: str) -> bool:
     return True
 
 
-class LinkOwner(Brokers, Protocol):
-    """What all links share (`sidecar.net.brokers.links`).
+class LinkOwner(Protocol):
+    """Whom links report to: the sidecar's driver, or a command's surveyor.
 
     Attributes:
-        hosts: the hosts that brokers may be advertised at.
+        own_addresses: where it listens itself.
     """
 
-    driver: Driver
-    access: Access
-    hosts: AdvertisedHosts
+    counters: Counters
+    own_addresses: set[tuple[str, int]]
+
+    @property
+    def log_throttle(self) -> LogThrottle | None:
+        """None: nothing is logged."""
+
+    def handle(self, event: ClusterEvent) -> None:
+        """Passes an event to the core."""
 
 
 class Link:
-    """The sidecar's own connections to one broker."""
+    """The watcher's connections to one broker.
 
-    def __init__(self, links: LinkOwner, address: Address) -> None:
-        self.address = address
+    Args:
+        timeout_ms: that of a probe.
+        spare: a connection to this broker that has logged in.
+
+    Attributes:
+        fault: why there is no probe connection; None while there is one, or a closed one is being replaced.
+    """
+
+    def __init__(
+        self, owner: LinkOwner, connector: Connector, address: Address, timeout_ms: int, spare: BrokerConnection | None
+    ) -> None:
         self.node_id = address.node_id
-        self._name = f"broker {address.node_id} at {HostPort(address.host, address.port)}"
-        self._links = links
-        self._driver = links.driver
-        self._resolved: tuple[str, int] | None = None
-        self._failures = 0
+        self.timeout_ms = timeout_ms
+        self.fault: BrokerUnavailable | None = None
+        self.is_closed = False
+        self._server = HostPort(address.host, address.port)
+        self._name = f"broker {address.node_id} at {self._server}"
+        self._owner = owner
+        self._connector = connector
+        self._resolved: HostPort | None = None
+        self._was_tried = asyncio.Event()
         self._probe_connection: BrokerConnection | None = None
         self._carries_state = False
         self._quorum_connection: BrokerConnection | None = None
         self._quorum_lock = asyncio.Lock()
-        self._channels: dict[Identity, BrokerConnection] = {}
-        self._last_used_s: dict[Identity, float] = {}
+        self._connections: dict[BrokerConnection, Callable[[str], None] | None] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._lost = asyncio.Event()
-        self._closed = False
-        self._start_task(self._keep_probe_connection())
+        self.start_task(self._keep_probe_connection(self._own(spare) if spare and spare.is_open else None))
+
+    def start_task(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Runs a task that ends with the link."""
+        task = asyncio.get_running_loop().create_task(coroutine)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def close(self) -> None:
+        """Closes all connections without reporting it: the core may already have a new link to this broker."""
+        self.is_closed = True
+        for task in self._tasks:
+            task.cancel()
+        for connection in list(self._connections):
+            connection.close()
+
+    # Connections
 
     async def endpoint(self) -> Endpoint:
         """Returns the broker's endpoint; its resolved address changes only after the probe connection was lost.
 
         Raises:
-            OSError: the name does not resolve.
-            BrokerUnavailable: it is not allowed, or leads back to the sidecar, which would connect to itself forever.
+            BrokerUnavailable: the name does not resolve, is not allowed, or leads back to the sidecar.
         """
-        try:
-            if self._resolved is None:
-                host, port = self.address.host, self.address.port
-                self._resolved = await self._links.hosts.resolve(host, port, self._failures)
-            if is_own(self._driver.own_addresses, *self._resolved):
-                at = HostPort(self.address.host, self.address.port)
-                why = f"it is advertised at {at}, a port of this sidecar; correct the broker's advertised.listeners"
-                raise BrokerUnavailable("connect", why)
-        except BrokerUnavailable as error:
-            self._driver.log_throttle.log(log, logging.WARNING, f"broker {self.node_id} is not used: {error}")
-            raise
-        access = self._links.access
-        return Endpoint(*self._resolved, access.tls(self.address.host), access.login)
+        address = self._resolved
+        if address is None:
+            address, *others = await self._addresses()
+            if others:
+                await self._was_tried.wait()
+                address = self._resolved or address
+        access = self._connector.access
+        return Endpoint(address.host, address.port, access.tls(self._server.host), access.login)
 
-    def close(self) -> None:
-        """Closes all connections without reporting it: the core may already have a new link to this broker."""
-        self._closed = True
-        for task in self._tasks:
-            task.cancel()
-        for connection in (self._probe_connection, self._quorum_connection, *list(self._channels.values())):
-            if connection is not None:
-                connection.close()
+    async def connect(
+        self, login: Login | None, on_lost: Callable[[str], None] | None = None, priority: Priority = Priority.NORMAL
+    ) -> BrokerConnection:
+        """Opens a further connection, which ends with the link.
+
+        Args:
+            on_lost: called with the cause when it is closed after this method has returned.
+
+        Raises:
+            BrokerUnavailable: with the cause.
+        """
+        host, port, _, _ = await self.endpoint()
+        connection = await self._connector.open(self._server, [HostPort(host, port)], priority)
+        await connection.log_in(login, self._connector.timeout_ms)
+        return self._own(connection, on_lost)
+
+    async def _addresses(self) -> list[HostPort]:
+        """Returns the broker's addresses, first the one that its clients are connected to."""
+        try:
+            addresses = await self._connector.resolve(self._server)
+            if any(is_own(self._owner.own_addresses, at.host, at.port) for at in addresses):
+                why = f"it is advertised at {self._server}, a port of this sidecar"
+                raise BrokerUnavailable("connect", f"{why}; correct the broker's advertised.listeners")
+        except BrokerUnavailable as error:
+            if error.cause == "connect" and (throttle := self._owner.log_throttle) is not None:
+                throttle.log(log, logging.WARNING, f"broker {self.node_id} is not used: {error}")
+            raise
+        return sorted(addresses, key=lambda address: address != self._resolved)
+
+    def _own(self, connection: BrokerConnection, on_lost: Callable[[str], None] | None = None) -> BrokerConnection:
+        """Counts an open connection, and closes it with the link."""
+        counters = self._owner.counters
+
+        def lost(cause: str) -> None:
+            counters.broker_connections[self.node_id] -= 1
+            counters.closed["broker", cause] += 1
+            if (notify := self._connections.pop(connection)) is not None:
+                notify(cause)
+
+        counters.broker_connections[self.node_id] += 1
+        counters.opened["broker"] += 1
+        self._connections[connection], connection.on_lost = on_lost, lost
+        return connection
 
     # Positions
-
-    def probe(self, sent: Seq) -> None:
-        """Requests the broker's metadata position."""
-        connection = self._probe_connection
-        if connection is None or not connection.is_open:
-            return
-        version = API_VERSIONS_VERSION
-
-        def on_response(payload: bytes) -> None:
-            response = read_api_versions(payload, version, response_body_offset(payload, ApiKey.API_VERSIONS, version))
-            self._driver.handle(
-                PositionReceived(self.node_id, sent, response.position, response.versions, self._carries_state)
-            )
-
-        connection.send(ApiKey.API_VERSIONS, version, SOFTWARE, on_response)
-
-    def reset_probe(self) -> None:
-        """Closes the connections to a broker that does not respond; a new probe connection is opened at once."""
-        for connection in (self._probe_connection, self._quorum_connection, *list(self._channels.values())):
-            if connection is not None:
-                connection.close("timeout")
-
-    async def _keep_probe_connection(self) -> None:
-        backoff = Backoff()
-        while True:
-            self._lost.clear()
-            try:
-                self._probe_connection = await self._connect(self._probe_connection_lost, self._links.access.login)
-            except BrokerUnavailable as error:
-                self._driver.counters.probe_failures[self.node_id, error.cause] += 1
-                self._driver.log_throttle.log(log, logging.WARNING, f"{self._name} is down: {error}", self._name)
-                self._resolved = None
-                self._failures += 1
-                delay_s = backoff.failed(self, LOGIN_BACKOFF_S_MAX if error.cause == "login" else BACKOFF_S_MAX)
-                await asyncio.sleep(delay_s * (0.5 + random.random()))
-                continue
-            backoff.succeeded(self)
-            self._carries_state = False
-            self._detect_state(self._probe_connection)
-            self._driver.handle(ProbeOpened(self.node_id, self._probe_connection.resolved_address))
-            await self._lost.wait()
-
-    def _detect_state(self, connection: BrokerConnection) -> None:
-        """Finds out whether the broker supports ConsistencyState; the response precedes that of the first probe."""
-        version = connection.version(ApiKey.METADATA)
-        if version is None or not can_carry(ApiKey.METADATA, version):
-            return
-
-        def on_response(payload: bytes) -> None:
-            self._carries_state = state_in(payload, ApiKey.METADATA, version) is not None
-
-        connection.send(ApiKey.METADATA, version, NO_TOPICS, on_response, UNASKED)
-
-    def _probe_connection_lost(self, cause: str) -> None:
-        self._probe_connection = None
-        self._resolved = None
-        self._driver.counters.probe_failures[self.node_id, cause] += 1
-        self._lost.set()
-        if not self._closed:
-            why = "it did not respond to a probe in time" if cause == "timeout" else "it closed the connection"
-            self._driver.log_throttle.log_change(log, logging.WARNING, f"{self._name} is down: {why}", self._name)
-            self._driver.handle(ProbeClosed(self.node_id, cause))
 
     @property
     def probe_connection(self) -> BrokerConnection:
@@ -210,173 +202,167 @@ class Link:
             BrokerUnavailable: it is not open.
         """
         if self._probe_connection is None:
-            raise BrokerUnavailable("closed", "it is not connected")
+            cause = "login" if self._is_refused else "closed"
+            raise BrokerUnavailable(cause, str(self.fault or "it is not connected"))
         return self._probe_connection
 
-    async def known_credential(self, mechanism: str, username: str) -> tuple[bytes, int] | None:
-        """See `sasl.known_credential`.
+    def probe(self, sent: Seq) -> None:
+        """Requests the broker's metadata position."""
 
-        Raises:
-            BrokerUnavailable: the connection fails, or the broker does not respond in time.
-            NotProvable: the listener has no SASL, or does not offer the mechanism.
-        """
-        if self._links.access.login is None:
-            raise NotProvable
-        connection = await self._connect(None, None)
+        def on_response(response: ApiVersions) -> None:
+            self._owner.handle(
+                PositionReceived(self.node_id, sent, response.position, response.versions, self._carries_state)
+            )
+
+        if self._probe_connection is not None:
+            self._probe_connection.send_api_versions(on_response)
+
+    def reset_probe(self) -> None:
+        """Closes the connections to a broker that does not respond; a new probe connection is opened at once."""
+        for connection in list(self._connections):
+            connection.close("timeout")
+
+    @property
+    def _is_refused(self) -> bool:
+        return self.fault is not None and self.fault.cause == "login"
+
+    async def _keep_probe_connection(self, spare: BrokerConnection | None) -> None:
+        backoff = Backoff()
+        while True:
+            try:
+                connection = await self._open_probe_connection(spare)
+            except BrokerUnavailable as error:
+                self._failed(error)
+                delay_s = backoff.failed(self, LOGIN_BACKOFF_S_MAX if self._is_refused else BACKOFF_S_MAX)
+                await self._pause(delay_s * (0.5 + random.random()))
+                continue
+            finally:
+                spare = None
+            backoff.succeeded(self)
+            self._lost.clear()
+            self._probe_connection, self.fault = connection, None
+            self._connections[connection] = self._probe_connection_lost
+            self._owner.handle(ProbeOpened(self.node_id, connection.resolved_address))
+            connection.report_delays(self._probe_delayed)
+            await self._lost.wait()
+
+    async def _open_probe_connection(self, spare: BrokerConnection | None, *, again: bool = False) -> BrokerConnection:
+        connection = spare or await self._connector.open(self._server, await self._addresses(), Priority.PROBE)
+        self._resolved = connection.address
+        self._was_tried.set()
         try:
-            async with asyncio.timeout(self._driver.connect_timeout_ms / 1000):
-                return await known_credential(connection, mechanism, username)
-        except LoginFailed as error:
-            raise NotProvable from error
-        except TimeoutError as error:
-            raise BrokerUnavailable("timeout", "no response to a login in time") from error
-        finally:
-            connection.close()
+            if spare is None:
+                await connection.log_in(self._connector.access.login, self._connector.timeout_ms)
+                self._own(connection)
+            self._carries_state = await self._detect_state(connection)
+            connection.ensure_open()
+        except BrokerUnavailable as error:
+            connection.close(error.cause)
+            if error.cause != "closed":
+                raise
+            if again:
+                # A broker that has just died would not have responded to ApiVersions once more.
+                raise BrokerUnavailable("login", str(error)) from error
+            return await self._open_probe_connection(None, again=True)
+        return connection
 
-    def prove_effect(self, exchange: Exchange) -> None:
-        """See `effects.wait_for_effect`."""
-        self._start_task(wait_for_effect(self._driver, self._links, exchange))
+    async def _detect_state(self, connection: BrokerConnection) -> bool:
+        """Returns whether the broker supports ConsistencyState. A listener that misses a login closes instead."""
+        version = connection.version(ApiKey.METADATA)
+        if not version:
+            # In version 0, no topics means all.
+            return False
+        state = UNASKED if can_carry(ApiKey.METADATA, version) else None
+        async with in_time(self._connector.timeout_ms):
+            payload = await connection.response_to(ApiKey.METADATA, version, NO_TOPICS, state)
+        await connection.decode(payload, ApiKey.METADATA, version)
+        return state_in(payload, ApiKey.METADATA, version) is not None
+
+    async def _pause(self, delay_s: float) -> None:
+        """Waits for the next attempt. A broker that rejects the login gets clients, so its end has to be noticed."""
+        while self._is_refused and delay_s > REFUSED_CHECK_S:
+            delay_s -= REFUSED_CHECK_S
+            await asyncio.sleep(REFUSED_CHECK_S)
+            try:
+                (await self.connect(None)).close()
+            except BrokerUnavailable as error:
+                self._failed(error)
+                return
+        await asyncio.sleep(delay_s)
+
+    def _failed(self, error: BrokerUnavailable) -> None:
+        self.fault = error
+        self._was_tried.set()
+        self._owner.counters.probe_failures[self.node_id, error.cause] += 1
+        if self._is_refused:
+            self._owner.handle(LoginRefused(self.node_id, str(error)))
+            return
+        self._resolved = None
+        if (throttle := self._owner.log_throttle) is not None:
+            throttle.log(log, logging.WARNING, f"{self._name} is down: {error}", self._name)
+        self._owner.handle(ProbeClosed(self.node_id, error.cause))
+
+    def _probe_delayed(self, delay_ms: float, throttled: bool) -> None:
+        self._owner.handle(ProbeDelayed(self.node_id, delay_ms, throttled))
+
+    def _probe_connection_lost(self, cause: str) -> None:
+        error, self._probe_connection = self.probe_connection.closed_error(), None
+        self._lost.set()
+        if self.is_closed:
+            return
+        if cause == "login":
+            self._failed(error)
+            return
+        self.fault = None if cause == "closed" else error
+        self._owner.counters.probe_failures[self.node_id, cause] += 1
+        if (throttle := self._owner.log_throttle) is not None:
+            why = "it did not respond to a probe in time" if cause == "timeout" else "it closed the connection"
+            throttle.log_change(log, logging.WARNING, f"{self._name} is down: {why}", self._name)
+        self._owner.handle(ProbeClosed(self.node_id, cause))
 
     # The head
 
     def probe_head(self, sent: Seq) -> None:
         """Requests the head of the metadata log through this broker."""
-        self._start_task(self._fetch_head(sent))
+        self.start_task(self._report_head(sent))
 
-    async def _fetch_head(self, sent: Seq) -> None:
+    async def _report_head(self, sent: Seq) -> None:
+        """A fault counts as a refusal if it happens twice, and the broker still responds to probes after that."""
+        ordered_s = time.monotonic()
+        try:
+            probed = self.probe_connection
+            for _ in range(2):
+                event = await self._fetch_head(sent, ordered_s)
+                if isinstance(event, HeadReceived) or not event.is_fault:
+                    break
+                await probed.api_versions()
+        except BrokerUnavailable as error:
+            event = HeadFailed(self.node_id, sent, refused=False, reason=str(error))
+        self._owner.handle(event)
+
+    async def _fetch_head(self, sent: Seq, ordered_s: float) -> HeadReceived | HeadFailed:
+        failed = partial(HeadFailed, self.node_id, sent)
+        version = self.probe_connection.version(ApiKey.DESCRIBE_QUORUM)
+        if version is None:
+            return failed(refused=True, reason=error_name(ErrorCode.UNSUPPORTED_VERSION))
+        if version == 0:
+            return failed(refused=True, reason="version 0 does not show whether the leader is followed", is_fault=True)
         try:
             connection = await self._open_quorum_connection()
-            version = connection.version(ApiKey.DESCRIBE_QUORUM)
-            if version is None:
-                reason = error_name(ErrorCode.UNSUPPORTED_VERSION)
-                self._driver.handle(HeadFailed(self.node_id, sent, refused=True, reason=reason))
-                return
+            connect_ms = (time.monotonic() - ordered_s) * 1000
             response = await connection.call(ApiKey.DESCRIBE_QUORUM, version, METADATA_LOG)
-        except BrokerUnavailable:
-            self._driver.handle(HeadFailed(self.node_id, sent, refused=False))
-            return
-        quorum = None if response["error_code"] else QuorumDescription.from_response(response)
-        if quorum is None:
-            refused, reason = response["error_code"] in _REFUSALS, error_name(response["error_code"])
-            self._driver.handle(HeadFailed(self.node_id, sent, refused=refused, reason=reason))
-        else:
-            self._driver.handle(HeadReceived(self.node_id, sent, quorum))
+        except BrokerUnavailable as error:
+            return failed(refused=True, reason=CLOSED if error.cause == "closed" else str(error), is_fault=True)
+        error_code = error_of(response)
+        if not error_code and (quorum := QuorumDescription.from_response(response)) is not None:
+            return HeadReceived(self.node_id, sent, quorum, connect_ms)
+        refused = error_code not in CONTROLLER_ERRORS
+        reason = error_name(error_code) if error_code else "the response has no metadata log"
+        return failed(refused=refused, reason=reason, is_fault=refused and error_code not in REFUSALS)
 
     async def _open_quorum_connection(self) -> BrokerConnection:
         async with self._quorum_lock:
             if self._quorum_connection is None or not self._quorum_connection.is_open:
-                self._quorum_connection = await self._connect(None, self._links.access.login)
+                self._quorum_connection = await self.connect(self._connector.access.login)
+            self._quorum_connection.check_if_idle(self.timeout_ms)
             return self._quorum_connection
-
-    # Routed reads
-
-    def open_channel(self, identity: Identity) -> None:
-        """Opens the channel for an identity's routed reads."""
-        self._start_task(self._open_channel(identity))
-
-    def close_channel(self, identity: Identity) -> None:
-        """Closes an identity's channel without reporting it to the core."""
-        if (channel := self._channels.pop(identity, None)) is not None:
-            del self._last_used_s[identity]
-            channel.close()
-
-    def channel(self, identity: Identity) -> BrokerConnection:
-        """Returns an identity's channel, for a request of the sidecar's own.
-
-        Raises:
-            BrokerUnavailable: it is not open.
-        """
-        if identity not in self._channels:
-            raise BrokerUnavailable("closed", "it is not connected")
-        self._last_used_s[identity] = asyncio.get_running_loop().time()
-        return self._channels[identity]
-
-    def relay(self, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
-        """Sends a routed read on an identity's channel."""
-        if (channel := self._channels.get(identity)) is not None:
-            self._last_used_s[identity] = asyncio.get_running_loop().time()
-            channel.relay(payload, on_response)
-
-    async def _open_channel(self, identity: Identity) -> None:
-        driver, channel_id = self._driver, self._driver.next_channel_id()
-        login = self._links.access.login if identity == OWN else driver.identities.login(identity)
-        channel: BrokerConnection | None = None
-        refusal = ""
-
-        def lost(cause: str) -> None:
-            if self._channels.get(identity) is channel:
-                del self._channels[identity], self._last_used_s[identity]
-                driver.handle(ChannelClosed(self.node_id, channel_id, identity))
-                if cause == "login":
-                    driver.identities.login_refused(identity, "the credentials have expired")
-
-        try:
-            if identity == OWN or login is not None:
-                channel = await self._connect(lost, login)
-        except BrokerUnavailable as error:
-            driver.log_throttle.log(log, logging.DEBUG, f"broker {self.node_id}: {error}")
-            refusal = f"broker {self.node_id}: {error}" if error.cause == "login" else ""
-        finally:
-            # In any case: reads may be waiting for this channel.
-            if channel is None and not self._closed:
-                driver.handle(ChannelClosed(self.node_id, None, identity))
-        if channel is None:
-            if refusal and identity != OWN:
-                driver.identities.login_refused(identity, refusal)
-        elif identity != OWN and driver.identities.login(identity) is None:
-            channel.close()
-        else:
-            self._channel_opened(identity, channel, channel_id)
-
-    def _channel_opened(self, identity: Identity, channel: BrokerConnection, channel_id: int) -> None:
-        loop = asyncio.get_running_loop()
-        self._channels[identity], self._last_used_s[identity] = channel, loop.time()
-        loop.call_later(CHANNEL_IDLE_S, self._close_idle, identity, channel, channel_id)
-        position = channel.position if has_position(channel.versions) else None
-        shown = UNKNOWN_OFFSET if position is None else position
-        self._driver.handle(ChannelOpened(self.node_id, channel_id, shown, identity, channel.resolved_address))
-
-    def _close_idle(self, identity: Identity, channel: BrokerConnection, channel_id: int) -> None:
-        """Closes an idle channel before the broker does, which would look like a restart of the broker."""
-        if self._channels.get(identity) is not channel:
-            return
-        loop = asyncio.get_running_loop()
-        left_s = self._last_used_s[identity] + CHANNEL_IDLE_S - loop.time()
-        if channel.in_flight or left_s > 0:
-            loop.call_later(max(left_s, _IDLE_CHECK_S_MIN), self._close_idle, identity, channel, channel_id)
-            return
-        self.close_channel(identity)
-        self._driver.handle(ChannelClosed(self.node_id, channel_id, identity))
-
-    # Steps
-
-    async def _connect(self, on_lost: Callable[[str], None] | None, login: Login | None) -> BrokerConnection:
-        driver, counters = self._driver, self._driver.counters
-
-        def lost(cause: str) -> None:
-            counters.broker_connections[self.node_id] -= 1
-            counters.closed["broker", cause] += 1
-            if on_lost is not None:
-                on_lost(cause)
-
-        try:
-            host, port, tls, _ = await self.endpoint()
-        except OSError as error:
-            raise BrokerUnavailable("resolve", f"{self.address.host} does not resolve: {error.strerror}") from error
-        connection = await connect(
-            host,
-            port,
-            tls=tls,
-            credentials=login,
-            timeout_ms=driver.connect_timeout_ms,
-            frame_bytes_max=driver.limits.frame_bytes,
-            on_lost=lost,
-        )
-        counters.broker_connections[self.node_id] += 1
-        counters.opened["broker"] += 1
-        return connection
-
-    def _start_task(self, coroutine: "asyncio._CoroutineLike[None]") -> None:
-        task = asyncio.get_running_loop().create_task(coroutine)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)

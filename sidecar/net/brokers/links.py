@@ -1,75 +1,49 @@
-"""The sidecar's own connections to all watched brokers."""
+"""The sidecar's own connections to all brokers: those of the watcher, and what it needs for clients besides."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
-from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Seq
+from tidegate.sidecar.core.cluster.events import Address
+from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.discovery import describe
-from tidegate.sidecar.net.brokers.link import Link
-from tidegate.sidecar.net.credentials.access import Access, Endpoint
+from tidegate.sidecar.net.brokers.broker_unavailable import in_time
+from tidegate.sidecar.net.brokers.channels import Channels
+from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.effects import NotProvable, wait_for_effect
+from tidegate.sidecar.net.brokers.watcher import Watcher
+from tidegate.sidecar.net.credentials.access import Endpoint
+from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
 from tidegate.sidecar.net.driver import Driver
 
 _ANSWER_BYTES_MAX: Final = 262_144
 """The longest response that `Links.call` decodes: the Metadata of some thousand partitions."""
 
 
-class Links:
-    """The links to all watched brokers.
+class Links(Watcher):
+    """The watcher of a sidecar, with channels for routed reads and the requests that prove writes."""
 
-    Attributes:
-        hosts: the hosts that brokers may be advertised at.
-    """
-
-    def __init__(self, driver: Driver, access: Access, hosts: AdvertisedHosts) -> None:
-        self.driver = driver
-        self.access = access
-        self.hosts = hosts
-        self._links: dict[NodeId, Link] = {}
+    def __init__(self, driver: Driver, connector: Connector) -> None:
+        super().__init__(driver, driver.core.cluster, connector)
+        self._driver = driver
+        self._channels: dict[NodeId, Channels] = {}
 
     def watch(self, address: Address) -> None:
         """Opens the link to a broker."""
-        self._links[address.node_id] = Link(self, address)
+        super().watch(address)
+        self._channels[address.node_id] = Channels(self._driver, self.link(address.node_id), self.connector.access)
 
     def unwatch(self, node_id: NodeId) -> None:
-        """Closes the link to a broker."""
-        link = self._links.pop(node_id, None)
-        if link is not None:
-            link.close()
-
-    def close(self) -> None:
-        """Closes all links."""
-        for node_id in list(self._links):
-            self.unwatch(node_id)
+        """Closes the link to a broker, and its channels."""
+        super().unwatch(node_id)
+        self._channels.pop(node_id, None)
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker: the same address as the sidecar's own.
 
         Raises:
-            OSError: the broker is unknown, or its name does not resolve.
-            BrokerUnavailable: it is not allowed, or a port of the sidecar.
+            BrokerUnavailable: it is unknown, or as `Link.endpoint`.
         """
-        link = self._links.get(node_id)
-        if link is None:
-            raise OSError(f"unknown broker {node_id}")
-        return await link.endpoint()
-
-    def probe(self, node_id: NodeId, sent: Seq) -> None:
-        """Requests a broker's metadata position."""
-        if (link := self._links.get(node_id)) is not None:
-            link.probe(sent)
-
-    def reset_probe(self, node_id: NodeId) -> None:
-        """Closes the connections to a broker that does not respond."""
-        if (link := self._links.get(node_id)) is not None:
-            link.reset_probe()
-
-    async def describe_cluster(self, node_id: NodeId) -> ClusterDescribed:
-        """See `discovery.describe`."""
-        return await describe(self._link(node_id).probe_connection)
+        return await self.link(node_id).endpoint()
 
     async def call(
         self, node_id: NodeId, api_key: int, body: Mapping[str, Any], identity: Identity = OWN
@@ -83,45 +57,49 @@ class Links:
             BrokerUnavailable: the connection is not open or breaks, or supports none of our versions.
             LongResponse: the response has more than `_ANSWER_BYTES_MAX`.
         """
-        link = self._link(node_id)
-        connection = link.probe_connection if identity == OWN else link.channel(identity)
+        link = self.link(node_id)
+        connection = link.probe_connection if identity == OWN else self._channels[node_id].channel(identity)
         return await connection.call_newest(api_key, body, _ANSWER_BYTES_MAX)
 
-    def _link(self, node_id: NodeId) -> Link:
-        if (link := self._links.get(node_id)) is None:
-            raise BrokerUnavailable("closed", "it is not known")
-        return link
-
     async def known_credential(self, node_id: NodeId, mechanism: str, username: str) -> tuple[bytes, int] | None:
-        """See `Link.known_credential`."""
-        return await self._link(node_id).known_credential(mechanism, username)
+        """See `sasl.known_credential`.
+
+        Raises:
+            BrokerUnavailable: the connection fails, or the broker does not respond in time.
+            NotProvable: the listener has no SASL, or does not offer the mechanism.
+        """
+        if self.connector.access.login is None:
+            raise NotProvable
+        connection = await self.link(node_id).connect(None)
+        try:
+            async with in_time(self.cluster.pace.timeout_ms, "no response to a login in time"):
+                return await known_credential(connection, mechanism, username)
+        except LoginFailed as error:
+            raise NotProvable from error
+        finally:
+            connection.close()
 
     def prove_effect(self, exchange: Exchange) -> None:
         """Reports `EffectProven` once brokers act upon a held write."""
         if (link := self._links.get(exchange.connection.node_id)) is not None:
-            link.prove_effect(exchange)
-
-    def probe_head(self, node_id: NodeId, sent: Seq) -> None:
-        """Requests the head of the metadata log through a broker."""
-        if (link := self._links.get(node_id)) is not None:
-            link.probe_head(sent)
+            link.start_task(wait_for_effect(self._driver, self, exchange))
 
     def open_channel(self, node_id: NodeId, identity: Identity) -> None:
         """Opens the channel for an identity's routed reads to a broker."""
-        if (link := self._links.get(node_id)) is not None:
-            link.open_channel(identity)
+        if (channels := self._channels.get(node_id)) is not None:
+            channels.open_channel(identity)
 
     def close_channel(self, node_id: NodeId, identity: Identity) -> None:
         """Closes an identity's channel to a broker without reporting it to the core."""
-        if (link := self._links.get(node_id)) is not None:
-            link.close_channel(identity)
+        if (channels := self._channels.get(node_id)) is not None:
+            channels.close_channel(identity)
 
     def close_channels(self, identity: Identity) -> None:
         """Closes an identity's channels to all brokers without reporting it to the core."""
-        for link in self._links.values():
-            link.close_channel(identity)
+        for channels in self._channels.values():
+            channels.forget(identity)
 
     def relay(self, node_id: NodeId, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
         """Sends a routed read on an identity's channel to a broker."""
-        if (link := self._links.get(node_id)) is not None:
-            link.relay(identity, payload, on_response)
+        if (channels := self._channels.get(node_id)) is not None:
+            channels.relay(identity, payload, on_response)

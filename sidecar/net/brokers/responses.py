@@ -246,8 +246,7 @@ class Responses:
 
     def _assign_ports(self, named: tuple[Address, ...]) -> None:
         """Assigns a port to each broker that the response names and the core does not know."""
-        known = self._driver.core.cluster.addresses
-        fresh = tuple(address for address in named if address.node_id not in known)
+        fresh = tuple(filter(self._driver.core.cluster.is_news, named))
         if fresh:
             self._driver.handle(BrokersSeen(fresh))
 

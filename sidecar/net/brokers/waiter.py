@@ -14,7 +14,8 @@ from tidegate.sidecar.core.cluster import topic_checks
 from tidegate.sidecar.core.cluster.catching_up import CatchingUp
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.surveyor import ClusterUnreachable, Surveyor
+from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
+from tidegate.sidecar.net.brokers.surveyor import Surveyor
 from tidegate.sidecar.net.brokers.topic_service import ask, find_served
 
 PAUSE_S: Final = 0.01

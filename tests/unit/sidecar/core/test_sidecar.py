@@ -7,8 +7,8 @@ from tests.unit.sidecar.core.routing.test_gate import at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.events import BrokersSeen, ClusterDescribed, ProbeOpened
+from tidegate.sidecar.core.cluster.evidence import STANDSTILL_MS
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.standstill import STANDSTILL_MS
 from tidegate.sidecar.core.cluster.state import Guarantee
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ChannelThrottled, RequestReceived, UpstreamOpened
@@ -359,8 +359,9 @@ def test_a_new_address_proves_nothing_for_old_connections() -> None:
     talk(ProbeOpened(NodeId(1), "192.0.2.7:9092"))
     talk.probed(1, 11)
     talk.head(quorum(11))
-    assert talk.request(client, METADATA) == []
-    assert talk.shows(1, 12) == []
+    assert talk.request(client, METADATA) == ["send Metadata upstream"]
+    assert talk.last[-1].recent.decision == "unproven"
+    assert talk.core.cluster.guarantee()[0] is Guarantee.DEGRADED
 
 
 def test_a_broker_that_answers_only_probes_is_given_up() -> None:

@@ -84,9 +84,6 @@ class FakeLinks:
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         raise AssertionError("no socket is opened here")
 
-    async def describe_cluster(self, node_id: NodeId) -> ClusterDescribed:
-        raise AssertionError("discovery does not run here")
-
     def watch(self, address: Address) -> None: ...
 
     def unwatch(self, node_id: NodeId) -> None: ...

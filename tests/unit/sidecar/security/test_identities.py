@@ -19,7 +19,7 @@ from tests.support.waiting import PATIENCE_S, until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.brokers import broker_connection, link
+from tidegate.sidecar.net.brokers import broker_connection
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.credentials import identities
 
@@ -171,8 +171,8 @@ async def test_an_identity_ends_with_its_last_client(tmp_path: Path) -> None:
 
 
 async def test_an_unused_channel_is_closed_and_opened_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(link, "CHANNEL_IDLE_S", 0.05)
-    monkeypatch.setattr(link, "_IDLE_CHECK_S_MIN", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.channels.CHANNEL_IDLE_S", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.channels._IDLE_CHECK_S_MIN", 0.05)
     async with scene(tmp_path) as at, await at.login(plain("alice")) as client:
         core = at.sidecar.app.driver.core
         assert await routed_principal(client) == "alice at 2"
@@ -324,7 +324,7 @@ async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monke
                 case "refuse" if known._by_identity:
                     known.login_refused(random.choice(list(known._by_identity)), "a storm")
                 case "break":
-                    for link in at.sidecar.app.driver.links._links.values():  # type: ignore[attr-defined]  # its insides
+                    for link in at.sidecar.app.driver.links._channels.values():  # type: ignore[attr-defined]  # its insides
                         for channel in list(link._channels.values())[:1]:
                             channel.close("closed")
 

@@ -36,7 +36,7 @@ def hosts(bootstrap: str, *allowed: str) -> AdvertisedHosts:
     ids=["private", "public bootstrap", "bootstrap server", "pattern", "allowed public"],
 )
 async def test_allowed(bootstrap: str, allowed: tuple[str, ...], host: str) -> None:
-    assert await hosts(bootstrap, *allowed).resolve(host, 9092) == (ADDRESSES[host], 9092)
+    assert await hosts(bootstrap, *allowed).resolve(host, 9092) == [(ADDRESSES[host], 9092)]
 
 
 async def test_private_clusters_have_no_public_brokers() -> None:

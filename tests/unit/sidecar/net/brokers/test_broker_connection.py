@@ -326,7 +326,7 @@ async def test_a_broker_without_the_api_is_too_old() -> None:
     async with listening(responding(lambda correlation_id: correlation_id + body)) as address:
         error = await refused(address)
     assert error.cause == "versions"
-    assert str(error) == "ApiVersions v3 failed with UNSUPPORTED_VERSION"
+    assert str(error) == "ApiVersions v0 failed with UNSUPPORTED_VERSION"
 
 
 async def test_a_refused_login_ends_the_connection(broker: FakeBroker) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest, HangUp
+from tests.support.waiting import PATIENCE_S
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import ClusterSecurity
@@ -131,7 +132,7 @@ def stale_voters(count: int) -> list[dict[str, Any]]:
     [
         ({"current_voters": stale_voters(2)}, "no majority of the voters has fetched"),
         ({"high_watermark": -1}, "the leader has not committed a record in its epoch yet"),
-        ({"error_code": ErrorCode.NOT_LEADER_OR_FOLLOWER}, "an error about the metadata log"),
+        ({"error_code": ErrorCode.NOT_LEADER_OR_FOLLOWER}, "failed: NOT_LEADER_OR_FOLLOWER"),
     ],
     ids=["deposed leader", "new leader", "error"],
 )
@@ -162,7 +163,7 @@ async def test_a_head_that_hangs_holds_no_position_up(cluster: FakeCluster) -> N
     for broker in cluster.brokers.values():
         broker.handlers[ApiKey.DESCRIBE_QUORUM] = without_answer
     survey = await look(cluster, timeouts=HASTE)
-    assert "no response in time" in reason_of(survey)
+    assert "no broker has responded to DescribeQuorum" in reason_of(survey)
     assert offsets(survey) == [100, 100, 100]
 
 
@@ -171,8 +172,13 @@ async def test_the_head_of_an_earlier_epoch_is_ignored(cluster: FakeCluster) -> 
         cluster.leader_epoch = 5
         assert head_of(await surveyor.survey()) == (100, 5)
         cluster.leader_epoch = 4
+        # One that kept its majority would lead a recreated log.
+        for broker in cluster.brokers.values():
+            broker.handlers[ApiKey.DESCRIBE_QUORUM] = changed(cluster, current_voters=stale_voters(2))
         assert reason_of(await surveyor.survey()) == "a leader of a later epoch is known"
         cluster.cluster_id = "another"
+        for broker in cluster.brokers.values():
+            broker.handlers[ApiKey.DESCRIBE_QUORUM] = changed(cluster)
         assert head_of(await surveyor.survey()) == (100, 4)
 
 
@@ -210,7 +216,8 @@ async def test_a_broker_that_stands_still(cluster: FakeCluster) -> None:
         assert lags(survey) == [0, None, 0]
         assert survey.brokers[1].reason == "no response in time"
         cluster.brokers[2].handlers[ApiKey.API_VERSIONS] = response
-        assert lags(await surveyor.survey()) == [0, 0, 0]
+        await restart(cluster.brokers[2])
+        await all_respond(surveyor)
 
 
 async def test_connections_are_kept_and_closed_in_the_end(cluster: FakeCluster) -> None:
@@ -222,8 +229,14 @@ async def test_connections_are_kept_and_closed_in_the_end(cluster: FakeCluster) 
         assert (head_of(survey), lags(survey)) == ((101, 1), [0, 0, 0])
         assert connections(cluster) == opened
         await restart(cluster.brokers[1])
-        assert lags(await surveyor.survey()) == [0, 0, 0]
+        await all_respond(surveyor)
         assert connections(cluster) > opened
+
+
+async def all_respond(surveyor: Surveyor) -> None:
+    async with asyncio.timeout(PATIENCE_S):
+        while lags(await surveyor.survey()) != [0, 0, 0]:
+            pass
 
 
 async def restart(broker: FakeBroker) -> None:
@@ -305,7 +318,10 @@ def hang_up(request: FakeRequest) -> None:
             lambda broker: (broker.versions.pop(ApiKey.METADATA), broker.versions.update({ApiKey.VOTE: (0, 2)})),
             "this is the port of a controller; use the port of a broker",
         ),
-        (lambda broker: broker.versions.update({ApiKey.DESCRIBE_CLUSTER: (98, 99)}), "no version of DescribeCluster"),
+        (
+            lambda broker: broker.versions.update({ApiKey.DESCRIBE_CLUSTER: (98, 99), ApiKey.METADATA: (98, 99)}),
+            "no version of Metadata",
+        ),
     ],
     ids=["SASL listener", "silence", "no brokers", "controller", "versions"],
 )

@@ -10,7 +10,9 @@ import uvloop
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.systems import needs_other_host
-from tidegate.sidecar.net.brokers.host_addresses import open_connection
+from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.values import HostPort
+from tidegate.sidecar.net.brokers.connector import Connector
 
 
 @needs_other_host
@@ -18,10 +20,10 @@ async def test_all_addresses_of_a_host_are_tried(monkeypatch: pytest.MonkeyPatch
     async def getaddrinfo(host: str, port: int, **_: Any) -> list[Any]:
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (ip, port)) for ip in ("127.0.0.2", "127.0.0.1")]
 
-    loop, opened = asyncio.get_running_loop(), asyncio.Protocol()
+    loop = asyncio.get_running_loop()
     async with FakeCluster() as cluster:
         monkeypatch.setattr(loop, "getaddrinfo", getaddrinfo)
-        await open_connection(lambda: opened, "kafka", cluster.brokers[1].address.port, {})
+        (await Connector(ClusterSecurity()).connect(HostPort("kafka", cluster.brokers[1].address.port))).close()
         assert cluster.brokers[1].accepted == 1
 
 
@@ -31,7 +33,7 @@ def test_an_abandoned_lookup_reports_nothing() -> None:
     async def abandon() -> None:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda _, context: reports.append(context))
-        opening = asyncio.create_task(open_connection(asyncio.Protocol, "no-host.invalid", 9092, {}))
+        opening = asyncio.create_task(Connector(ClusterSecurity()).connect(HostPort("no-host.invalid", 9092)))
         await asyncio.sleep(0)
         opening.cancel()
         # The lookups end in the order in which they began.

@@ -1,0 +1,56 @@
+"""Tries alternatives so that one that hangs delays the next only briefly, as RFC 8305 does with addresses."""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterable
+from typing import Any, Protocol, TypeVar
+
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+
+Candidate = TypeVar("Candidate")
+
+
+class _Closable(Protocol):
+    def close(self) -> None: ...
+
+
+Result = TypeVar("Result", bound=_Closable)
+
+
+async def first_success(
+    candidates: Iterable[Candidate],
+    attempt: Callable[[Candidate], Coroutine[Any, Any, Result]],
+    *,
+    delay_s: float,
+) -> tuple[Result | None, dict[Candidate, BrokerUnavailable]]:
+    """Begins the next attempt when one has failed, or after ``delay_s``; the first success cancels the others.
+
+    Further results are closed.
+
+    Returns:
+        The result, None if all have failed; and the failures.
+    """
+    waiting = list(candidates)
+    running: dict[asyncio.Task[Result], Candidate] = {}
+    failures: dict[Candidate, BrokerUnavailable] = {}
+
+    def abandoned(task: asyncio.Task[Result]) -> None:
+        if not task.cancelled() and task.exception() is None:
+            task.result().close()
+
+    try:
+        while waiting or running:
+            if waiting:
+                candidate = waiting.pop(0)
+                running[asyncio.create_task(attempt(candidate))] = candidate
+            await asyncio.wait(running, timeout=delay_s if waiting else None, return_when=asyncio.FIRST_COMPLETED)
+            for task in [task for task in running if task.done()]:
+                candidate = running.pop(task)
+                try:
+                    return task.result(), failures
+                except BrokerUnavailable as error:
+                    failures[candidate] = error
+        return None, failures
+    finally:
+        for task in running:
+            task.cancel()
+            task.add_done_callback(abandoned)

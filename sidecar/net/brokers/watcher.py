@@ -1,0 +1,85 @@
+"""Watches the brokers of a cluster, for the sidecar (`links`) and for the commands (`surveyor`) alike.
+
+`sidecar.core.cluster.state.Cluster` orders what to ask of which broker; the watcher has a `Link` to each that does it,
+and the responses go back as events. `discovery` finds the brokers. Knows nothing of clients.
+"""
+
+from tidegate.config.values import HostPort
+from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
+from tidegate.sidecar.core.cluster.ids import NodeId, Seq
+from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.link import Link, LinkOwner
+
+
+class Watcher:
+    """The links to all watched brokers.
+
+    Attributes:
+        owner: takes their events.
+        cluster: what is known; only the owner changes it.
+    """
+
+    def __init__(self, owner: LinkOwner, cluster: Cluster, connector: Connector) -> None:
+        self.owner = owner
+        self.cluster = cluster
+        self.connector = connector
+        self._links: dict[NodeId, Link] = {}
+        self._spare: dict[HostPort, BrokerConnection] = {}
+
+    def described(self, found: ClusterDescribed, server: HostPort, connection: BrokerConnection | None) -> None:
+        """Reports the result of discovery.
+
+        Args:
+            connection: one that was opened to ``server`` for it. A new broker at that address takes it for its probes,
+                which saves a login; otherwise it is closed.
+        """
+        if connection is not None:
+            self._spare[server] = connection
+        try:
+            self.owner.handle(found)
+        finally:
+            if (unused := self._spare.pop(server, None)) is not None:
+                unused.close()
+
+    def watch(self, address: Address) -> None:
+        """Opens the link to a broker."""
+        spare = self._spare.pop(HostPort(address.host, address.port), None)
+        self._links[address.node_id] = Link(self.owner, self.connector, address, self.cluster.pace.timeout_ms, spare)
+
+    def unwatch(self, node_id: NodeId) -> None:
+        """Closes the link to a broker."""
+        if (link := self._links.pop(node_id, None)) is not None:
+            link.close()
+
+    def close(self) -> None:
+        """Closes all links."""
+        for node_id in list(self._links):
+            self.unwatch(node_id)
+
+    def link(self, node_id: NodeId) -> Link:
+        """Returns the link to a broker.
+
+        Raises:
+            BrokerUnavailable: it is not watched.
+        """
+        if (link := self._links.get(node_id)) is None:
+            raise BrokerUnavailable("closed", "it is not in the list of live brokers")
+        return link
+
+    def probe(self, node_id: NodeId, sent: Seq) -> None:
+        """Requests a broker's metadata position."""
+        if (link := self._links.get(node_id)) is not None:
+            link.probe(sent)
+
+    def probe_head(self, node_id: NodeId, sent: Seq) -> None:
+        """Requests the head of the metadata log through a broker."""
+        if (link := self._links.get(node_id)) is not None:
+            link.probe_head(sent)
+
+    def reset_probe(self, node_id: NodeId) -> None:
+        """Closes the connections to a broker that does not respond."""
+        if (link := self._links.get(node_id)) is not None:
+            link.reset_probe()
