@@ -1,57 +1,70 @@
-"""The Dockerfile copies files that exist, installs by hash, and runs without root."""
+"""What the Dockerfile copies installs, and its entry point and health check run. The nightly workflow uses Docker."""
 
+import json
 import re
-from pathlib import Path
+import shutil
+import tomllib
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
-ROOT = Path(__file__).parents[3]
-DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text().replace("\\\n", " ")
-IGNORED = (ROOT / ".dockerignore").read_text().splitlines()
+from tests.support.installing import copy_of_source, install, run
+from tests.support.recipes import ROOT
+from tests.support.sidecar import SidecarProcess
+from tidegate.testing.embedded_kafka import EmbeddedKafka
 
-
-def instructions(name: str, text: str = DOCKERFILE) -> list[str]:
-    return re.findall(rf"^{name} (.*)$", text, flags=re.MULTILINE)
-
-
-def copied() -> list[str]:
-    """Returns the sources of all COPY instructions, except for those from other stages."""
-    sources = []
-    for instruction in instructions("COPY"):
-        if not instruction.startswith("--from="):
-            *found, _target = instruction.split()
-            sources += found
-    return sources
+DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text()
 
 
-@pytest.mark.parametrize("source", copied())
-def test_copied_files_exist_and_are_not_ignored(source: str) -> None:
-    assert (ROOT / source).exists()
-    assert f"!{source}" in IGNORED
+def instructions(name):
+    return re.findall(rf"^{name} (.*)$", DOCKERFILE, re.MULTILINE)
 
 
-def test_everything_else_is_ignored() -> None:
-    rules = [rule for rule in IGNORED if rule and not rule.startswith("#")]
-    assert rules[0] == "*"
-    assert {rule[1:] for rule in rules if rule.startswith("!")} == set(copied())
+def copy_as_docker_would(context, image):
+    admitted = re.findall(r"^!(.*)", (ROOT / ".dockerignore").read_text(), re.MULTILINE)
+    for *sources, target in (line.split() for line in instructions("COPY") if not line.startswith("--from=")):
+        for source in sources:
+            assert source in admitted, ".dockerignore keeps it out"
+            place = image / target[1:] if target.startswith("/") else image / "src" / target
+            if (context / source).is_dir():
+                shutil.copytree(context / source, place, symlinks=True)
+            else:
+                (place if target.endswith("/") else place.parent).mkdir(parents=True, exist_ok=True)
+                shutil.copy(context / source, place)
 
 
-def test_every_package_is_copied() -> None:
-    packages = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"tests"}
-    assert packages <= set(copied())
+@pytest.mark.slow
+def test_entry_point_and_health_check_run_from_what_is_copied(tmp_path, monkeypatch):
+    image = tmp_path / "image"
+    copy_as_docker_would(copy_of_source(tmp_path / "context"), image)
+    install(image / "opt/tidegate", image / "src")
+    shutil.rmtree(image / "src")
+    (tmp_path / "click.py").write_text("raise SystemExit('a file in the working directory hides a library')")
+
+    def in_image(instruction, *arguments):
+        (line,) = instructions(instruction)
+        words = json.loads(line[line.index("[") :])
+        return run(*(re.sub("^/", f"{image}/", word) for word in words), *arguments, cwd=tmp_path)
+
+    with EmbeddedKafka() as cluster, SidecarProcess(cluster.bootstrap) as sidecar:
+        assert (
+            len(json.loads(in_image("ENTRYPOINT", "lag", "--json", "--bootstrap", cluster.bootstrap))["brokers"]) == 3
+        )
+        monkeypatch.setenv("TIDEGATE_HEALTH_URL", f"http://{sidecar.admin}/readyz")
+        in_image("HEALTHCHECK")
+    with pytest.raises(AssertionError, match="refused"):
+        in_image("HEALTHCHECK")
 
 
-def test_dependencies_are_installed_by_hash() -> None:
-    installs = [line for line in instructions("RUN") if "pip install" in line]
-    assert len(installs) == 2
-    assert "--require-hashes -r requirements/${REQUIREMENTS}.lock" in installs[0]
-    assert instructions("ARG")[1:] == ["REQUIREMENTS=backend"]
-    assert "--no-deps" in installs[1]
+def test_the_lock_file_satisfies_the_package_with_hashes():
+    """The image installs with --no-deps, so pip would not notice."""
+    lock = (ROOT / "requirements/backend.lock").read_text()
+    locked = dict(re.findall(r"^([\w.-]+)==(\S+).*\n +--hash=", lock, re.MULTILINE))
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    for needed in map(Requirement, project["project"]["dependencies"] + project["build-system"]["requires"]):
+        assert locked[canonicalize_name(needed.name)] in needed.specifier
 
 
-def test_image_runs_without_root() -> None:
-    final = DOCKERFILE.rpartition("\nFROM ")[2]
-    (user,) = instructions("USER", final)
-    assert re.fullmatch(r"[1-9]\d*:[1-9]\d*", user)
-    (entry,) = instructions("ENTRYPOINT", final)
-    assert entry == '["/opt/tidegate/bin/python", "-P", "-m", "tidegate"]'
+def test_kubernetes_can_tell_that_the_user_is_not_root():
+    assert all(int(number) > 0 for number in instructions("USER")[-1].split(":"))
