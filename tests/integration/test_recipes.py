@@ -45,6 +45,13 @@ def assert_everywhere(kafka: KafkaCluster, topic: str) -> None:
         assert found.error_code is ErrorCode.none, address
 
 
+def test_any_command(kafka, shell, topic_name):
+    (line,) = (line for line in blocks("sh")[0].splitlines() if "kafka-topics.sh" in line)
+    kafka.lag(LAG_MS // 2)
+    shell(line)
+    assert_everywhere(kafka, topic_name)
+
+
 def test_ci_steps(kafka: KafkaCluster, shell: Shell, topic_name: str) -> None:
     (steps,) = (block["steps"] for block in documents() if "steps" in block)
     kafka.lag_everywhere(LAG_MS)
@@ -57,7 +64,7 @@ def test_acl_pipeline(kafka: KafkaCluster, shell: Shell, topic_name: str) -> Non
     scripts.create_for_carol(kafka.bootstrap, topic_name)
     kafka.wait_caught_up(effective=True)
     kafka.lag_everywhere(LAG_MS)
-    (lines,) = blocks("sh")
+    (lines,) = (block for block in blocks("sh") if "kafka-acls.sh" in block)
     shell(lines)
     assert scripts.produce_as_bob(kafka.sasl_bootstrap, topic_name) is None
 

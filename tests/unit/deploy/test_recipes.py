@@ -1,37 +1,48 @@
 """The recipes are valid where no cluster is needed; tests/integration/test_recipes.py runs them."""
 
 import re
-from typing import Any
+import shlex
+import subprocess
+import sys
 
+import pytest
 import yaml
 
 from tests.support.complaints.table import as_table
+from tests.support.programs import program
 from tests.support.recipes import PAGE, blocks
-from tidegate.config.load import parse_sidecar
+from tests.unit.deploy.test_kubernetes import VERSIONS, helm
+from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 
 def test_complaints_on_the_page_are_those_tested() -> None:
     assert as_table() in PAGE.read_text()
 
 
-def test_compose_starts_the_application_after_the_wait() -> None:
-    (services,) = (block["services"] for block in map(yaml.safe_load, blocks("yaml")) if "services" in block)
-    (awaited,) = services["application"]["depends_on"].items()
-    assert awaited == ("topics-ready", {"condition": "service_completed_successfully"})
-    assert "topics-ready" in services
+def test_compose_accepts_the_services(tmp_path):
+    (text,) = (block for block in blocks("yaml") if block.startswith("services:"))
+    (tmp_path / "compose.yaml").write_text(text)
+    command = [program("docker-compose", "Docker Compose 2 or later"), "config", "--services"]
+    started = subprocess.run(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True, check=True).stdout
+    assert started.split() == ["topics-ready", "application"]
 
 
-def test_helm_waits_for_the_hook() -> None:
-    (job,) = (block for block in map(yaml.safe_load, blocks("yaml")) if block.get("kind") == "Job")
-    notes: dict[str, Any] = job["metadata"]["annotations"]
-    assert notes["helm.sh/hook"] == "pre-install,pre-upgrade"
-    # Helm rejects annotations that are no strings.
-    assert all(isinstance(value, str) for value in notes.values())
+def test_helm_takes_the_job_for_a_hook_that_kubernetes_accepts(tmp_path):
+    (text,) = (block for block in blocks("yaml") if "kind: Job" in block)
+    (tmp_path / "templates").mkdir()
+    (tmp_path / "templates/job.yaml").write_text(text)
+    (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}")
+    assert not helm("template", str(tmp_path), "--no-hooks").strip()
+    job = yaml.safe_load(helm("template", str(tmp_path)))
+    pytest.importorskip("kubernetes_validate").validate(job, VERSIONS[-1], strict=True)
 
 
-def test_terraform_connects_to_the_sidecar() -> None:
-    (written,) = (block for block in blocks("yaml") if "cluster:" in block)
-    config = parse_sidecar(written, "page")
-    assert config.consistency.write_barrier == "effective"
-    (provider,) = blocks("hcl")
-    assert re.findall(r'"([\d.:]+)"', provider) == [str(config.listeners[0].bind)]
+def test_terraform_gets_the_sidecars_address_in_the_providers_variable(tmp_path):
+    (line,) = (block for block in blocks("sh") if "terraform" in block)
+    (variable,) = re.findall(r"bootstrap_servers = \[var\.(\w+)\]", *blocks("hcl"))
+    command = [sys.executable, "-m", *shlex.split(line.replace("terraform", "echo"))]
+    with EmbeddedKafka() as cluster:
+        (tmp_path / "client.properties").write_text(f"bootstrap.servers={cluster.bootstrap}")
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
+    (address,) = re.findall(r"ready: bootstrap (\S+),", done.stderr)
+    assert done.stdout == f"apply -var {variable}={address}\n"
