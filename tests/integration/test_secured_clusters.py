@@ -3,6 +3,7 @@
 Kafka is the judge: a file must log in with its own client, Java's or librdkafka, and with Tidegate.
 """
 
+import base64
 import json
 import re
 import subprocess
@@ -25,9 +26,12 @@ from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.waiting import PATIENCE_S
 from tidegate.cli.group import tidegate as group
+from tidegate.codec.api_keys import ApiKey
+from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
+from tidegate.sidecar.connections import Connector
 
 pytestmark = pytest.mark.kafka
 
@@ -218,6 +222,17 @@ def test_factory_takes_the_options_of_a_client(secured, write):
     with tidegate.Factory(tidegate.ConsistencyContextStore(), security=options) as factory:
         admin = factory.admin(login | {"security.protocol": "SASL_PLAINTEXT"})
         assert admin.list_topics(timeout=PATIENCE_S).cluster_id == secured.cluster_id
+
+
+async def test_a_delegation_token(secured, write):
+    cluster = load_cluster(None, write(STARTS["scram"]))
+    connection = await Connector(cluster.security).connect(cluster.bootstrap_servers[0])
+    token = await connection.call(ApiKey.CREATE_DELEGATION_TOKEN, 2, {"renewers": [], "max_lifetime_ms": -1})
+    connection.close()
+    await tidegate.wait_async(secured.bootstrap, effective=True)
+    options = f'username="{token["token_id"]}" password="{base64.b64encode(token["hmac"]).decode()}" tokenauth="true"'
+    file = write(f"{SCRAM}sasl.jaas.config={SCRAM_MODULE} {options};")
+    assert list((await tidegate.wait_async(command_config=file)).brokers) == [1]
 
 
 def test_tokens_from_a_command(secured, issuer):

@@ -48,7 +48,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     in_time,
 )
 from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls, resolved_address_of, tls_arguments
-from tidegate.sidecar.net.credentials.sasl import Login, LoginFailed, login
+from tidegate.sidecar.net.credentials.sasl import Login, LoginFailed, login, with_token
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
 
 log = logging.getLogger("tidegate.connection")
@@ -370,10 +370,11 @@ class BrokerConnection(asyncio.Protocol):
         self.ensure_open()
 
     async def _log_in(self, credentials: Login) -> None:
-        began_s = time.monotonic()
         try:
+            current = await with_token(credentials)
+            began_s = time.monotonic()
             async with in_time(self._timeout_ms, f"no response within {self._timeout_ms} ms"):
-                lifetime_ms = await login(self, credentials.current())
+                lifetime_ms = await login(self, current)
         except LoginFailed as error:
             raise BrokerUnavailable("login", str(error)) from error
         self._login_s = time.monotonic() - began_s

@@ -61,7 +61,7 @@ class Credentials:
         username, password: for PLAIN and SCRAM.
         token: for OAUTHBEARER.
         extensions: `NAME=VALUE`, for OAUTHBEARER and SCRAM.
-        tokens: instead of the token, or of the password of PLAIN.
+        tokens: where `with_token` gets the token, or the password of PLAIN.
     """
 
     mechanism: str
@@ -130,6 +130,19 @@ class SaslConnection(Protocol):
         """Returns the newest version that both sides support."""
 
 
+async def with_token(source: Login) -> Credentials | ReplayableLogin:
+    """Returns the credentials for `login`; may wait for an issuer, which must not count as a slow broker.
+
+    Raises:
+        LoginFailed: there is no token.
+    """
+    credentials = source.current()
+    if isinstance(credentials, ReplayableLogin) or credentials.tokens is None:
+        return credentials
+    token = await credentials.tokens.token()
+    return replace(credentials, token=token, password=token)
+
+
 async def login(connection: SaslConnection, credentials: Credentials | ReplayableLogin) -> int:
     """Authenticates a connection, for the first time or again.
 
@@ -139,13 +152,11 @@ async def login(connection: SaslConnection, credentials: Credentials | Replayabl
     Raises:
         LoginFailed: with the broker's reason; the caller closes the connection.
     """
-    if isinstance(credentials, ReplayableLogin) or credentials.tokens is None:
-        return await _authenticate(connection, credentials)
-    token = await credentials.tokens.token()
     try:
-        return await _authenticate(connection, replace(credentials, token=token, password=token))
+        return await _authenticate(connection, credentials)
     except LoginFailed:
-        credentials.tokens.refused()
+        if isinstance(credentials, Credentials) and credentials.tokens is not None:
+            credentials.tokens.refused()
         raise
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.aws import use_made_up_credentials
 from tests.support.certificates import Authority
+from tests.support.fake_broker import FakeCluster
 from tests.support.issuer import LOGIN, Issuer, encoded
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.net.credentials.test_sasl import ScriptedBroker
@@ -17,9 +18,11 @@ from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.sidecar import ClusterSecurity, Sasl, Ssl
 from tidegate.config.tls import server_context
+from tidegate.sidecar.net.brokers.broker_connection import connect
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.credentials import token_renewal, token_sources
 from tidegate.sidecar.net.credentials.access import Access
-from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed, login
+from tidegate.sidecar.net.credentials.sasl import Credentials, LoginFailed, login, with_token
 from tidegate.sidecar.net.credentials.token_renewal import NoToken, Token, TokenRenewal
 from tidegate.sidecar.net.credentials.token_sources import read_token_response, token_source
 
@@ -33,6 +36,7 @@ class Source:
         self.now_s = 0
         self.results = queue.SimpleQueue()
         self.renewal = TokenRenewal(self.fetch, lambda: self.now_s)
+        self.credentials = Credentials(mechanism="OAUTHBEARER", tokens=self.renewal)
 
     def fetch(self):
         result = self.results.get(timeout=PATIENCE_S)
@@ -99,7 +103,7 @@ async def test_an_outage_costs_nothing_while_the_token_lasts(source, caplog):
 
 async def test_a_refused_token_is_replaced_but_not_at_once(source):
     with pytest.raises(LoginFailed):
-        await login(ScriptedBroker(lambda _: b"no"), Credentials(mechanism="OAUTHBEARER", tokens=source.renewal))
+        await login(ScriptedBroker(lambda _: b"no"), await with_token(source.credentials))
     await source.token_at(9)
     assert source.renewal._fetching is None
     await source.token_at(10)
@@ -111,6 +115,19 @@ async def test_a_token_that_has_expired_is_not_used(source):
     source.results.put(Token("second", 1500))
     with pytest.raises(LoginFailed, match="check the clock"):
         await source.token_at(2000)
+
+
+async def test_an_issuer_that_hangs_is_not_taken_for_a_slow_broker(source, monkeypatch):
+    monkeypatch.setattr(token_renewal, "FETCH_TIMEOUT_S", 0.1)
+    source.now_s = 1000
+    async with FakeCluster(1) as cluster:
+        connection = await connect(
+            *cluster.brokers[1].address, credentials=None, timeout_ms=60_000, frame_bytes_max=9999
+        )
+        with pytest.raises(BrokerUnavailable, match="no token: none came within") as caught:
+            await connection.log_in(source.credentials, timeout_ms=1)
+    source.results.put(Token("late"))
+    assert caught.value.cause == "login"
 
 
 async def test_renewal_needs_no_login(monkeypatch):
@@ -127,7 +144,7 @@ async def test_a_login_has_scope_and_extensions_and_a_reload_keeps_the_token(iss
     security = ClusterSecurity(protocol="SASL_PLAINTEXT", sasl=at(issuer, scope="a b", extensions="x=1,y=2"))
     access, broker = Access(security), ScriptedBroker(lambda _: b"")
     for _ in range(2):
-        await login(broker, access.current())
+        await login(broker, await with_token(access))
         assert broker.asked[-1][2] == {"auth_bytes": b"n,,\x01auth=Bearer t\x01x=1\x01y=2\x01\x01"}
         access.replace(Access.prepare(security))
     access.close()
