@@ -9,6 +9,9 @@ import sys
 import pytest
 
 from tests.support.waiting import PATIENCE_S
+from tidegate import ConsistencyContextStore, Factory
+from tidegate.backend.cluster_settings import embedded
+from tidegate.backend.net.listener.security import Security
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 PROVISION = """
@@ -80,3 +83,18 @@ def test_a_command_that_cannot_start_has_the_exit_code_of_a_shell(cluster, tmp_p
 def test_the_command_does_not_run_without_its_sidecar(cluster):
     code, out, errors = ended(started("--bootstrap", cluster.bootstrap, "--level", "high", "--", "echo", "ran"))
     assert (code, out, errors.count("--level")) == (2, "", 1)
+
+
+@pytest.mark.parametrize("identity", ["client", "sidecar"])
+def test_a_wrong_password_is_reported_without_waiting(identity, tmp_path, monkeypatch):
+    monkeypatch.setattr("tidegate.child_sidecar.START_TIMEOUT_S", 3600)
+    file = tmp_path / "client.properties"
+    file.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=wrong\n")
+    security = Security(protocol="SASL_PLAINTEXT", passwords={"a": "right"})
+    with EmbeddedKafka(embedded(controllers=1, security=security)) as cluster:
+        with pytest.raises(ConnectionError, match="password"):
+            Factory(ConsistencyContextStore(), cluster.bootstrap, command_config=file, identity=identity)
+        options = ("--bootstrap", cluster.bootstrap, "--command-config", file, "--identity", identity)
+        code, out, errors = ended(started(*options, "--", "echo", "ran"))
+    assert (code, out) == (3, "")
+    assert "password" in errors.splitlines()[-1]

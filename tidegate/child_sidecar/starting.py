@@ -33,12 +33,12 @@ async def start(
     """Returns a sidecar that is ready, and the task that runs it.
 
     Args:
-        first_port: that of a sidecar which this one replaces.
+        first_port: that of a sidecar which this one replaces. Its clients are served even if the login is rejected.
 
     Raises:
         ConfigError: the configuration or one of its files is invalid.
         StartError: a port cannot be bound.
-        ConnectionError: it is not ready in time.
+        ConnectionError: it is not ready in time, or the brokers reject its login.
     """
     for _ in range(TRIES):
         first = first_port or free_ports(PORTS)[0]
@@ -47,7 +47,7 @@ async def start(
         app = App(config, lambda _line: None)
         running = asyncio.create_task(app.run())
         try:
-            await _until_ready(app, running, timeout_s)
+            await _until_ready(app, running, timeout_s, needs_login=first_port is None)
         except StartError as error:
             # Another process took a port between the check and its use.
             fault = error
@@ -56,12 +56,14 @@ async def start(
     raise fault
 
 
-async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float) -> None:
+async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float, *, needs_login: bool) -> None:
     deadline_s = time.monotonic() + timeout_s
     while True:
         await asyncio.sleep(READY_INTERVAL_S)
         if running.done():
             running.result()
+        if needs_login and (rejected := app.rejected_login()):
+            raise ConnectionError(rejected)
         found = app.readiness()
         if found.ready:
             return
