@@ -210,7 +210,7 @@ class Listener(Section):
     advertised_host: ReachableHost | None = None
     """Host that clients connect to, an IPv6 address without brackets; null: that of `bind`."""
     node_ports: Ports = PortRange(19101, 19199)
-    """Ports for the brokers, on the host of `bind`: node id n has port first + n - 1, or the next free one."""
+    """Ports for the brokers, on the host of `bind`: node id n has port first + n - 1, modulo their number."""
     advertised_node_ports: Ports | None = None
     """Ports that clients connect to if ports are mapped; as many as `node_ports`."""
     security: ListenerSecurity = ListenerSecurity()

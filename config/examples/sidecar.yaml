@@ -43,7 +43,7 @@ listeners:                                # one or more
   - name: default                         # unique name for logs
     bind: "127.0.0.1:19092"               # bootstrap port: the clients' bootstrap.servers
     advertised_host: null                 # host that clients connect to; null: that of bind
-    node_ports: "19101-19199"             # one port a broker: node id n gets first + n - 1, or the next free one
+    node_ports: "19101-19199"             # one port a broker: node id n gets first + n - 1, modulo the range
     advertised_node_ports: null           # ports that clients connect to instead, with a port mapping; same length
     security:
       protocol: PLAINTEXT                 # PLAINTEXT | SSL; clients can use SASL with either
