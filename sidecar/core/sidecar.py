@@ -38,6 +38,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import (
     ChannelThrottled,
+    ChannelWanted,
     ClientClosed,
     ClientClosing,
     EffectProven,
@@ -54,6 +55,7 @@ from tidegate.sidecar.core.exchanges.events import (
     TokenRequested,
     UpstreamClosed,
     UpstreamOpened,
+    WriteFound,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
@@ -174,6 +176,10 @@ class Sidecar:
                 gate.barrier.effect_proven(exchange)
             case LeaderAnswered():
                 gate.leader_waits.leader_answered(event)
+            case WriteFound():
+                gate.barrier.write_found(event)
+            case ChannelWanted(node_id, identity):
+                gate.opening.open(node_id, identity)
             case TokenRequested():
                 gate.token_requests.add(event, gate.settings.wait_timeout_ms)
                 gate.wanted_probes_changed = True

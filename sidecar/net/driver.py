@@ -38,6 +38,7 @@ from tidegate.sidecar.core.exchanges.actions import (
     Refuse,
     Released,
     ReopenUpstream,
+    SearchWrite,
     Send,
     TokenAnswered,
     TokenRefusal,
@@ -63,7 +64,6 @@ from tidegate.sidecar.net.admin.log_throttle import LogThrottle, host_of
 from tidegate.sidecar.net.admin.timings import Timings, note_queued
 from tidegate.sidecar.net.audit.audit_log import AuditLog
 from tidegate.sidecar.net.backoff import Backoff
-from tidegate.sidecar.net.brokers.leaders import Leaders
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS, Identities
 from tidegate.sidecar.net.disconnects import Disconnects
@@ -82,6 +82,10 @@ log: Final = logging.getLogger("tidegate.sidecar")
 
 _WHY_GIVEN_UP: Final = {
     "late": "not caught up within consistency.wait_timeout_ms",
+    "unproven": (
+        "no proof without the metadata log: the change is secret, overwritten or in effect only later, "
+        "or the sidecar's principal may not describe it (docs/clusters.md)"
+    ),
     "stalled": "not caught up yet, but the response could wait no longer (consistency.stall_limit_ms)",
     "timeout": "not caught up yet, but the timeout in the client's request was about to expire",
 }
@@ -135,7 +139,6 @@ class Driver:
         self.audit: AuditLog | None = None
         self._clients: dict[ClientConnection, ClientHandle] = {}
         self._token_requests: dict[TokenRequested, asyncio.Future[Offset | TokenRefusal]] = {}
-        self._leaders = Leaders(self.handle)
         self._events: deque[Event] = deque()
         self._actions: Iterator[Action] = iter(())
         self._handling = False
@@ -319,7 +322,9 @@ class Driver:
             case ProveEffect(exchange):
                 self.links.prove_effect(exchange)
             case AskLeader():
-                self._leaders.ask(self.links, action)
+                self.links.ask_leader(action)
+            case SearchWrite(exchange):
+                self.links.search_write(exchange)
             case TokenAnswered(request, result):
                 answer = self._token_requests.pop(request)
                 if not answer.cancelled():

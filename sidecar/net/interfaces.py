@@ -10,6 +10,7 @@ from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel
+from tidegate.sidecar.core.exchanges.actions import AskLeader
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.addresses import NodePorts
@@ -122,11 +123,14 @@ class BrokerLinks(Protocol):
     def close_channels(self, identity: Identity) -> None:
         """Closes an identity's channels to all brokers without reporting it to the core."""
 
+    def search_write(self, exchange: Exchange) -> None:
+        """Reports `WriteFound` for each broker that shows the object of a write."""
+
     def prove_effect(self, exchange: Exchange) -> None:
         """Reports `events.EffectProven` once brokers act upon a held write."""
 
-    async def call(self, node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:
-        """Sends a request of the sidecar's own, and returns the decoded response."""
+    def ask_leader(self, action: AskLeader) -> None:
+        """Reports `LeaderAnswered`."""
 
     def relay(self, node_id: NodeId, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
         """Sends a routed read on the open channel."""

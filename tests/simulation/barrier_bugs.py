@@ -1,5 +1,7 @@
 """Bugs of the write barrier, registered with those of `bugs`."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.simulation.bugs import bug
@@ -43,3 +45,9 @@ def _times_out(patch: pytest.MonkeyPatch) -> None:
 )
 def _lost(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WriteBarrier, "holds", lambda self, connection: False)
+
+
+@bug("own", "the highest position is taken to include a write", Kind.DEGRADED, "live_brokers_have_the_write")
+def _not_searched(patch):
+    resolve = WriteBarrier.resolve_head
+    patch.setattr(WriteBarrier, "resolve_head", lambda self, head: resolve(self, replace(head, leader_epoch=0)))

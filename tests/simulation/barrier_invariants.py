@@ -23,7 +23,7 @@ ROUNDING_MS: Final = 1e-6
 def live_brokers_have_the_write(driver: "Driver", exchange: Exchange, given_up: Collection[int]) -> None:
     """When a write's response is delivered, every live broker shows it or acts upon it, unless it was given up."""
     world, note = driver.world, note_of(exchange)
-    if not world.scenario.fresh or note.generation != world.generation or note.response is None:
+    if note.generation != world.generation or note.response is None or world.scenario.write_barrier is Barrier.NONE:
         return
     offset = note.response.offset
     for broker in driver.core.cluster.view.brokers.values():

@@ -44,6 +44,7 @@ from tidegate.sidecar.core.exchanges.actions import (
     Refuse,
     Released,
     ReopenUpstream,
+    SearchWrite,
     Send,
     TokenAnswered,
     Unanswered,
@@ -60,6 +61,7 @@ from tidegate.sidecar.core.exchanges.events import (
     ResponseBuilt,
     ResponseReceived,
     Tick,
+    WriteFound,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import has_delayed_acknowledgements
@@ -222,6 +224,8 @@ class Driver:
                 self.world.rediscover()
             case ProveEffect(exchange):
                 self.clock.after(ASK_MS, self._prove_effect, exchange)
+            case SearchWrite(exchange):
+                self.clock.after(ASK_MS, self._search_write, exchange)
             case GaveUp(exchange, node_ids, cause):
                 self.world.counts[f"gave up {cause}"] += 1
                 self.given_up.setdefault(exchange, set()).update(node_ids)
@@ -340,6 +344,18 @@ class Driver:
             self.handle(EffectProven(exchange))
         else:
             self.clock.after(ASK_MS, self._prove_effect, exchange)
+
+    def _search_write(self, exchange: Exchange) -> None:
+        """Asks on the probe connections, so only the process that the core knows can respond."""
+        searches, response = self.core.gate.barrier.searches, note_of(exchange).response
+        if self.dead or exchange not in searches.running:
+            return
+        for node_id in searches.to_ask(exchange):
+            process = self.process_of.get((node_id, self.core.cluster.view.brokers[node_id].incarnation))
+            if response and process and process.alive and process.visible >= response.offset:
+                self.world.counts["writes found"] += 1
+                self.handle(WriteFound(exchange, node_id))
+        self.clock.after(ASK_MS, self._search_write, exchange)
 
     def _send(self, exchange: Exchange, channel_id: int, *, read_only: bool) -> None:
         note, world = note_of(exchange), self.world

@@ -5,6 +5,7 @@ could not be used. The cases know addresses only, so they run on any cluster wit
 `tests/integration/java/ChangeThenUse.java` has the same ones.
 """
 
+import asyncio
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -27,8 +28,11 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
+from kio.schema.find_coordinator.v4 import FindCoordinatorRequest, FindCoordinatorResponse
 
 from tests.support.address import Address
+from tests.support.kafka.cluster import POLL_INTERVAL_S
+from tests.support.raw_client import PlainLogin, RawConnection
 
 TIMEOUT_S = 60
 AT_ONCE = 5
@@ -155,9 +159,18 @@ def failures(at, case, names):
 
 def late_group(at):
     """Returns a group whose coordinator is the late broker; any group if faults have moved them all away."""
-    admin = at.admin()
-    groups = _done(admin.describe_consumer_groups([f"change-then-use-{number}" for number in range(4)]))
-    return max(groups, key=lambda group: group.coordinator.id == at.late).group_id
+    # Not with librdkafka, whose description of groups does not return from brokers in ZooKeeper mode.
+    request = FindCoordinatorRequest(coordinator_keys=tuple(f"change-then-use-{number}" for number in range(4)))
+
+    async def find():
+        async with await RawConnection.open(at.nodes[min(at.nodes)], login=PlainLogin.of("alice")) as connection:
+            while True:
+                found = (await connection.ask(request, FindCoordinatorResponse)).coordinators
+                if all(each.node_id >= 0 for each in found):
+                    return max(found, key=lambda each: each.node_id == at.late).key
+                await asyncio.sleep(POLL_INTERVAL_S)
+
+    return asyncio.run(asyncio.wait_for(find(), TIMEOUT_S))
 
 
 def _acls(user, name):

@@ -86,6 +86,13 @@ class AskLeader:
     led: LedPartitions
 
 
+@dataclass(frozen=True, slots=True)
+class SearchWrite:
+    """Ask brokers for the object of this write while its search runs; report `events.WriteFound` for each."""
+
+    exchange: Exchange
+
+
 class TokenRefusal(Enum):
     """Why a request for a token has no token in its response."""
 
@@ -144,6 +151,7 @@ Action = (
     | ReopenUpstream
     | Released
     | ProveEffect
+    | SearchWrite
     | AskLeader
     | TokenAnswered
     | GaveUp

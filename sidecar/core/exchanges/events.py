@@ -131,6 +131,29 @@ class ResponseBuilt:
 
 
 @dataclass(frozen=True, slots=True)
+class WriteFound:
+    """A broker shows the object of this write, as `actions.SearchWrite` asked.
+
+    Attributes:
+        is_proven: False if it does not tell, and was given time instead.
+        was_late: it has responded without the write before.
+    """
+
+    exchange: Exchange
+    node_id: NodeId
+    is_proven: bool = True
+    was_late: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ChannelWanted:
+    """A broker has to be asked as this client, because the sidecar's own principal may not look."""
+
+    node_id: NodeId
+    identity: Identity
+
+
+@dataclass(frozen=True, slots=True)
 class EffectProven:
     """Brokers act upon this write, as `actions.ProveEffect` asked."""
 
@@ -178,6 +201,8 @@ Event = (
     | LeaderChanged
     | ResponseBuilt
     | EffectProven
+    | WriteFound
+    | ChannelWanted
     | LeaderAnswered
     | TokenRequested
     | ResponseBlocked

@@ -9,6 +9,9 @@ half a second on an idle cluster. Some writes are proven earlier: a broker refus
 as it shows the deletion, and whether it serves a topic, enforces an ACL or knows a credential can be asked
 (`sidecar.net.brokers.effects`).
 
+Where there is no head, or a broker has no position, brokers are asked for the object that was written
+(`write_searches`). Once one has shown it, the highest position resolves the promise of the write.
+
 No write may fail because it is held. A broker that is later than ``wait_timeout_ms`` is given up (`late_brokers`), a
 response leaves before the timeout in its request, and that to a write which changed nothing is not held at all.
 `sidecar.core.routing.gate` says what happens on the connections.
@@ -29,14 +32,17 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Head
+from tidegate.sidecar.core.cluster.write_checks import WRITES
 from tidegate.sidecar.core.exchanges.actions import Deliver, GaveUp, ProveEffect, Released
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.events import WriteFound
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import blocking_exchanges
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
 from tidegate.sidecar.core.routing.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
+from tidegate.sidecar.core.routing.write_searches import Search, WriteSearches
 from tidegate.sidecar.core.routing.write_series import WriteSeries
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
@@ -44,15 +50,6 @@ from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 GIVEN_UP: Final = "given_up"
 """The outcome of a hold that did not wait for all brokers."""
 _EFFECTIVE_IF_SHOWN: Final = frozenset({ApiKey.DELETE_TOPICS})
-_PROVABLE: Final = frozenset(
-    {
-        ApiKey.CREATE_TOPICS,
-        ApiKey.CREATE_PARTITIONS,
-        ApiKey.CREATE_ACLS,
-        ApiKey.DELETE_ACLS,
-        ApiKey.ALTER_USER_SCRAM_CREDENTIALS,
-    }
-)
 _ASKED_BYTES_MAX: Final = 8192
 """Larger requests wait for the next record: to read them would take long, and to ask for all that they name, too."""
 _ASKED_MAX: Final = 8
@@ -74,6 +71,8 @@ class Cause(Enum):
     """The response could wait no longer: others of its connection waited behind it, or the connection ended."""
     TIMEOUT = "timeout"
     """The timeout in its request, or in one behind it, was about to expire."""
+    UNPROVEN = "unproven"
+    """Only its object could prove the write, and brokers do not tell, or none has shown it."""
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
@@ -83,6 +82,7 @@ class HeldWrite:
     Attributes:
         payload: the response.
         bound: what every live broker has to satisfy.
+        search: which brokers have shown its object.
         received: the event with which the response arrived.
         since_ms: when the response arrived.
         deadline_ms: when brokers that are behind are late.
@@ -93,6 +93,7 @@ class HeldWrite:
     exchange: Exchange
     payload: bytes
     bound: Bound
+    search: Search
     received: Seq
     since_ms: float
     deadline_ms: float
@@ -112,12 +113,15 @@ class WriteBarrier:
         settings: the current settings.
         writes: the held writes by exchange, the oldest first.
         late: the brokers that were given up.
+        searches: for the objects of writes.
     """
 
     def __init__(self, settings: GateSettings, cluster: Cluster, turn: Turn) -> None:
         self.settings = settings
         self.writes: dict[Exchange, HeldWrite] = {}
         self.late = LateBrokers(settings.wait_timeout_ms, turn)
+        self.searches = WriteSearches(cluster, turn)
+        self._promised: dict[Exchange, HeldWrite] = {}
         self._waited_for_since_ms: dict[Exchange, float] = {}
         self._highest = Bound()
         self._bytes = 0
@@ -157,11 +161,13 @@ class WriteBarrier:
         write = self.writes[exchange] = self._not_shown[exchange] = HeldWrite(
             exchange=exchange,
             payload=payload,
-            bound=self._present_head(exchange),
+            bound=Bound(),
+            search=self.searches.add(exchange, payload, settings.wait_timeout_ms),
             received=self._turn.seq,
             since_ms=now_ms,
             deadline_ms=now_ms + settings.wait_timeout_ms,
         )
+        self._require_present_head(write)
         self._bytes += write.size
         if len(self.writes) > settings.held_requests_max or self._bytes > settings.held_bytes_max:
             self._release(write, Cause.STALLED)
@@ -177,32 +183,54 @@ class WriteBarrier:
         if leave_ms < now_ms + self.settings.wait_timeout_ms:
             heappush(self._timeouts, (leave_ms, exchange.arrived, exchange.connection))
 
-    def _present_head(self, exchange: Exchange) -> Bound:
+    def _require_present_head(self, write: HeldWrite) -> None:
+        exchange = write.exchange
         shown_is_enough = exchange.request.api_key in _EFFECTIVE_IF_SHOWN
         effective = self.settings.write_barrier is Barrier.EFFECTIVE and not shown_is_enough
-        bound = Bound()
-        bound.after_head(self._turn.seq, WaitReason.OWN_WRITE, effective=effective)
-        return bound
+        write.bound = Bound()
+        write.bound.after_head(self._turn.seq, WaitReason.OWN_WRITE, effective=effective)
+        self._promised[exchange] = write
 
     # What brokers show
 
     def resolve_head(self, head: Head) -> None:
         """See `Bound.resolve_head`."""
         self.late.head_confirmed(head.offset)
-        for write in reversed(self.writes.values()):
-            if not write.bound.head_promised:
-                return
-            write.bound.resolve_head(head)
-            self._highest.visible = max(self._highest.visible, write.bound.visible)
-            self._highest.effective = max(self._highest.effective, write.bound.effective)
+        # Without an epoch it is only the highest position, which may lack the writes.
+        if head.leader_epoch >= 0:
+            for write in list(self._promised.values()):
+                self._resolve(write, head)
+
+    def _resolve(self, write: HeldWrite, head: Head) -> None:
+        write.bound.resolve_head(head)
+        if not write.bound.head_promised:
+            write.search.located = True
+            del self._promised[write.exchange]
+        self._highest.visible = max(self._highest.visible, write.bound.visible)
+        self._highest.effective = max(self._highest.effective, write.bound.effective)
+
+    def write_found(self, event: WriteFound) -> None:
+        """A broker shows the object of a write."""
+        self.searches.found(event)
+        if event.was_late and (write := self.writes.get(event.exchange)) is not None:
+            write.late_ms = self._turn.now_ms - write.since_ms
 
     def broker_changed(self, broker: Broker) -> None:
-        """A broker was probed, or may have restarted."""
+        """A broker was probed, or may have restarted. If it has shown a write, the highest position includes that."""
         self.late.broker_changed(broker)
+        for search in self.searches.located_by(broker):
+            exchange, offset = search.exchange, self._cluster.highest_position
+            if (session := exchange.connection.session) is not None:
+                # For reads at the brokers that are given up.
+                effective = exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE
+                session.bound.at_least(offset, effective=effective)
+            if (write := self._promised.get(exchange)) is not None:
+                self._resolve(write, Head(offset=offset, leader_epoch=-1, probe_sent=self._turn.seq))
 
     def broker_gone(self, node_id: NodeId) -> None:
         """A broker left or changed its address, so the connections of its clients are closed."""
         self.late.forget(node_id)
+        self.searches.late.discard(node_id)
         for connection in dict.fromkeys(write.exchange.connection for write in self.writes.values()):
             if connection.node_id == node_id:
                 self.release_all(connection)
@@ -211,20 +239,19 @@ class WriteBarrier:
         """The log is another one, whose head the brokers have to reach."""
         self.late.reset()
         self._highest = Bound()
-        for exchange, write in self.writes.items():
-            write.bound = self._present_head(exchange)
+        for write in self.writes.values():
+            self._require_present_head(write)
+            self.searches.restart(write.search)
 
     @property
     def awaits_head(self) -> bool:
         """Whether a write waits for the head."""
-        latest = next(reversed(self.writes.values()), None)
-        return latest is not None and bool(latest.bound.head_promised)
+        return bool(self._promised) and not self._cluster.promises_nothing
 
     @property
     def to_probe(self) -> set[NodeId]:
         """The brokers whose positions writes wait for."""
-        oldest = next(iter(self.writes.values()), None)
-        if oldest is None or oldest.bound.head_promised:
+        if len(self._promised) == len(self.writes):
             return set()
         return {broker.node_id for broker in self._behind(self._highest)}
 
@@ -237,6 +264,14 @@ class WriteBarrier:
         if self.settings.write_barrier is Barrier.NONE or self._cluster.promises_nothing:
             return []
         return [broker for broker in self._cluster.view.brokers.values() if broker.positions]
+
+    def _not_found(self, write: HeldWrite) -> list[NodeId]:
+        """Returns the brokers without a position that have not shown the object of a write."""
+        return [] if self.settings.write_barrier is Barrier.NONE else self.searches.missing(write.search)
+
+    def _is_everywhere(self, write: HeldWrite, slowest: Broker | None) -> bool:
+        """Returns whether all brokers that are waited for have a write."""
+        return (slowest is None or _has(slowest, write.bound)) and self.searches.late.issuperset(self._not_found(write))
 
     def _awaited(self) -> list[Broker]:
         return [broker for broker in self._brokers() if broker.node_id not in self.late]
@@ -251,6 +286,7 @@ class WriteBarrier:
     def release_due(self) -> Collection[ClientConnection]:
         """Delivers the responses that need not wait any longer; returns their connections."""
         released: dict[ClientConnection, None] = {}
+        self.searches.advance()
         while due := self._due():
             for write, cause in due:
                 self._release(write, cause)
@@ -273,7 +309,7 @@ class WriteBarrier:
             connection = write.exchange.connection
             if write.deadline_ms <= now_ms:
                 due.append((write, Cause.LATE))
-            elif slowest is None or (_has(slowest, write.bound) and connection not in waiting):
+            elif self._is_everywhere(write, slowest) and connection not in waiting:
                 # Behind a response that waits, it would only end the wait of that one.
                 due.append((write, Cause.STALLED))
             else:
@@ -291,7 +327,7 @@ class WriteBarrier:
             due.append((self.writes[exchange], Cause.STALLED))
         if not due and slowest is not None:
             for write in islice(self.writes.values(), _ASKED_MAX):
-                if _shows(slowest, write.bound):
+                if _shows(slowest, write.bound) and not _has(slowest, write.bound):
                     self._prove_effect(write)
         return due
 
@@ -321,7 +357,7 @@ class WriteBarrier:
 
     def _prove_effect(self, write: HeldWrite) -> None:
         request = write.exchange.request
-        fits = request.api_key in _PROVABLE and len(request.payload) <= _ASKED_BYTES_MAX
+        fits = WRITES[request.api_key].shows_effect is not None and len(request.payload) <= _ASKED_BYTES_MAX
         if fits and not write.proof_asked:
             write.proof_asked = True
             self._turn.add(ProveEffect(write.exchange))
@@ -350,16 +386,22 @@ class WriteBarrier:
             for broker in behind:
                 if _is_to_blame(broker, write.bound):
                     self.late.give_up(broker.node_id)
-        late = tuple(b.node_id for b in behind if cause is Cause.LATE or b.node_id in self.late)
-        others = tuple(b.node_id for b in behind if b.node_id not in late)
-        for node_ids, why in ((late, Cause.LATE), (others, cause)):
-            if node_ids:
+        search, searches = write.search, self.searches
+        if cause is Cause.LATE and not search.found and (searches.is_unlocated(search) or not behind):
+            cause = Cause.UNPROVEN
+        causes = {node_id: Cause.UNPROVEN for node_id, is_proven in search.found.items() if not is_proven}
+        for node_id in (*(broker.node_id for broker in behind), *self._not_found(write)):
+            causes[node_id] = Cause.LATE if node_id in self.late or node_id in searches.late else cause
+        for why in Cause:
+            if node_ids := tuple(node_id for node_id in causes if causes[node_id] is why):
                 turn.add(GaveUp(exchange, node_ids, why.value))
-        self._remove(write, GIVEN_UP if behind else "proven")
+        self._remove(write, GIVEN_UP if causes else "proven")
         exchange.connection.add_response(exchange, write.payload)
 
     def _remove(self, write: HeldWrite, outcome: str) -> None:
         del self.writes[write.exchange]
+        self._promised.pop(write.exchange, None)
+        self.searches.released(write.search)
         self._waited_for_since_ms.pop(write.exchange, None)
         self._bytes -= write.size
         self._end_lateness(write)

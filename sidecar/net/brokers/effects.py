@@ -1,47 +1,53 @@
-"""Looks for proof that brokers act upon a write whose response is held, long before the log has another record.
+"""Asks brokers for the object of a held write, with the checks of `sidecar.core.cluster.write_checks`.
 
-    topics       can be written and read as soon as their leaders respond to ListOffsets
-    ACLs         are enforced as soon as DescribeAcls shows them: the authorizer answers it
-    credentials  are accepted as soon as the broker responds to a SCRAM login with their salt; it needs no password
+    wait_for_effect   all brokers show the write by their positions; do they act upon it, before the log's next record?
+    search_write      there is no head, or no position (`sidecar.core.routing.write_searches`); who shows the write?
 
-What other writes change, brokers show before they act upon it.
+The sidecar asks as its own principal. Where that is refused it asks as the writer, if it can repeat the writer's login.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from itertools import islice, takewhile
 from typing import Any, Final, Protocol
 
 from tidegate.codec import CodecError
-from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster import acl_checks, topic_checks
-from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.exchanges.events import EffectProven
-from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.messages.requests import request_body
+from tidegate.codec.headers import request_body_offset, response_body_offset
+from tidegate.codec.piecewise import read_piecewise
+from tidegate.codec.registry import request_table, response_table
+from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
+from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Check, Describe, Finding
+from tidegate.sidecar.core.exchanges.events import ChannelWanted, EffectProven, WriteFound
+from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.write_searches import Search
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.topic_service import ask, find_served
 from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.piecewise_tasks import in_pieces
 
 PAUSE_S: Final = 0.01
-"""After the first request: brokers create the log of a partition within milliseconds.
-
-Every further pause is twice as long. A topic may never be there, because its creation failed or the sidecar's principal
-may not see it, and brokers log each request that they refuse.
-"""
-ITEMS_MAX: Final = 20
-"""The most ACLs or credentials of one write that are asked for: each takes a request to every broker."""
-_SCRAM: Final = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
+"""After the first request: brokers create the log of a partition within milliseconds. Then it doubles."""
+PAUSE_S_MAX: Final = 0.1
+IN_FLIGHT_MAX: Final = 20
+"""The checks of one write that a broker is sent at once; probes wait behind them."""
+CHECKS_MAX: Final = 200
+_REQUEST_BYTES_MAX: Final = 131_072
+_RESPONSE_BYTES_MAX: Final = 2_097_152
+"""Longer writes are not read; the response to CreateTopics has all configs of each topic."""
 
 
 class NotProvable(Exception):
-    """Brokers cannot be asked for the effect of this write; or it would cost too much, or look like an attack."""
+    """Brokers cannot be asked for this."""
 
 
 class Brokers(Protocol):
     """The sidecar's own connections to brokers, see `links.Links`."""
 
-    async def call(self, node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:
+    async def call(
+        self, node_id: NodeId, api_key: int, body: Mapping[str, Any], identity: Identity = OWN
+    ) -> dict[str, Any]:
         """Sends a request to a broker, and returns the decoded response."""
 
     async def known_credential(self, node_id: NodeId, mechanism: str, username: str) -> tuple[bytes, int] | None:
@@ -55,68 +61,153 @@ class Brokers(Protocol):
 
 async def wait_for_effect(driver: Driver, brokers: Brokers, exchange: Exchange) -> None:
     """Reports `EffectProven` once brokers act upon this write; ends when its response is no longer held."""
-    api_key, writes = exchange.request.api_key, driver.core.gate.barrier.writes
-    has_effect = _PROOFS.get(api_key, _topics_are_served)
+    barrier = driver.core.gate.barrier
+    if (write := barrier.writes.get(exchange)) is None:
+        return
+    checks, shows_effect = await _checks_of(exchange.request, write.payload)
+    if not shows_effect or len(checks) > IN_FLIGHT_MAX:
+        return
+    inquiry = _Inquiry(driver, brokers, exchange, checks, lambda: barrier.awaited if exchange in barrier.writes else [])
+    node_ids = barrier.awaited
+    with suppress(TimeoutError):
+        async with asyncio.timeout(barrier.settings.wait_timeout_ms / 1000):
+            findings = await asyncio.gather(*(inquiry.wait(node_id, in_effect=True) for node_id in node_ids))
+        by_broker = dict(zip(node_ids, findings, strict=True))
+        if all(by_broker.get(node_id) is Finding.SHOWN for node_id in barrier.awaited):
+            driver.handle(EffectProven(exchange))
+
+
+async def search_write(driver: Driver, brokers: Brokers, exchange: Exchange) -> None:
+    """Reports `WriteFound` for each broker that shows this write; ends with its search."""
+    barrier = driver.core.gate.barrier
+    searches = barrier.searches
+    if (search := searches.running.get(exchange)) is None:
+        return
+    checks, shows_effect = await _checks_of(exchange.request, search.payload)
+    inquiry = _Inquiry(driver, brokers, exchange, checks, lambda: searches.to_ask(exchange))
+    asking: dict[NodeId, asyncio.Task[None]] = {}
+
+    async def ask(search: Search, node_id: NodeId) -> None:
+        in_effect = barrier.settings.write_barrier is Barrier.EFFECTIVE and node_id in searches.without_position
+        finding = await inquiry.wait(node_id, in_effect=in_effect)
+        if finding is not Finding.NOT_YET:
+            is_proven = finding is Finding.SHOWN and (shows_effect or not in_effect)
+            if not is_proven:
+                await asyncio.sleep(max(0, search.blind_until_ms - driver.now_ms()) / 1000)
+            driver.handle(WriteFound(exchange, node_id, is_proven, was_late=node_id in inquiry.late))
+        del asking[node_id]
+
     try:
-        body = request_body(exchange.request)
+        while exchange in searches.running:
+            for node_id in searches.to_ask(exchange):
+                if node_id not in asking:
+                    asking[node_id] = asyncio.create_task(ask(search, node_id))
+            await asyncio.sleep(PAUSE_S)
+    finally:
+        for task in asking.values():
+            task.cancel()
+
+
+async def _checks_of(request: Request, payload: bytes) -> tuple[list[Check], bool]:
+    """Returns the checks of a write with this response, and whether a broker that passes them acts upon it."""
+    key, version = request.api_key, request.api_version
+    if len(request.payload) > _REQUEST_BYTES_MAX or len(payload) > _RESPONSE_BYTES_MAX:
+        return [None], False
+    try:
+        start = request_body_offset(request.payload)
+        written, _ = await in_pieces(read_piecewise(request.payload, start, request_table(key), version))
+        start = response_body_offset(payload, key, version)
+        response, _ = await in_pieces(read_piecewise(payload, start, response_table(key), version))
     except CodecError:
         # Only the broker knows this version.
-        return
-    pause_s = PAUSE_S
-    while exchange in writes:
+        return [None], False
+    row = WRITES[key]
+    checks = list(islice(row.checks(written, response), CHECKS_MAX + 1))
+    if len(checks) > CHECKS_MAX:
+        checks[-1] = None
+    return checks, not checks or (row.shows_effect is not None and row.shows_effect(written))
+
+
+class _Inquiry:
+    """Puts the checks of one write to brokers.
+
+    Args:
+        wanted: returns the brokers whose answers still matter.
+
+    Attributes:
+        late: the brokers that have responded without the write.
+    """
+
+    def __init__(
+        self,
+        driver: Driver,
+        brokers: Brokers,
+        exchange: Exchange,
+        checks: list[Check],
+        wanted: Callable[[], list[NodeId]],
+    ) -> None:
+        self.late: set[NodeId] = set()
+        self._driver = driver
+        self._brokers = brokers
+        self._writer = exchange.connection
+        self._checks = checks
+        self._wanted = wanted
+        self._was_refused = False
+
+    async def wait(self, node_id: NodeId, *, in_effect: bool) -> Finding:
+        """Asks a broker until it has passed all checks that it can; `NOT_YET` if that ceased to matter before."""
+        pending, result, pause_s, at_once = self._checks, Finding.SHOWN, PAUSE_S, 1
+        while pending:
+            if node_id not in self._wanted():
+                return Finding.NOT_YET
+            if result is Finding.UNKNOWN and isinstance(pending[0], BeginLogin):
+                # The user may not be there yet, and the broker would count a failed login.
+                break
+            batch = pending[:at_once]
+            findings = await asyncio.gather(*(self._check(node_id, check, in_effect) for check in batch))
+            passed = list(takewhile(lambda finding: finding <= Finding.UNKNOWN, findings))
+            pending, result, at_once = pending[len(passed) :], max([result, *passed]), IN_FLIGHT_MAX
+            if len(passed) < len(batch):
+                # The items of a write arrive together, so one is enough to ask for while the broker is behind.
+                await asyncio.sleep(pause_s)
+                pause_s, at_once = min(2 * pause_s, PAUSE_S_MAX), 1
+        return result
+
+    async def _check(self, node_id: NodeId, check: Check, in_effect: bool) -> Finding:
+        if check is None:
+            return Finding.UNKNOWN
         try:
-            if await has_effect(driver, brokers, api_key, body):
-                driver.handle(EffectProven(exchange))
-                return
-        except (LongResponse, NotProvable):
-            # Topics with hundreds of partitions, and whatever cannot be asked, wait for the next record.
-            return
-        await asyncio.sleep(pause_s)
-        pause_s *= 2
+            if isinstance(check, Describe):
+                return await self._describe(node_id if check.node_id is None else check.node_id, check, in_effect)
+            known = await self._brokers.known_credential(node_id, check.mechanism, check.username)
+        except (LongResponse, NotProvable, CodecError):
+            return Finding.UNKNOWN
+        except BrokerUnavailable as error:
+            return Finding.UNKNOWN if error.cause == "versions" else Finding.NOT_YET
+        return Finding.SHOWN if known == (check.salt, check.iterations) else Finding.NOT_YET
 
-
-async def _topics_are_served(driver: Driver, brokers: Brokers, _: int, body: Mapping[str, Any]) -> bool:
-    newest = driver.core.cluster.live_by_position[:1]
-    found, missing = await find_served(brokers.call, newest, topic_checks.names(body))
-    return bool(found) and not missing
-
-
-async def _acls_are_enforced(driver: Driver, brokers: Brokers, api_key: int, body: Mapping[str, Any]) -> bool:
-    for request in _few(acl_checks.describe_requests(api_key, body)):
-        requests = dict.fromkeys(driver.core.gate.barrier.awaited, request)
-        shown, missing = await ask(brokers.call, ApiKey.DESCRIBE_ACLS, requests)
-        if missing or not all(acl_checks.is_enforced(api_key, response) for response in shown.values()):
-            return False
-    return True
-
-
-async def _credentials_are_known(driver: Driver, brokers: Brokers, _: int, body: Mapping[str, Any]) -> bool:
-    if body["deletions"]:
-        # Brokers count and log the login of a user without a credential as a failed one.
-        raise NotProvable
-    for created in _few(body["upsertions"]):
-        if (mechanism := _SCRAM.get(created["mechanism"])) is None:
+    async def _describe(self, node_id: NodeId, check: Describe, in_effect: bool) -> Finding:
+        as_writer, cluster = check.as_writer or self._was_refused, self._driver.core.cluster
+        identity = self._writer.identity if as_writer else OWN
+        if identity is None or (identity != OWN and self._writer.closed):
             raise NotProvable
-        name = created["name"]
-        awaited = driver.core.gate.barrier.awaited
+        if identity != OWN and (node_id, identity) not in cluster.channels:
+            self._driver.handle(ChannelWanted(node_id, identity))
         try:
-            known = await asyncio.gather(*(brokers.known_credential(node_id, mechanism, name) for node_id in awaited))
-        except BrokerUnavailable:
-            # A busy broker may respond to the next attempt, long before a late one shows the next record.
-            return False
-        if any(each != (created["salt"], created["iterations"]) for each in known):
-            return False
-    return True
-
-
-def _few(items: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    if len(items) > ITEMS_MAX:
-        raise NotProvable
-    return items
-
-
-_PROOFS: Final[dict[int, Callable[[Driver, Brokers, int, Mapping[str, Any]], Awaitable[bool]]]] = {
-    ApiKey.CREATE_ACLS: _acls_are_enforced,
-    ApiKey.DELETE_ACLS: _acls_are_enforced,
-    ApiKey.ALTER_USER_SCRAM_CREDENTIALS: _credentials_are_known,
-}
+            response = await self._brokers.call(node_id, check.api_key, check.request, identity)
+            finding = check.judge(response)
+        except BrokerUnavailable as error:
+            if error.cause != "login":
+                raise
+            finding = Finding.REFUSED
+        if finding is Finding.REFUSED:
+            if identity == self._writer.identity:
+                raise NotProvable
+            self._was_refused = True
+        elif finding is Finding.NOT_YET:
+            self.late.add(node_id)
+        elif finding is Finding.SHOWN and in_effect and check.in_effect:
+            broker = cluster.view.brokers.get(node_id)
+            if broker is not None and (further := check.in_effect(broker, response)) is not None:
+                return await self._describe(node_id, further, in_effect)
+        return finding

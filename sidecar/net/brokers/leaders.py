@@ -9,7 +9,7 @@ from tidegate.sidecar.core.exchanges.actions import AskLeader
 from tidegate.sidecar.core.exchanges.events import LeaderAnswered
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.interfaces import BrokerLinks
+from tidegate.sidecar.net.brokers.topic_service import Call
 
 
 class Leaders:
@@ -19,15 +19,15 @@ class Leaders:
         self._report = report
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def ask(self, links: BrokerLinks, action: AskLeader) -> None:
+    def ask(self, call: Call, action: AskLeader) -> None:
         """Sends the request, and reports its outcome later."""
-        task = asyncio.create_task(self._ask(links, action))
+        task = asyncio.create_task(self._ask(call, action))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _ask(self, links: BrokerLinks, action: AskLeader) -> None:
+    async def _ask(self, call: Call, action: AskLeader) -> None:
         try:
-            verdict = serves(await links.call(action.node_id, ApiKey.LIST_OFFSETS, action.led.offsets_request()))
+            verdict = serves(await call(action.node_id, ApiKey.LIST_OFFSETS, action.led.offsets_request()))
         except (BrokerUnavailable, LongResponse):
             verdict = None
         self._report(LeaderAnswered(action.node_id, action.led, verdict))

@@ -5,11 +5,13 @@ from typing import Any, Final
 
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
+from tidegate.sidecar.core.exchanges.actions import AskLeader
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.net.brokers.broker_unavailable import in_time
 from tidegate.sidecar.net.brokers.channels import Channels
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.effects import NotProvable, wait_for_effect
+from tidegate.sidecar.net.brokers.effects import NotProvable, search_write, wait_for_effect
+from tidegate.sidecar.net.brokers.leaders import Leaders
 from tidegate.sidecar.net.brokers.watcher import Watcher
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
@@ -25,6 +27,7 @@ class Links(Watcher):
     def __init__(self, driver: Driver, connector: Connector) -> None:
         super().__init__(driver, driver.core.cluster, connector)
         self._driver = driver
+        self._leaders = Leaders(driver.handle)
         self._channels: dict[NodeId, Channels] = {}
 
     def watch(self, address: Address) -> None:
@@ -78,6 +81,15 @@ class Links(Watcher):
             raise NotProvable from error
         finally:
             connection.close()
+
+    def ask_leader(self, action: AskLeader) -> None:
+        """See `Leaders.ask`."""
+        self._leaders.ask(self.call, action)
+
+    def search_write(self, exchange: Exchange) -> None:
+        """Reports `WriteFound` for each broker that shows the object of a write."""
+        if (link := self._links.get(exchange.connection.node_id)) is not None:
+            link.start_task(search_write(self._driver, self, exchange))
 
     def prove_effect(self, exchange: Exchange) -> None:
         """Reports `EffectProven` once brokers act upon a held write."""

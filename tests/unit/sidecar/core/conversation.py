@@ -42,6 +42,7 @@ from tidegate.sidecar.core.exchanges.actions import (
     ProveEffect,
     Refuse,
     Released,
+    SearchWrite,
     Send,
     TokenAnswered,
     TokenRefusal,
@@ -350,6 +351,8 @@ def _describe(action: Action) -> str:
             return f"prove effect of {_name(exchange)}"
         case AskLeader(node_id, led):
             return f"ask {node_id} for {', '.join(led.partitions)}"
+        case SearchWrite(exchange):
+            return f"search {_name(exchange)}"
         case GaveUp(exchange, node_ids, cause):
             return f"{_name(exchange)} gives up {', '.join(map(str, node_ids))}: {cause}"
         case _:

@@ -9,7 +9,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock
 
 import pytest
 from kio.schema.create_topics.v7 import CreateTopicsRequest, CreateTopicsResponse
@@ -27,8 +26,6 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import SidecarLogging
 from tidegate.sidecar.net.backoff import reset
-from tidegate.sidecar.net.brokers import effects
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 
 CREATE = CreateTopicsRequest(
     topics=(
@@ -38,8 +35,6 @@ CREATE = CreateTopicsRequest(
     ),
     timeout=i32Timedelta.parse(dt.timedelta(seconds=30)),
 )
-
-CREDENTIAL = {"name": "alice", "mechanism": 1, "iterations": 4096, "salt": b"salt", "salted_password": b"secret"}
 
 
 @pytest.fixture
@@ -94,6 +89,8 @@ async def test_broker_that_is_given_up_is_logged_and_counted(
         gate.reconfigure(replace(patient, wait_timeout_ms=1))
         assert (await client.receive(CreateTopicsResponse)).topics
         gate.reconfigure(patient)
+        # By the patient timeout, the broker would not be late yet.
+        gate.barrier.late.wait_timeout_ms = 1
         for _ in range(2):
             assert (await client.ask(CREATE, CreateTopicsResponse)).topics
         assert sidecar.app.driver.counters.given_up[2, "late"] == 3
@@ -155,58 +152,6 @@ def shows_topic(cluster: FakeCluster, partitions: int) -> None:
         broker.handlers[ApiKey.METADATA] = metadata
 
 
-async def test_missing_topic_is_asked_for_less_and_less(monkeypatch: pytest.MonkeyPatch) -> None:
-    driver, exchange, pauses = Mock(), Mock(), list[float]()
-    driver.core.cluster.live_by_position = []
-    writes = driver.core.gate.barrier.writes = {exchange}
-
-    async def sleep(pause_s: float) -> None:
-        pauses.append(pause_s)
-        if len(pauses) == 4:
-            writes.clear()
-
-    monkeypatch.setattr(effects, "request_body", lambda request: {"topics": [{"name": "orders"}]})
-    monkeypatch.setattr(asyncio, "sleep", sleep)
-    await effects.wait_for_effect(driver, Mock(), exchange)
-    assert pauses == [0.01, 0.02, 0.04, 0.08]
-
-
-@pytest.mark.parametrize(
-    ("change", "known", "proven"),
-    [
-        ({"upsertions": [CREDENTIAL], "deletions": []}, (b"salt", 4096), True),
-        ({"upsertions": [CREDENTIAL], "deletions": []}, effects.NotProvable(), False),
-        ({"upsertions": [], "deletions": [{"name": "alice", "mechanism": 1}]}, None, False),
-        ({"upsertions": [CREDENTIAL] * 21, "deletions": []}, (b"salt", 4096), False),
-        ({"upsertions": [{**CREDENTIAL, "mechanism": 3}], "deletions": []}, (b"salt", 4096), False),
-    ],
-    ids=["known", "not asked without SASL", "not asked for a deletion", "not asked for many", "unknown mechanism"],
-)
-async def test_new_credential_is_effective_once_a_login_begins_with_it(
-    monkeypatch: pytest.MonkeyPatch, change: dict[str, Any], known: Any, proven: bool
-) -> None:
-    driver, exchange, brokers = Mock(), Mock(), AsyncMock()
-    driver.core.gate.barrier.writes, driver.core.gate.barrier.awaited = {exchange}, [1, 2]
-    exchange.request.api_key = ApiKey.ALTER_USER_SCRAM_CREDENTIALS
-    # The first broker has the old credential at first.
-    brokers.known_credential.side_effect = (
-        known if isinstance(known, Exception) else [(b"old", 4096), known, known, known]
-    )
-    monkeypatch.setattr(effects, "request_body", lambda request: change)
-    await effects.wait_for_effect(driver, brokers, exchange)
-    assert driver.handle.called == proven
-
-
-async def test_broker_that_does_not_respond_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    driver, exchange, brokers = Mock(), Mock(), AsyncMock()
-    driver.core.gate.barrier.writes, driver.core.gate.barrier.awaited = {exchange}, [1]
-    exchange.request.api_key = ApiKey.ALTER_USER_SCRAM_CREDENTIALS
-    brokers.known_credential.side_effect = [BrokerUnavailable("timeout", "no response in time"), (b"salt", 4096)]
-    monkeypatch.setattr(effects, "request_body", lambda request: {"upsertions": [CREDENTIAL], "deletions": []})
-    await effects.wait_for_effect(driver, brokers, exchange)
-    assert driver.handle.called
-
-
 async def test_many_partitions_are_not_read_again_and_again(cluster: FakeCluster) -> None:
     shows_topic(cluster, 15_000)
     broker = cluster.brokers[1]
@@ -249,7 +194,7 @@ async def test_acl_is_effective_once_every_authorizer_says_so(cluster: FakeClust
 
     def change(request: FakeRequest) -> dict[str, Any]:
         cluster.commit()
-        return {}
+        return {"results": [{}]} if created else {"filter_results": [{"matching_acls": []}]}
 
     cluster.brokers[1].handlers[write.request.__api_key__] = change
     async with running(with_barrier(cluster, "effective")) as sidecar, await connect(sidecar) as client:

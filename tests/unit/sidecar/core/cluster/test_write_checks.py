@@ -1,0 +1,164 @@
+"""The checks of each kind of write tell a broker that has it from one that does not."""
+
+import pytest
+
+from tests.support.backend import steady
+from tests.support.state_client import StateClient
+from tests.support.write_script import BROKER, SET, TOPIC, configs, writes
+from tidegate.backend.cluster import Backend
+from tidegate.backend.cluster_settings import embedded
+from tidegate.codec import decode_request, decode_response, encode_request, encode_response
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.registry import known_versions
+from tidegate.sidecar.core.cluster.view import Broker
+from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Describe, Finding
+from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, SessionEffect
+
+SHOWN, UNKNOWN, NOT_YET, REFUSED = Finding
+OLD, NEW = b"o" * 16, b"n" * 16
+
+
+def as_received(key, response, version=-1):
+    version = known_versions(key)[version]
+    return decode_response(key, version, encode_response(key, version, response))
+
+
+def checks_of(key, request, response, version=-1):
+    version = known_versions(key)[version]
+    request = decode_request(key, version, encode_request(key, version, request))
+    return list(WRITES[key].checks(request, as_received(key, response, version)))
+
+
+def judged(key, request, response, shown):
+    (check,) = checks_of(key, request, response)
+    return check.judge(as_received(check.api_key, shown))
+
+
+def test_every_metadata_write_has_a_row():
+    keys = {key for key, it in TRAITS.items() if it.kind is Kind.WRITE and it.session_effect is not SessionEffect.NONE}
+    assert WRITES.keys() == keys
+
+
+@pytest.mark.parametrize("oldest", [False, True], ids=["new versions", "oldest versions"])
+async def test_a_broker_passes_the_checks_once_it_has_the_write(oldest):
+    async def finding(client, checks):
+        (check,) = (check for check in checks if isinstance(check, Describe))
+        return check.judge((await client.ask(check.api_key, known_versions(check.api_key)[-1], check.request)).body)
+
+    async with (
+        Backend(steady(embedded(controllers=1, brokers=2))) as backend,
+        await StateClient.open(backend.broker(1).address) as writer,
+        await StateClient.open(backend.broker(2).address) as reader,
+    ):
+        late = backend.broker(2)
+        for key, version, request in writes("orders"):
+            late.paused = True
+            response = await writer.ask(key, version, request)
+            assert response.errors() == {0}, request
+            checks = checks_of(key, request, response.body, 0 if oldest else version)
+            assert await finding(reader, checks) is NOT_YET, request
+            late.paused = False
+            for broker in backend.brokers.values():
+                await broker.publication.wait_effective(backend.head_offset)
+            assert await finding(reader, checks) is SHOWN, request
+
+
+@pytest.mark.parametrize(
+    ("result", "topic", "finding"),
+    [
+        ({"topic_id": NEW}, {"topic_id": NEW, "partitions": [{}, {}]}, SHOWN),
+        ({"topic_id": NEW}, {"topic_id": OLD, "partitions": [{}, {}]}, NOT_YET),
+        ({}, {"topic_id": NEW, "partitions": [{}]}, NOT_YET),
+        ({}, {"partitions": [{}, {"leader_id": -1}]}, NOT_YET),
+        ({}, {"error_code": ErrorCode.TOPIC_AUTHORIZATION_FAILED}, REFUSED),
+        ({}, {"error_code": ErrorCode.UNKNOWN_SERVER_ERROR}, UNKNOWN),
+        ({"error_code": ErrorCode.REQUEST_TIMED_OUT}, {"error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}, NOT_YET),
+        ({"error_code": ErrorCode.TOPIC_ALREADY_EXISTS}, {"partitions": [{"leader_id": -1}]}, SHOWN),
+    ],
+)
+def test_a_new_topic_beside_a_refused_one(result, topic, finding):
+    request = {"topics": [{"name": "t", "num_partitions": 2}, {"name": "refused"}]}
+    response = {"topics": [{"name": "t", **result}, {"name": "refused", "error_code": ErrorCode.POLICY_VIOLATION}]}
+    assert judged(ApiKey.CREATE_TOPICS, request, response, {"topics": [{"name": "t", **topic}]}) is finding
+
+
+@pytest.mark.parametrize(("shown_id", "finding"), [(OLD, NOT_YET), (NEW, SHOWN)])
+def test_a_deleted_topic_may_be_made_again_at_once(shown_id, finding):
+    response, shown = {"responses": [{"name": "t", "topic_id": OLD}]}, {"topics": [{"name": "t", "topic_id": shown_id}]}
+    assert judged(ApiKey.DELETE_TOPICS, {}, response, shown) is finding
+
+
+@pytest.mark.parametrize(
+    ("value", "config", "finding"),
+    [
+        ("secret", {"value": None, "is_sensitive": True}, UNKNOWN),
+        ("1", {"value": "1", "config_source": 5}, NOT_YET),
+        ("9223372036854775807", {"value": "9223372036854775806"}, NOT_YET),
+        ("0.0001", {"value": "1.0E-4"}, SHOWN),
+        ("sNaN", {"value": "sNaN"}, SHOWN),
+        ("1e99999999999999999999", {"value": "1"}, NOT_YET),
+    ],
+)
+def test_the_value_of_a_config(value, config, finding):
+    request, response = (
+        configs(TOPIC, "t", (SET, "k", value)),
+        {"responses": [{"resource_type": 2, "resource_name": "t"}]},
+    )
+    shown = {"results": [{"configs": [{"name": "k", "config_source": 1, **config}]}]}
+    assert judged(ApiKey.INCREMENTAL_ALTER_CONFIGS, request, response, shown) is finding
+
+
+def test_only_with_zookeeper_the_name_of_a_deleted_topic_is_tried():
+    (check,) = checks_of(ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": "t"}]})
+    gone = {"topics": [{"name": "t", "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}]}
+    assert check.in_effect(Broker(node_id=1, versions={ApiKey.CREATE_TOPICS: (0, 7)}), gone) is None
+    tried = check.in_effect(Broker(node_id=1, versions={ApiKey.STOP_REPLICA: (0, 4)}), gone)
+    assert (tried.request["validate_only"], tried.request["topics"][0]["assignments"]) == (
+        True,
+        [{"broker_ids": [1, 1]}],
+    )
+    codes = ("TOPIC_ALREADY_EXISTS", "INVALID_REPLICA_ASSIGNMENT", "NOT_CONTROLLER", "TOPIC_AUTHORIZATION_FAILED")
+    findings = [tried.judge({"topics": [{"error_code": ErrorCode[code]}]}) for code in codes]
+    assert findings == [NOT_YET, SHOWN, SHOWN, REFUSED]
+
+
+def test_only_a_broker_itself_describes_its_configs():
+    response = {"responses": [{"resource_type": BROKER, "resource_name": "2"}]}
+    (check,) = checks_of(ApiKey.INCREMENTAL_ALTER_CONFIGS, configs(BROKER, "2", (SET, "k", "v")), response)
+    assert check.node_id == 2
+
+
+def test_a_login_begins_only_with_new_credentials_and_only_with_a_few():
+    new = [{"name": f"u{n}", "mechanism": 2, "iterations": 4096, "salt": b"s"} for n in range(5)]
+    request = {"upsertions": new, "deletions": [{"name": "gone", "mechanism": 1}]}
+    response = {"results": [{"user": name} for name in ("gone", *(each["name"] for each in new))]}
+    _, *logins = checks_of(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, request, response)
+    assert logins == [BeginLogin("SCRAM-SHA-512", name, b"s", 4096) for name in ("u2", "u3", "u4")]
+    shows_effect = WRITES[ApiKey.ALTER_USER_SCRAM_CREDENTIALS].shows_effect
+    assert shows_effect({"upsertions": new[:3], "deletions": []})
+    assert not shows_effect(request | {"deletions": []})
+    assert not shows_effect(request | {"upsertions": []})
+
+
+def tokens(*expiries_ms):
+    return {"tokens": [{"hmac": b"other"}, *({"hmac": b"h", "expiry_timestamp": ms} for ms in expiries_ms)]}
+
+
+@pytest.mark.parametrize(
+    ("key", "written", "response", "before", "after"),
+    [
+        (ApiKey.CREATE_DELEGATION_TOKEN, {}, {"hmac": b"h", "expiry_timestamp_ms": 5}, tokens(), tokens(5)),
+        (ApiKey.RENEW_DELEGATION_TOKEN, {"hmac": b"h"}, {"expiry_timestamp_ms": 9}, tokens(5), tokens(9)),
+        (ApiKey.EXPIRE_DELEGATION_TOKEN, {"hmac": b"h", "expiry_time_period_ms": -1}, {}, tokens(9), tokens()),
+        (
+            ApiKey.UPDATE_FEATURES,
+            {"feature_updates": [{"feature": "f", "max_version_level": 1}]},
+            {},
+            {},
+            {"finalized_features": [{"name": "f", "max_version_level": 1}]},
+        ),
+    ],
+)
+def test_tokens_and_features(key, written, response, before, after):
+    assert [judged(key, written, response, shown) for shown in (before, after)] == [NOT_YET, SHOWN]
