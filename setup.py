@@ -16,6 +16,9 @@ DIRECTIVES = {
     # The types are in the .pxd files.
     "annotation_typing": False,
     "auto_pickle": False,
+    # Methods are plain C functions, which the event loop calls fastest.
+    "binding": False,
+    "always_allow_keywords": False,
     # Hostile bytes must raise an exception at worst, as in Python.
     "boundscheck": True,
     "nonecheck": True,

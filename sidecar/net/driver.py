@@ -5,6 +5,7 @@ It decides nothing, and depends on the I/O only through `sidecar.net.interfaces`
 
 import asyncio
 import logging
+import time
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -58,7 +59,6 @@ from tidegate.sidecar.core.messages.software import Software
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.core.sidecar import Sidecar
-from tidegate.sidecar.net import relay
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle, host_of
 from tidegate.sidecar.net.admin.timings import Timings, note_queued
@@ -119,6 +119,8 @@ class Driver:
 
     def __init__(self, core: Sidecar, settings: DriverSettings) -> None:
         self.core = core
+        # The event loop's clock; uvloop's own `time()` has a resolution of 1 ms.
+        self.clock_s = time.monotonic
         self.limits = settings.limits
         self.scope = settings.scope
         self.connect_timeout_ms = settings.connect_timeout_ms
@@ -150,7 +152,9 @@ class Driver:
 
     # Events and time
 
-    now_ms = staticmethod(relay.now_ms)
+    def now_ms(self) -> float:
+        """Returns the time of `clock_s` in ms."""
+        return self.clock_s() * 1000
 
     def next_channel_id(self) -> int:
         """Returns the id of a new connection to a broker."""

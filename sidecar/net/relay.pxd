@@ -3,27 +3,77 @@ cimport cython
 
 from tidegate.codec.skipper cimport Program, Skipper
 
-cdef object _request_start, _response_start, _size, _pack_size
+cdef object _request_start, _response_start, _pack_size
+# The last bound is infinite, so no index is beyond it.
+cdef double[15] _BOUNDS
+cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX
+cdef bint _COMPILED
+
+cdef Py_ssize_t _int32(bytes data, Py_ssize_t at) except? -1
+cdef bytes _part(bytes data, Py_ssize_t start, Py_ssize_t end)
+
+
+@cython.final
+cdef class Histogram:
+    cdef readonly long long[15] counts
+    cdef readonly double total
+
+    @cython.locals(bucket=int)
+    cpdef observe(self, double seconds)
+
+
+@cython.final
+cdef class Count:
+    cdef readonly long long value
+
+
+cdef class Traffic:
+    cdef public long long client_bytes_in, client_bytes_out, broker_bytes_in, broker_bytes_out
+    cdef readonly object relayed_requests, forwarded_seconds
 
 
 @cython.final
 cdef class Known:
     cdef readonly object request
     cdef readonly bint response_may_pass
-    cdef object api_key
+    cdef Count count
+    cdef Histogram seconds
     cdef bytes decisive, empty_tail
     cdef bint is_silent, is_plain, can_carry_state
     cdef Program program
 
 
 @cython.final
+cdef class _Slot:
+    cdef Known known
+    cdef Py_ssize_t correlation_id
+    cdef double sent_s
+
+
+@cython.final
+cdef class InFlight:
+    cdef readonly Py_ssize_t count
+    cdef Py_ssize_t _first, _in_load
+    cdef list _slots
+    cdef object _load
+
+    @cython.locals(slot=_Slot)
+    cdef add(self, Known known, Py_ssize_t correlation_id, double sent_s)
+    cdef _Slot oldest(self)
+    cdef _Slot remove(self)
+    @cython.locals(slot=_Slot)
+    cpdef pop(self)
+    cdef update_load(self)
+
+
+@cython.final
 cdef class Side:
-    cdef public object transport
+    cdef object transport, _write
     cdef readonly bint ended
     cdef readonly Py_ssize_t kept_bytes, unsent_bytes
     cdef Py_ssize_t wanted_bytes
     cdef bint corked, _is_client
-    cdef object _counters
+    cdef Traffic _counters
     cdef list _kept, _unsent
 
     cpdef keep(self, bytes data, Py_ssize_t wanted_bytes)
@@ -41,25 +91,28 @@ cdef class Relay:
     cdef readonly bytes tail
     cdef readonly bint has_responded
     cdef public bint suspended, watched, looks_for_state, takes_tokens
-    cdef object _counters, _clock_ms, _connection, _dispatcher
-    cdef list _exchanges, _relayed
+    cdef Traffic _counters
+    cdef InFlight _relayed
+    cdef public object clock_s
+    cdef object _connection, _dispatcher
+    cdef list _exchanges
     cdef dict _known
     cdef Skipper _skipper
-    cdef Known _streamed
-    cdef Py_ssize_t _in_flight_max, _response_left, _collected_bytes
+    cdef Known _latest, _streamed
+    cdef Py_ssize_t _latest_api, _in_flight_max, _response_left, _collected_bytes
 
     @cython.locals(room=Py_ssize_t)
     cpdef from_client(self, bytes data)
     cpdef remember(self, api, Known known)
-    cpdef forward(self, Known known, correlation_id, Py_ssize_t size, arrived_ms)
+    cpdef forward(self, Known known, Py_ssize_t correlation_id, Py_ssize_t size, double arrived_s)
     @cython.locals(
-        broker=Side, known=Known, correlation_id=object, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t,
-        size=Py_ssize_t, step=Py_ssize_t, room=Py_ssize_t,
+        broker=Side, known=Known, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t,
+        size=Py_ssize_t, step=Py_ssize_t, room=Py_ssize_t, api=Py_ssize_t, correlation_id=Py_ssize_t, arrived_s=double,
     )
     cdef Py_ssize_t _requests(self, bytes data) except? -1
     cdef Py_ssize_t _room(self) except? -1
     @cython.locals(known=Known, compared=Py_ssize_t, fits=bint)
-    cdef Known _find(self, api, bytes data, Py_ssize_t position, Py_ssize_t size)
+    cdef Known _find(self, Py_ssize_t api, bytes data, Py_ssize_t position, Py_ssize_t size)
 
     @cython.locals(in_flight=Py_ssize_t)
     cpdef from_broker(self, bytes data)
@@ -68,15 +121,15 @@ cdef class Relay:
     cpdef stream(self, Known known, bytes begun)
     @cython.locals(
         client=Side, broker=Side, known=Known, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t,
-        size=Py_ssize_t, start=Py_ssize_t, end=Py_ssize_t,
+        size=Py_ssize_t, start=Py_ssize_t, end=Py_ssize_t, correlation_id=Py_ssize_t, arrived_s=double,
     )
     cdef _responses(self, bytes data)
     cdef _check_size(self, Py_ssize_t size)
-    @cython.locals(known=Known)
-    cdef Known _passing(self, correlation_id)
+    @cython.locals(slot=_Slot, known=Known)
+    cdef Known _passing(self, Py_ssize_t correlation_id)
     @cython.locals(tail_start=Py_ssize_t)
     cdef bint _is_unchanged(self, Known known, bytes data, Py_ssize_t start, Py_ssize_t end) except -1
-    @cython.locals(known=Known, sent_ms=double, seconds=object)
-    cdef _complete(self, double arrived_ms)
+    @cython.locals(slot=_Slot, known=Known)
+    cdef _complete(self, double arrived_s)
     @cython.locals(known=Known, passed=Py_ssize_t, end=Py_ssize_t, tail_start=Py_ssize_t, tail=bytes)
     cdef Py_ssize_t _stream(self, bytes data, Py_ssize_t start) except -1

@@ -1,6 +1,6 @@
 """The relay owns the bytes of one client connection in both directions: framing, streaming, and their counters.
 
-    client ── from_client ──> like an earlier plain request? ── yes: `ClientConnection.relayed` ──> broker
+    client ── from_client ──> like an earlier plain request? ── yes: noted `InFlight` ──> broker
                                   └ no ─> `Dispatcher`
     client <── yes ── next in order, and nothing in it to act upon? <── from_broker ── broker
                                   └ no ─> `Dispatcher`
@@ -9,25 +9,26 @@ It decides nothing: it repeats what the dispatcher has decided about an earlier 
 leads to is sent in one write. Large plain frames are streamed, so that one of any size takes a few kilobytes.
 
 Cython compiles this file with the declarations in ``relay.pxd`` (`tidegate.builds`). The two entries are the protocols'
-``data_received``, so produce and fetch run no interpreted code as long as this file calls none for them.
+``data_received``, so produce and fetch run no interpreted code as long as this file calls none for them. Even
+an attribute of a Python object costs more than the framing of a request, so the counters are classes of this file.
 """
 
 import asyncio
 import struct
-import time
-from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Callable
+from itertools import accumulate
 from typing import TYPE_CHECKING, Final
 
 from tidegate.codec import CodecError, Truncated
 from tidegate.codec.frames import add_piece
-from tidegate.codec.skipper import Skipper
+from tidegate.codec.skipper import COMPILED, Skipper
 from tidegate.codec.walk import WALKED, plan_of
+from tidegate.sidecar.core.cluster.view import Load
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import can_carry
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.sessions.apis import Kind
-from tidegate.sidecar.net.admin.counters import BUCKETS, Counters
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.clients.dispatcher import Dispatcher
@@ -44,18 +45,82 @@ DECISIVE_BYTES_MAX: Final = 512
 """A request is not remembered if more of its bytes would have to be compared."""
 _JOINED_BYTES_MAX: Final = 65_536
 """Shorter output is copied into one piece, which is one TLS record."""
+BUCKETS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+"""Upper bounds of the histogram buckets, in seconds."""
+
+# These are C values in the compiled build.
+_BOUNDS = (*BUCKETS, float("inf"))
+_UNAUTHENTICATED_BYTES_MAX = UNAUTHENTICATED_BYTES_MAX
+_COMPILED = COMPILED
 
 _request_start = struct.Struct(">iii").unpack_from
 """Size, API key and version as one number, correlation id: 12 bytes."""
 _response_start = struct.Struct(">ii").unpack_from
 """Size and correlation id: 8 bytes."""
-_size = struct.Struct(">i").unpack_from
 _pack_size = struct.Struct(">i").pack
 
 
-def now_ms() -> float:
-    """Returns the event loop's time in ms; uvloop's own `time()` has a resolution of 1 ms."""
-    return time.monotonic() * 1000.0
+def _int32(data: bytes, at: int) -> int:
+    """Several times as fast as `struct` when compiled, and several times as slow when not."""
+    return ((((data[at] ^ 0x80) - 0x80) * 256 + data[at + 1]) * 256 + data[at + 2]) * 256 + data[at + 3]
+
+
+def _part(data: bytes, start: int, end: int) -> bytes:
+    """Returns ``data[start:end]``, without a slice object if that is all or nothing."""
+    return data if end - start == len(data) else data[start:end] if start < end else b""
+
+
+class Histogram:
+    """A histogram over `BUCKETS`, with a last bucket that has no upper bound."""
+
+    def __init__(self) -> None:
+        self.counts = [0 for _ in _BOUNDS]
+        self.total = 0.0
+
+    def observe(self, seconds: float) -> None:
+        """Adds an observation."""
+        bucket = 0
+        while seconds > _BOUNDS[bucket]:
+            bucket += 1
+        self.counts[bucket] += 1
+        self.total += seconds
+
+    def observe_zeros(self, times: int) -> None:
+        """Adds observations of 0 s."""
+        self.counts[0] += times
+
+    def add(self, other: "Histogram") -> None:
+        """Adds the observations of another histogram."""
+        self.counts = [ours + theirs for ours, theirs in zip(self.counts, other.counts, strict=True)]
+        self.total += other.total
+
+    def cumulative(self) -> list[int]:
+        """Returns the cumulative counts, as Prometheus expects them."""
+        return list(accumulate(self.counts))
+
+
+class Count:
+    """A counter that can be looked up once and kept."""
+
+    def __init__(self) -> None:
+        self.value = 0
+
+
+class Traffic:
+    """What all relays of a sidecar count.
+
+    Attributes:
+        client_bytes_in, client_bytes_out, broker_bytes_in, broker_bytes_out: bytes on client connections, and on their
+            upstream connections.
+        relayed_requests: by (API key, decision "plain" or "silent").
+        forwarded_seconds: by API key, latency of requests whose responses were forwarded unread or on the fast path:
+            the broker's time alone.
+    """
+
+    def __init__(self) -> None:
+        self.client_bytes_in = self.client_bytes_out = self.broker_bytes_in = self.broker_bytes_out = 0
+        self.relayed_requests: defaultdict[tuple[int, str], Count] = defaultdict(Count)
+        self.forwarded_seconds: defaultdict[int, Histogram] = defaultdict(Histogram)
 
 
 class Known:
@@ -69,7 +134,8 @@ class Known:
 
     def __init__(self, request: Request, decisive: bytes = b"", is_silent: bool = False) -> None:
         self.request = request
-        self.api_key = request.api_key
+        self.count: Count | None = None
+        self.seconds: Histogram | None = None
         self.decisive = decisive
         self.is_silent = is_silent
         self.is_plain = request.kind is Kind.PLAIN
@@ -78,6 +144,55 @@ class Known:
         self.program = None if plan is None else plan.header_and_before
         self.empty_tail = b"" if plan is None else plan.empty_tail
         self.response_may_pass = request.response_is_opaque or plan is not None
+
+
+class _Slot:
+    """A place in the ring of `InFlight`."""
+
+    def __init__(self) -> None:
+        self.known: Known
+        self.correlation_id, self.sent_s = 0, 0.0
+
+
+class InFlight:
+    """The plain requests in flight that have no exchange: `ClientConnection.relayed`. A ring that grows when full."""
+
+    def __init__(self, load: Load) -> None:
+        self.count = self._first = self._in_load = 0
+        self._slots: list[_Slot] = []
+        self._load = load
+
+    def add(self, known: Known, correlation_id: int, sent_s: float) -> None:
+        """Adds the newest request."""
+        if self.count == len(self._slots):
+            self._slots.insert(self._first, _Slot())
+            self._first = (self._first + 1) % len(self._slots)
+        slot = self._slots[(self._first + self.count) % len(self._slots)]
+        slot.known, slot.correlation_id, slot.sent_s = known, correlation_id, sent_s
+        self.count += 1
+
+    def oldest(self) -> _Slot:
+        """Returns the request of the next response."""
+        return self._slots[self._first]
+
+    def remove(self) -> _Slot:
+        """Removes and returns the oldest request."""
+        slot = self._slots[self._first]
+        self._first = (self._first + 1) % len(self._slots)
+        self.count -= 1
+        return slot
+
+    def pop(self) -> tuple[Request, int, float]:
+        """Hands the oldest request over to the core."""
+        slot = self.remove()
+        self.update_load()
+        return slot.known.request, slot.correlation_id, slot.sent_s * 1000.0
+
+    def update_load(self) -> None:
+        """Counts the requests in the load of their broker; to be called before the core can look at that."""
+        if self._in_load != self.count:
+            self._load.in_flight += self.count - self._in_load
+            self._in_load = self.count
 
 
 class Side:
@@ -90,7 +205,7 @@ class Side:
         unsent_bytes: output that the transport has not been given.
     """
 
-    def __init__(self, counters: Counters, is_client: bool) -> None:
+    def __init__(self, counters: Traffic, is_client: bool) -> None:
         self.transport: asyncio.Transport | None = None
         self.ended = self.corked = False
         self.kept_bytes = self.wanted_bytes = self.unsent_bytes = 0
@@ -98,6 +213,11 @@ class Side:
         self._is_client = is_client
         self._kept: list[bytearray] = []
         self._unsent: list[bytes] = []
+
+    def open(self, transport: asyncio.Transport) -> None:
+        """Sends the buffered output, and all further, to this transport."""
+        self.transport, self._write = transport, transport.write
+        self.flush(b"")
 
     def keep(self, data: bytes, wanted_bytes: int) -> None:
         """Buffers input, to be processed again once there are ``wanted_bytes`` in all."""
@@ -146,7 +266,7 @@ class Side:
             self._counters.broker_bytes_out += length
         try:
             if parts is None:
-                transport.write(data)
+                self._write(data)
             else:
                 transport.writelines(parts)
         except RuntimeError:
@@ -173,23 +293,25 @@ class Relay:
         takes_tokens: the broker sends raw SASL tokens instead of responses.
     """
 
-    def __init__(self, counters: Counters, frame_bytes_max: int, clock_ms: Callable[[], float]) -> None:
+    def __init__(self, counters: Traffic, frame_bytes_max: int, clock_s: Callable[[], float]) -> None:
         self.client = Side(counters, True)
         self.frame_bytes_max = frame_bytes_max
         self.request_left = 0
         self.behind: list[bytes] = []
         self.suspended = self.watched = False
         self._counters = counters
-        self._clock_ms = clock_ms
+        self.clock_s = clock_s
         self._known: dict[int, Known] = {}
+        self._latest: Known | None = None
+        self._latest_api = 0
         self._skipper = Skipper()
 
-    def open(self, connection: ClientConnection, dispatcher: "Dispatcher") -> None:
+    def open(self, connection: ClientConnection, load: Load, dispatcher: "Dispatcher") -> None:
         """Begins to relay; a client that is refused instead is `Side.ended`."""
         self._connection = connection
         self._dispatcher = dispatcher
         self._exchanges = connection.exchanges
-        self._relayed = connection.relayed
+        self._relayed = connection.relayed = InFlight(load)
         self._in_flight_max = connection.in_flight_max
 
     def new_broker(self) -> Side:
@@ -202,7 +324,9 @@ class Relay:
         return self.broker
 
     def release(self) -> None:
-        """Drops the reference to the dispatcher, once the client is closed."""
+        """Drops the reference to the dispatcher and the requests in flight, once the client is closed."""
+        self._relayed.count = 0
+        self._relayed.update_load()
         self._dispatcher = None  # type: ignore[assignment]  # no more data arrives
 
     # Requests
@@ -226,23 +350,22 @@ class Relay:
     def remember(self, api: int, known: Known) -> None:
         """Replaces the known request of an API and version, given as one 32-bit number."""
         if len(known.decisive) <= DECISIVE_BYTES_MAX and (api in self._known or len(self._known) < KNOWN_MAX):
-            self._known[api] = known
+            self._known[api], self._latest = known, None
 
     def forget(self) -> None:
         """Forgets the known requests, so that the dispatcher sees all that the client sends next."""
-        self._known.clear()
+        self._known, self._latest = {}, None
 
-    def forward(self, known: Known, correlation_id: int, size: int, arrived_ms: float) -> None:
+    def forward(self, known: Known, correlation_id: int, size: int, arrived_s: float) -> None:
         """Forwards the plain request at the present position, as its bytes arrive."""
         self.request_left = 4 + size
-        if known.is_silent:
-            self._counters.requests[known.api_key, "silent"] += 1
-            return
-        self._counters.plain_requests[known.api_key] += 1
-        self._relayed.append((known, correlation_id, arrived_ms))
-        upstream = self._connection.upstream
-        if upstream is not None:
-            upstream.load.in_flight += 1
+        if known.count is None:
+            known.count = self._counters.relayed_requests[
+                known.request.api_key, "silent" if known.is_silent else "plain"
+            ]
+        known.count.value += 1
+        if not known.is_silent:
+            self._relayed.add(known, correlation_id, arrived_s)
 
     def send(self, request: bytes) -> None:
         """Sends the frame of a request to the broker, after the one that is being streamed if there is one."""
@@ -253,9 +376,8 @@ class Relay:
 
     def _requests(self, data: bytes) -> int:
         """Forwards, dispatches or keeps all of ``data``; returns for how many more requests there is room."""
-        broker, length, arrived_ms = self.broker, len(data), self._clock_ms()
-        unwritten = position = size = 0
-        correlation_id = 0
+        broker, length, arrived_s = self.broker, len(data), self.clock_s()
+        unwritten = position = size = correlation_id = 0
         broker.corked = True
         room = self._room()
         while position < length:
@@ -272,40 +394,51 @@ class Relay:
                 break
             known = None
             if length - position >= 12:
-                size, api, correlation_id = _request_start(data, position)
+                if _COMPILED:
+                    size, api = _int32(data, position), _int32(data, position + 4)
+                    correlation_id = _int32(data, position + 8)
+                else:
+                    size, api, correlation_id = _request_start(data, position)
                 known = self._find(api, data, position, size)
             if known is not None:
                 if size > length - position - 4 and (size < STREAM_BYTES_MIN or not known.is_plain):
                     self.client.keep(data[position:], 4 + size)
                     break
                 if known.is_plain:
-                    self.forward(known, correlation_id, size, arrived_ms)
+                    self.forward(known, correlation_id, size, arrived_s)
                     room -= not known.is_silent
                     continue
             if unwritten < position:
                 broker.write(data[unwritten:position])
+            self._relayed.update_load()
             if known is None:
                 position = self._dispatcher.request(data, position)
             else:
-                self._dispatcher.gated(known.request, correlation_id, data[position : position + 4 + size], arrived_ms)
+                self._dispatcher.gated(
+                    known.request, correlation_id, data[position : position + 4 + size], arrived_s * 1000.0
+                )
                 position += 4 + size
             unwritten, room = position, self._room()
             if self.client.ended:
                 break
-        broker.flush(data if position - unwritten == length else data[unwritten:position])
+        broker.flush(_part(data, unwritten, position))
+        self._relayed.update_load()
         return room
 
     def _room(self) -> int:
         if self.suspended:
             return 0
-        return self._connection.room() if self._exchanges else self._in_flight_max - len(self._relayed)
+        return self._connection.room() if self._exchanges else self._in_flight_max - self._relayed.count
 
     def _find(self, api: int, data: bytes, position: int, size: int) -> Known | None:
         """Returns the known request that the frame at ``position`` repeats, if its size is allowed."""
-        known = self._known.get(api)
+        known = self._latest
+        if known is None or api != self._latest_api:
+            known = self._known.get(api)
+            self._latest, self._latest_api = known, api
         if known is None or size > self.frame_bytes_max:
             return None
-        if size > UNAUTHENTICATED_BYTES_MAX and self._connection.awaits_login:
+        if size > _UNAUTHENTICATED_BYTES_MAX and self._connection.awaits_login:
             return None
         compared = 8 + len(known.decisive)
         fits = size >= compared if known.is_plain else size == compared
@@ -319,7 +452,7 @@ class Relay:
             return
         self._counters.broker_bytes_in += len(data)
         self.client.corked = True
-        in_flight = len(self._exchanges) + len(self._relayed) if self.watched else -1
+        in_flight = len(self._exchanges) + self._relayed.count if self.watched else -1
         try:
             self._responses(self.broker.take(data) if self.broker.kept_bytes else data)
         except CodecError as error:
@@ -328,7 +461,7 @@ class Relay:
         if not self.has_responded:
             self.has_responded = True
             self._dispatcher.first_response()
-        if self.watched and in_flight != len(self._exchanges) + len(self._relayed):
+        if self.watched and in_flight != len(self._exchanges) + self._relayed.count:
             self._dispatcher.responses_relayed()
 
     def respond(self, payload: bytes) -> None:
@@ -342,12 +475,12 @@ class Relay:
     def collect(self, begun: bytes) -> None:
         """Buffers the response whose frame has ``begun``, and dispatches it once it is complete."""
         # Without the size, which could be removed from megabytes only by a second copy.
-        self._collected_bytes = _size(begun)[0]
+        self._collected_bytes = _int32(begun, 0)
         self.broker.keep(begun[4:], self._collected_bytes)
 
     def stream(self, known: Known, begun: bytes) -> None:
         """Streams the response whose frame has ``begun``."""
-        self._streamed, self._response_left = known, _size(begun)[0]
+        self._streamed, self._response_left = known, _int32(begun, 0)
         if known.program is not None:
             self._skipper.start(known.program)
         self._stream(begun, 4)
@@ -358,7 +491,7 @@ class Relay:
         Raises:
             codec.CodecError: it does not match the requests in flight; the responses ahead of that are sent.
         """
-        client, broker, length, arrived_ms = self.client, self.broker, len(data), self._clock_ms()
+        client, broker, length, arrived_s = self.client, self.broker, len(data), self.clock_s()
         unwritten = position = 0
         try:
             if self._response_left:
@@ -366,29 +499,32 @@ class Relay:
             elif self._collected_bytes and length:
                 unwritten = position = self._collected_bytes
                 self._collected_bytes = 0
-                self._dispatcher.response(_size(data)[0], data[:position], arrived_ms)
+                self._dispatcher.response(_int32(data, 0), data[:position], arrived_s * 1000.0)
             while position < length and not broker.ended:
                 if self.takes_tokens:
                     unwritten = position = position + self._dispatcher.broker_tokens(data[position:])
                     continue
                 if length - position < 8:
                     if length - position >= 4:
-                        self._check_size(_size(data, position)[0])
+                        self._check_size(_int32(data, position))
                     broker.keep(data[position:], 0)
                     break
-                size, correlation_id = _response_start(data, position)
+                if _COMPILED:
+                    size, correlation_id = _int32(data, position), _int32(data, position + 4)
+                else:
+                    size, correlation_id = _response_start(data, position)
                 self._check_size(size)
                 start, end = position, position + 4 + size
                 known = self._passing(correlation_id)
                 if known is not None and end <= length and self._is_unchanged(known, data, start + 4, end):
-                    self._complete(arrived_ms)
+                    self._complete(arrived_s)
                     position = end
                     continue
                 if unwritten < start:
                     client.write(data[unwritten:start])
                 unwritten = position = min(end, length)
                 if end <= length:
-                    self._dispatcher.response(correlation_id, data[start + 4 : end], arrived_ms)
+                    self._dispatcher.response(correlation_id, data[start + 4 : end], arrived_s * 1000.0)
                 elif known is None:
                     self._dispatcher.response_begun(correlation_id, data[start:], size)
                 elif size < STREAM_BYTES_MIN:
@@ -396,7 +532,8 @@ class Relay:
                 else:
                     self.stream(known, data[start:])
         finally:
-            client.flush(data if position - unwritten == length else data[unwritten:position])
+            client.flush(_part(data, unwritten, position))
+            self._relayed.update_load()
 
     def _check_size(self, size: int) -> None:
         if not 4 <= size <= self.frame_bytes_max:
@@ -404,11 +541,11 @@ class Relay:
 
     def _passing(self, correlation_id: int) -> Known | None:
         """Returns the request of the next response, if only its partitions could make that need a decision."""
-        if self._exchanges or not self._relayed:
+        if self._exchanges or not self._relayed.count:
             return None
-        known: Known
-        known, expected_id, _ = self._relayed[0]
-        if correlation_id != expected_id or (self.looks_for_state and known.can_carry_state):
+        slot = self._relayed.oldest()
+        known = slot.known
+        if correlation_id != slot.correlation_id or (self.looks_for_state and known.can_carry_state):
             return None
         return known if known.response_may_pass else None
 
@@ -424,16 +561,13 @@ class Relay:
             and data.startswith(known.empty_tail, tail_start)
         )
 
-    def _complete(self, arrived_ms: float) -> None:
+    def _complete(self, arrived_s: float) -> None:
         """Removes the oldest relayed request: its response is forwarded."""
-        known, _, sent_ms = self._relayed.pop(0)
-        upstream = self._connection.upstream
-        if upstream is not None:
-            upstream.load.in_flight -= 1
-        # `Histogram.observe`, which is interpreted.
-        seconds, histogram = (arrived_ms - sent_ms) / 1000.0, self._counters.forwarded_seconds[known.api_key]
-        histogram.counts[bisect_left(BUCKETS, seconds)] += 1
-        histogram.total += seconds
+        slot = self._relayed.remove()
+        known = slot.known
+        if known.seconds is None:
+            known.seconds = self._counters.forwarded_seconds[known.request.api_key]
+        known.seconds.observe(arrived_s - slot.sent_s)
 
     def _stream(self, data: bytes, start: int) -> int:
         """Forwards the part of a large response whose payload goes on at ``start``; returns where that part ends.
@@ -448,10 +582,10 @@ class Relay:
         elif known.program is not None and (tail_start := self._skipper.feed(data, start, end)) >= 0:
             passed, self.tail = tail_start, data[tail_start:end]
         tail = self.tail or b""
-        if len(tail) > TAIL_BYTES_MAX:
+        if tail and len(tail) > TAIL_BYTES_MAX:
             raise CodecError(passed, "tail", f"more than {TAIL_BYTES_MAX} bytes after the partitions")
         if self._response_left:
-            self.client.write(data[:passed])
+            self.client.flush(_part(data, 0, passed))
             return end
         if known.program is not None and self.tail is None:
             raise Truncated(end, "partitions", "the response ends within them")
@@ -460,5 +594,5 @@ class Relay:
             self._dispatcher.response_streamed(data[:passed], tail, frozenset(self._skipper.error_codes))
         else:
             self.client.write(data[:end] if passed else tail)
-            self._complete(self._clock_ms())
+            self._complete(self.clock_s())
         return end

@@ -24,7 +24,7 @@ All rules are in one file, because each depends on the others. It knows nothing 
 
 import sys
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final, Protocol
 
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Channel
@@ -43,6 +43,22 @@ from tidegate.sidecar.core.sessions.session import Session
 
 WAITING_REQUEST_BYTES_MAX: Final = 4_194_304
 """The size of waiting gated requests above which no more are read from the client: several of the longest."""
+
+
+class Relayed(Protocol):
+    """The plain requests in flight behind all exchanges. The relay keeps them, and counts them in the load."""
+
+    count: int
+
+    def pop(self) -> tuple[Request, int, float]:
+        """Removes the oldest; returns it with its correlation id, and when it was sent."""
+
+
+class _NoRelay:
+    count = 0
+
+    def pop(self) -> tuple[Request, int, float]:
+        raise IndexError
 
 
 class ClientConnection:
@@ -65,8 +81,7 @@ class ClientConnection:
         left_with_broker: the latest exchange whose response is not read further, because it waits for an earlier one.
         exchanges: all whose responses have not been delivered, in the client's order.
         upstream_in_flight: those that the client's own broker responds to next, in this order.
-        relayed: the plain requests in flight behind all exchanges: what the relay knows of each, which includes its
-            ``request``; correlation id; time. The relay adds and removes them, and counts them in the load.
+        relayed: set by the relay.
         writes_queued: the number of writes that have not been sent.
     """
 
@@ -114,7 +129,7 @@ class ClientConnection:
         # Lists: they are short, and an empty deque takes twelve times the memory.
         self.exchanges: list[Exchange] = []
         self.upstream_in_flight: list[Exchange] = []
-        self.relayed: list[tuple[Any, int, float]] = []
+        self.relayed: Relayed = _NoRelay()
         self._queue: list[Exchange] = []
         self._reads_sent: list[Exchange] = []
         self._writes_sent = 0
@@ -130,7 +145,7 @@ class ClientConnection:
             or self.waiting_request_bytes > WAITING_REQUEST_BYTES_MAX
         ):
             return 0
-        return self.in_flight_max - len(self.exchanges) - len(self.relayed)
+        return self.in_flight_max - len(self.exchanges) - self.relayed.count
 
     def forward(self, request: Request, correlation_id: int, now_ms: float) -> Exchange:
         """Adds the exchange of a plain request that is sent upstream."""
@@ -144,25 +159,21 @@ class ClientConnection:
             self.carries_data = True
         return exchange
 
-    def track_relayed(self, count: int | None = None) -> None:
-        """Gives exchanges to the oldest relayed requests; None: to all."""
-        for known, correlation_id, sent_ms in self.relayed[:count]:
-            self.forward(known.request, correlation_id, sent_ms)
-            if self.upstream is not None:
-                # The relay has counted it too.
-                self.upstream.load.in_flight -= 1
-        del self.relayed[:count]
+    def _track_relayed(self) -> None:
+        """Gives exchanges to the relayed requests, so that another can be ordered behind them."""
+        while self.relayed.count:
+            self.forward(*self.relayed.pop())
 
     def take_local(self, request: Request, correlation_id: int, arrived: Seq, now_ms: float) -> Exchange:
         """Adds a request that the sidecar responds to itself; the caller calls `add_response` next."""
-        self.track_relayed()
+        self._track_relayed()
         exchange = Exchange(self, request, correlation_id, arrived, now_ms, SETTLED)
         self.exchanges.append(exchange)
         return exchange
 
     def enqueue(self, request: Request, correlation_id: int, arrived: Seq, now_ms: float) -> Exchange:
         """Adds a gated read or a write; `eligible` returns it when it may be sent."""
-        self.track_relayed()
+        self._track_relayed()
         exchange = Exchange(self, request, correlation_id, arrived, now_ms)
         if not (self.writes_queued or self._writes_sent):
             # Time behind a held read counts, or the deadlines of pipelined reads would add up.
@@ -188,8 +199,8 @@ class ClientConnection:
     ) -> None:
         """Adds a gated read that is sent upstream at once; requires `can_follow_upstream`."""
         assert self.upstream is not None, "the upstream connection is open"
-        if self.relayed:
-            self.track_relayed()
+        if self.relayed.count:
+            self._track_relayed()
         exchange = Exchange(self, request, correlation_id, arrived, now_ms, FORWARDED)
         exchange.eligible_ms = exchange.sent_ms = now_ms
         exchange.sent = arrived
@@ -232,7 +243,7 @@ class ClientConnection:
         else:
             self._writes_sent += 1
         if channel is self.upstream:
-            self.track_relayed()
+            self._track_relayed()
             self.upstream_in_flight.append(exchange)
         else:
             self.waiting_request_bytes += len(exchange.request.payload)
@@ -252,8 +263,8 @@ class ClientConnection:
 
     def next_upstream(self) -> Exchange | None:
         """Returns the exchange of the next response on the upstream connection; None if nothing is in flight."""
-        if not self.upstream_in_flight:
-            self.track_relayed(1)
+        if not self.upstream_in_flight and self.relayed.count:
+            self.forward(*self.relayed.pop())
         return self.upstream_in_flight[0] if self.upstream_in_flight else None
 
     def upstream_responded(self) -> Exchange | None:
@@ -336,12 +347,12 @@ class ClientConnection:
     def upstream_opened(self, upstream: Channel) -> None:
         """The upstream connection is open; requests that were forwarded before count as its load."""
         self.upstream = upstream
-        upstream.load.in_flight += len(self.upstream_in_flight) + len(self.relayed)
+        upstream.load.in_flight += len(self.upstream_in_flight)
 
     @property
     def upstream_is_replaceable(self) -> bool:
         """Whether the open upstream connection can be replaced: it has nothing in flight and no state on the broker."""
-        if self.upstream is None or self.closed or self.has_broker_state or self.relayed:
+        if self.upstream is None or self.closed or self.has_broker_state or self.relayed.count:
             return False
         # A response that has arrived may still be processed, or wait for a position.
         return not any(
@@ -361,7 +372,7 @@ class ClientConnection:
     def upstream_lost(self, cause: str) -> None:
         """The upstream connection is gone and is not replaced; the caller has requeued the `upstream_reads`."""
         if self.upstream is not None:
-            self.upstream.load.in_flight -= len(self.upstream_in_flight) + len(self.relayed)
+            self.upstream.load.in_flight -= len(self.upstream_in_flight)
         self.upstream_in_flight = [exchange for exchange in self.upstream_in_flight if exchange.kind is not Kind.READ]
         self.upstream = self.left_with_broker = None
         self.end_cause = cause
@@ -375,7 +386,7 @@ class ClientConnection:
         """Marks the connection as closed; its requests in flight no longer count as load."""
         self.closed = True
         if self.upstream is not None:
-            self.upstream.load.in_flight -= len(self.upstream_in_flight) + len(self.relayed)
+            self.upstream.load.in_flight -= len(self.upstream_in_flight)
         for read in self._reads_sent:
             if read.channel is not None and read.channel is not self.upstream:
                 read.channel.load.in_flight -= 1
@@ -413,12 +424,14 @@ class ClientConnection:
     @property
     def in_flight(self) -> int:
         """The number of requests whose responses have not been delivered."""
-        return len(self.exchanges) + len(self.relayed)
+        return len(self.exchanges) + self.relayed.count
 
     @property
     def only_reads_wait(self) -> bool:
         """Whether only gated reads that have not been sent are left."""
-        return not self.relayed and all(each.kind is Kind.READ and each.channel is None for each in self.exchanges)
+        return not self.relayed.count and all(
+            each.kind is Kind.READ and each.channel is None for each in self.exchanges
+        )
 
     @property
     def front(self) -> Exchange | None:
@@ -428,7 +441,7 @@ class ClientConnection:
     @property
     def awaits_data(self) -> bool:
         """Whether a producer or consumer has other requests in flight, whose responses it would lose if closed."""
-        return self.carries_data and bool(self.relayed or any(each.kind is Kind.PLAIN for each in self.exchanges))
+        return self.carries_data and bool(self.relayed.count or any(each.kind is Kind.PLAIN for each in self.exchanges))
 
     def _is_behind_write(self, read: Exchange) -> bool:
         """Returns whether an earlier write has no response; a read that is sent again may have later ones behind it."""

@@ -21,6 +21,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
+from tidegate.builds import running_build
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.state import Guarantee
 from tidegate.sidecar.core.routing.write_barrier import Cause
@@ -68,7 +69,8 @@ class SidecarCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Returns all metrics with their current values."""
-        yield InfoMetricFamily("tidegate_build", "The running version.", {"version": version("tidegate")})
+        build = {"version": version("tidegate"), "build": running_build()}
+        yield InfoMetricFamily("tidegate_build", "The running version, and whether it is compiled.", build)
         yield from self._brokers()
         yield from self._head()
         yield from self._connections()
@@ -168,7 +170,7 @@ class SidecarCollector(Collector):
             _summed(
                 (
                     *(((name, "unproven"), 0) for name in gated),
-                    *(((api_name(key), "plain"), n) for key, n in counters.plain_requests.items()),
+                    *(((api_name(key), how), n.value) for (key, how), n in counters.relayed_requests.items()),
                     *(
                         ((api_name(key), _closed(decision, DECISIONS)), n)
                         for (key, decision), n in counters.requests.items()

@@ -155,6 +155,7 @@ class Upstream(asyncio.Protocol):
             self._opening = None
         finally:
             self._checking.cancel()
+            del self._checking
 
     def _check_later(self, limit: asyncio.Timeout) -> None:
         delay_s = self._driver.connect_timeout_ms / 1000
@@ -214,7 +215,7 @@ class Upstream(asyncio.Protocol):
         if self._side.ended:
             transport.close()
             return
-        self._transport = self._side.transport = transport  # type: ignore[assignment]  # a stream has a Transport
+        self._transport = transport  # type: ignore[assignment]  # a stream has a Transport
         self.is_congested = False
         self._opened_s = asyncio.get_running_loop().time()
         if (connection := transport.get_extra_info("socket")) is not None:
@@ -222,7 +223,7 @@ class Upstream(asyncio.Protocol):
         driver = self._driver
         driver.counters.broker_connections[self.node_id] += 1
         driver.counters.opened["broker"] += 1
-        self._side.flush(b"")
+        self._side.open(transport)  # type: ignore[arg-type]  # the same
         if self._finishing:
             self.close()
             return

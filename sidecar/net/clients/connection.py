@@ -52,7 +52,7 @@ class Client(ClientProtocol):
 
     def __init__(self, driver: Driver, listener: ClientListener, node_id: NodeId | None) -> None:
         self.connection: ClientConnection
-        self.relay = Relay(driver.counters, driver.limits.frame_bytes, driver.now_ms)
+        self.relay = Relay(driver.counters, driver.limits.frame_bytes, driver.clock_s)
         self.data_received = self.relay.from_client  # type: ignore[method-assign]  # saves an interpreted call
         self.upstream = Upstream(driver, self, self.relay)
         self.listener = listener
@@ -96,7 +96,7 @@ class Client(ClientProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Starts to connect to the client's broker; closes the connection if there is none."""
         self._transport = transport  # type: ignore[assignment]  # of a stream, asyncio gives a Transport
-        self.relay.client.transport = self._transport
+        self.relay.client.open(self._transport)
         self.peer = resolved_address_of(transport) or "?"
         counters, host = self._driver.counters, host_of(self.peer)
         counters.client_opened(host)
@@ -116,7 +116,7 @@ class Client(ClientProtocol):
             return
         self.connection = connection
         self._dispatcher = Dispatcher(self._driver, self)
-        self.relay.open(connection, self._dispatcher)
+        self.relay.open(connection, self._driver.core.cluster.loads[connection.node_id], self._dispatcher)
         self._admitted = True
         self._driver.backoff.succeeded(self.upstream.node_id)
         self.upstream.open(connection.node_id)

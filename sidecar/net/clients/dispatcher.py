@@ -122,7 +122,7 @@ class Dispatcher:
         else:
             self._whole(api, disposition, data[start:end])
             return end
-        self._relay.forward(known, correlation_id, size, self._driver.now_ms())
+        self._relay.forward(known, correlation_id, size, self._driver.clock_s())
         return position
 
     def gated(self, request: Request, correlation_id: int, received: bytes | None, now_ms: float) -> None:

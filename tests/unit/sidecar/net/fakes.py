@@ -41,6 +41,7 @@ from tidegate.sidecar.net.brokers.upstream import Upstream
 from tidegate.sidecar.net.clients.connection import Client
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.driver import Driver, DriverSettings
+from tidegate.sidecar.net.relay import Traffic
 
 BROKERS: Final = (1, 2)
 CLUSTER: Final = "the-cluster"
@@ -50,8 +51,8 @@ ADDRESS: Final = "192.0.2.1:50000"
 """The resolved address of all connections: see `Socket`."""
 WAIT_TIMEOUT_MS: Final = 300_000
 """Longer than any test runs: timeouts of reads have tests of their own."""
-NOT_COMPARED: Final = ("client_bytes_in", "broker_bytes_in", "forwarded_seconds")
-"""The amount of data received after a close may differ; for the last one see `counted`."""
+NOT_COMPARED: Final = frozenset(dir(Traffic()))
+"""The amount of data received after a close may differ; for the others see `counted`."""
 
 
 class Listener:
@@ -122,8 +123,9 @@ class ManualClockDriver(Driver):
 
     clock_ms = STARTS_MS
 
-    def now_ms(self) -> float:
-        return self.clock_ms
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.clock_s = lambda: self.clock_ms / 1000
 
     def _set_timer(self) -> None: ...
 
@@ -348,8 +350,6 @@ class Harness:
             assert counters.client_bytes_in == self._socket.fed
             assert counters.client_bytes_out == len(self._socket.written)
             assert counters.broker_bytes_in == sum(socket.fed for _, socket, _ in self._upstreams)
-        upstream = [(each.correlation_id, each.request.api_key) for each in connection.upstream_in_flight]
-        upstream += [(correlation_id, known.request.api_key) for known, correlation_id, _ in connection.relayed]
         return {
             "to the client": bytes(self._socket.written),
             "to its broker": [bytes(socket.written) for _, socket, _ in self._upstreams],
@@ -360,7 +360,7 @@ class Harness:
             "broker paused": closing or [socket.paused for _, socket, _ in self._upstreams],
             "in flight": connection.in_flight,
             "waiting bytes": connection.waiting_bytes,
-            "upstream": upstream,
+            "upstream": len(connection.upstream_in_flight) + connection.relayed.count,
             "has room": closing or connection.room() > 0,
             "tied": connection.has_broker_state,
             "only waits": connection.only_reads_wait,
@@ -396,6 +396,8 @@ def _fields(value: Any) -> dict[str, object]:
 def counted(counters: Counters) -> dict[str, object]:
     """Returns the exported counters; it must not matter whether a response was forwarded or read."""
     told: dict[str, Any] = {name: value for name, value in vars(counters).items() if name not in NOT_COMPARED}
+    told["bytes_out"] = counters.client_bytes_out, counters.broker_bytes_out
+    told["relayed"] = {key: count.value for key, count in counters.relayed_requests.items()}
     for name in ("request_seconds", "upstream_seconds", "sidecar_seconds"):
         told[name] = {}
         for api_key in {*getattr(counters, name), *counters.forwarded_seconds}:

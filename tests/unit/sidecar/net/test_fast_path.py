@@ -124,7 +124,7 @@ class Script:
                     )
                 )
             case "wait":
-                yield "waits", random.choice((0.5, 5, 300))
+                yield "waits", random.choice((0.51, 5.1, 301))
             case "end":
                 yield random.choice(
                     (
@@ -245,7 +245,9 @@ def check_results(script: Script, harness: Harness) -> None:
     shown = harness.driver.counters
     # A read that was held is counted again when it goes.
     asked = Counter(key for key in (peek_request(each)[0] for each in said) if is_plain(key))
-    decided = Counter(shown.plain_requests)
+    decided = Counter()
+    for (api_key, _), count in shown.relayed_requests.items():
+        decided[api_key] += count.value
     for (api_key, _), number in shown.requests.items():
         decided[api_key] += number if is_plain(api_key) else 0
     assert +decided == asked

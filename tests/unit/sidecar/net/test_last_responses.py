@@ -37,7 +37,7 @@ def produce(correlation_id: int) -> bytes:
 
 def outstanding(client: ClientHandle) -> int:
     """Returns the number of requests without a response from the client's broker."""
-    return len(client.connection.upstream_in_flight) + len(client.connection.relayed)
+    return len(client.connection.upstream_in_flight) + client.connection.relayed.count
 
 
 @pytest.mark.parametrize("dies", [False, True], ids=["closes", "dies"])

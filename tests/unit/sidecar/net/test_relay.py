@@ -205,6 +205,7 @@ async def test_every_chunk_is_sent_at_once_and_none_is_copied(wire, api):
     sent = response(api)
     wire.ask(api)
     with patch.object(wire._socket, "write") as write:
+        wire.client.relay.client.open(wire._socket)
         for start in range(0, len(sent), 50):
             wire.answer(chunk := sent[start : start + 50])
             assert write.call_args.args[0] is chunk

@@ -274,7 +274,7 @@ async def test_requests_of_a_closed_client_reach_the_broker(sidecar: ServingSide
     driver.endpoint = later  # type: ignore[method-assign]  # a stand-in
     async with await RawConnection.open(sidecar.nodes[1]) as client:
         await client.send_bytes(request(ApiKey.PRODUCE, 9, {"acks": 0}) * 3)
-        await until(lambda: driver.counters.requests[ApiKey.PRODUCE, "silent"] == 3)
+        await until(lambda: driver.counters.relayed_requests[ApiKey.PRODUCE, "silent"].value == 3)
     await until(lambda: driver.counters.client_connections == 0)
     go.set()
     await until(lambda: len(mine(cluster)) == 3)

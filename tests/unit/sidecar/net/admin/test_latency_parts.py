@@ -43,7 +43,9 @@ class Scene:
         self.core = sidecar.app.driver.core
         driver = sidecar.app.driver
         self._now_ms = driver.now_ms()
-        driver.now_ms = lambda: self._now_ms  # type: ignore[method-assign]  # advanced by the test
+        driver.clock_s = lambda: self._now_ms / 1000
+        for each in driver.clients:
+            each.relay.clock_s = driver.clock_s
         driver._set_timer = lambda: None  # type: ignore[method-assign]  # `tick` takes its place
 
     def pass_by(self, steps: float) -> None:
