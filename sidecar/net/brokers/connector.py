@@ -35,7 +35,7 @@ class Priority(Enum):
     Attributes:
         PROBE: it is the first of those that wait; without it a broker is down.
         NORMAL: it waits.
-        CLIENT: it does not count: it follows from a client's login, once, as the client's own connections do.
+        CLIENT: it does not count: it follows once from a client's login, or from a password that a client has set.
     """
 
     PROBE = "probe"

@@ -24,6 +24,7 @@ from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.write_searches import Search
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.connector import Priority
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
 
@@ -50,7 +51,9 @@ class Brokers(Protocol):
     ) -> dict[str, Any]:
         """Sends a request to a broker, and returns the decoded response."""
 
-    async def known_credential(self, node_id: NodeId, mechanism: str, username: str) -> tuple[bytes, int] | None:
+    async def known_credential(
+        self, node_id: NodeId, mechanism: str, username: str, priority: Priority
+    ) -> tuple[bytes, int] | None:
         """Returns salt and iterations of a user's credential at a broker.
 
         Raises:
@@ -153,6 +156,7 @@ class _Inquiry:
         self._checks = checks
         self._wanted = wanted
         self._was_refused = False
+        self._begun: set[tuple[NodeId, BeginLogin]] = set()
 
     async def wait(self, node_id: NodeId, *, in_effect: bool) -> Finding:
         """Asks a broker until it has passed all checks that it can; `NOT_YET` if that ceased to matter before."""
@@ -179,7 +183,10 @@ class _Inquiry:
         try:
             if isinstance(check, Describe):
                 return await self._describe(node_id if check.node_id is None else check.node_id, check, in_effect)
-            known = await self._brokers.known_credential(node_id, check.mechanism, check.username)
+            # Only repeats wait for the limit on connections: else a client could set three passwords a second.
+            priority = Priority.NORMAL if (node_id, check) in self._begun else Priority.CLIENT
+            self._begun.add((node_id, check))
+            known = await self._brokers.known_credential(node_id, check.mechanism, check.username, priority)
         except (LongResponse, NotProvable, CodecError):
             return Finding.UNKNOWN
         except BrokerUnavailable as error:

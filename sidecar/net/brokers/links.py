@@ -9,7 +9,7 @@ from tidegate.sidecar.core.exchanges.actions import AskLeader
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.net.brokers.broker_unavailable import in_time
 from tidegate.sidecar.net.brokers.channels import Channels
-from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.effects import NotProvable, search_write, wait_for_effect
 from tidegate.sidecar.net.brokers.leaders import Leaders
 from tidegate.sidecar.net.brokers.watcher import Watcher
@@ -64,7 +64,9 @@ class Links(Watcher):
         connection = link.probe_connection if identity == OWN else self._channels[node_id].channel(identity)
         return await connection.call_newest(api_key, body, _ANSWER_BYTES_MAX)
 
-    async def known_credential(self, node_id: NodeId, mechanism: str, username: str) -> tuple[bytes, int] | None:
+    async def known_credential(
+        self, node_id: NodeId, mechanism: str, username: str, priority: Priority
+    ) -> tuple[bytes, int] | None:
         """See `sasl.known_credential`.
 
         Raises:
@@ -73,7 +75,7 @@ class Links(Watcher):
         """
         if self.connector.access.login is None:
             raise NotProvable
-        connection = await self.link(node_id).connect(None)
+        connection = await self.link(node_id).connect(None, priority=priority)
         try:
             async with in_time(self.cluster.pace.timeout_ms, "no response to a login in time"):
                 return await known_credential(connection, mechanism, username)

@@ -15,6 +15,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing import write_searches
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.connector import Priority
 from tidegate.sidecar.net.brokers.effects import CHECKS_MAX, NotProvable
 
 CREDENTIAL = {"name": "carol", "mechanism": 1, "iterations": 4096, "salt": b"new"}
@@ -92,7 +93,8 @@ async def test_a_new_password_is_known_by_its_salt(cluster, tmp_path, last, expe
     respond(cluster, ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, lambda asked: described)
     answers = {node_id: [(b"old", 4096), BrokerUnavailable("timeout", "busy"), last] for node_id in cluster.brokers}
 
-    async def known_credential(node_id, mechanism, username):
+    async def known_credential(node_id, mechanism, username, priority):
+        assert (priority is Priority.CLIENT) == (len(answers[node_id]) == 3), "only repeats are limited"
         assert (mechanism, username) == ("SCRAM-SHA-256", "carol")
         if isinstance(answer := answers[node_id].pop(0), Exception):
             raise answer
