@@ -22,7 +22,7 @@ from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
 from tidegate.builds import running_build
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, is_bootstrap
 from tidegate.sidecar.core.cluster.state import Guarantee
 from tidegate.sidecar.core.routing.write_barrier import Cause
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
@@ -80,7 +80,11 @@ class SidecarCollector(Collector):
     def _brokers(self) -> Iterator[Metric]:
         core, now_ms = self._core, self._now_ms()
         cluster = core.cluster
-        brokers = {str(node_id): broker for node_id, broker in sorted(cluster.view.brokers.items())}
+        brokers = {
+            str(node_id): broker
+            for node_id, broker in sorted(cluster.view.brokers.items())
+            if not is_bootstrap(node_id)
+        }
         lags = {node: reports.lag_records(cluster, broker) for node, broker in brokers.items()}
         yield _by_node(
             "broker_visible_offset",

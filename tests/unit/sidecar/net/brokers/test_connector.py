@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import socket
+import time
 from typing import Any
 
 import pytest
@@ -45,3 +46,12 @@ def test_an_abandoned_lookup_reports_nothing() -> None:
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(abandon())
     assert not reports
+
+
+async def test_the_fourth_connection_to_a_broker_waits_for_a_second():
+    async with FakeCluster() as cluster:
+        connector, server = Connector(ClusterSecurity()), HostPort(*cluster.brokers[1].address)
+        started_s = time.monotonic()
+        for connection in await asyncio.gather(*(connector.connect(server) for _ in range(4))):
+            connection.close()
+        assert time.monotonic() - started_s >= 1

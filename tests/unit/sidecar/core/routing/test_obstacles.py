@@ -1,0 +1,171 @@
+"""Reads wait for brokers that are known to be behind; where that cannot be found out, they are forwarded."""
+
+import pytest
+
+from tests.unit.sidecar.core.conversation import PACE, Conversation, address, quorum
+from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tidegate.sidecar.core.cluster import obstacles, offer
+from tidegate.sidecar.core.cluster.events import HeadFailed, LoginRefused, ProbeDelayed, ProbeOpened
+from tidegate.sidecar.core.cluster.evidence import STANDSTILL_MS
+from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
+from tidegate.sidecar.core.cluster.probing import RETRY_MS
+from tidegate.sidecar.core.cluster.state import LINGER_MS, Guarantee
+from tidegate.sidecar.core.sessions.levels import Level
+
+SENT = "send Metadata upstream"
+
+
+def has_written(talk, **client):
+    client = talk.client(1, **client)
+    talk.request(client, CREATE)
+    talk.respond(talk.last[-1])
+    return client
+
+
+def test_the_documented_transitions_are_the_real_ones():
+    title, *rows = (line.split() for line in offer.__doc__.splitlines() if line.startswith("    "))
+    findings = [Finding[name] for name in title[3:]]
+    table = {Offer[state]: dict(zip(findings, (Offer[to] for to in row), strict=True)) for state, *row in rows}
+    assert table == TRANSITIONS
+    assert (set(table), set(findings)) == (set(Offer), set(Finding))
+
+
+def test_the_full_guarantee_needs_a_position_that_follows_the_head():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=7)
+    talk.head(quorum(10))
+    assert talk.core.cluster.guarantee() == (Guarantee.DEGRADED, [obstacles.NO_EVIDENCE])
+    talk.shows(1, 8)
+    assert talk.core.cluster.guarantee() == (Guarantee.FULL, [])
+
+
+def test_a_constant_is_no_position_when_the_head_passes_it():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=12)
+    for head in range(10, 15):
+        talk.head(quorum(head))
+        talk.shows(1, 12)
+        assert talk.core.cluster.guarantee() == (Guarantee.NONE, [obstacles.NOT_AN_OFFSET])
+    talk.shows(1, 15)
+    talk.head(quorum(15))
+    talk.shows(1, 15)
+    assert talk.core.cluster.offer is Offer.HEAD
+
+
+def test_positions_that_have_moved_are_trusted_for_good():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    head = 11
+    while talk.now_ms < 3 * STANDSTILL_MS:
+        talk.shows(1, 11)
+        talk.head(quorum(head := head + 1))
+    assert talk.core.cluster.offer is Offer.HEAD
+    assert talk.request(has_written(talk), METADATA) == []
+
+
+def rejects_login(talk):
+    return talk(LoginRefused(1, "wrong password"))
+
+
+def throttles(talk):
+    return talk(ProbeDelayed(1, 1000, throttled=True))
+
+
+def breaks_describe_quorum(talk):
+    failed = HeadFailed(1, talk.head_probes.pop(1), refused=True, reason="INVALID_REQUEST", is_fault=True)
+    return talk(failed) + talk.shows(1, 11)
+
+
+def reports_zero(talk):
+    return talk.shows(1, 0)
+
+
+@pytest.mark.parametrize("level", [Level.SESSION, Level.LINEARIZABLE])
+@pytest.mark.parametrize("obstacle", [rejects_login, throttles, breaks_describe_quorum, reports_zero])
+def test_a_held_read_is_forwarded_except_at_level_linearizable(obstacle, level):
+    talk = Conversation(brokers=1, level=level)
+    at_rest(talk, 1)
+    assert talk.request(has_written(talk), METADATA) + talk.wait(3) == []
+    assert (SENT in obstacle(talk)) == (level is Level.SESSION)
+    assert talk.core.cluster.guarantee()[0] is not Guarantee.FULL
+    assert any(line.startswith("refuse") for line in talk.wait(3000)) == (level is Level.LINEARIZABLE)
+
+
+def test_a_throttled_broker_is_not_down():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    talk.wait(1000)
+    throttles(talk)
+    assert talk.wait(PACE.timeout_ms) == []
+    assert talk.wait(1000) == ["reset probe of 1"]
+    talk.wait(LINGER_MS)
+    talk.up(1, at=11)
+    assert talk.core.cluster.obstacle(1) is None
+
+
+def test_a_throttled_broker_that_is_behind_is_waited_for():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    client = has_written(talk)
+    talk.head(quorum(12))
+    throttles(talk)
+    assert talk.request(client, METADATA) + talk.shows(1, 11) == []
+    assert talk.wait(3000)[-1].startswith("refuse Metadata")
+
+
+def test_a_broker_without_position_answers_only_if_no_other_can():
+    talk = Conversation()
+    at_rest(talk, 1, 2)
+    talk.shows(1, None)
+    assert talk.request(has_written(talk, identity=None), METADATA) == [SENT]
+    assert talk.request(has_written(talk), METADATA) + talk.head(quorum(11)) == []
+    assert talk.wait(3000)[-1] == SENT
+
+
+def test_a_read_at_another_address_waits_while_the_probed_one_is_behind():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    client = has_written(talk)
+    talk.down(1)
+    talk(ProbeOpened(1, "192.0.2.7:9092"))
+    talk.probed(1, 10)
+    assert talk.request(client, METADATA) + talk.head(quorum(11)) == []
+    assert talk.shows(1, 11)[-1] == SENT
+
+
+def test_writes_without_a_login_are_owed_once_it_works():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    rejects_login(talk)
+    client = has_written(talk)
+    talk.up(1, at=10)
+    assert talk.request(client, METADATA) + talk.head(quorum(11)) == []
+    assert talk.shows(1, 11)[-1] == SENT
+
+
+def test_only_without_a_login_clients_tell_of_new_addresses():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    assert not talk.core.cluster.is_news(address(1, port=9999))
+    rejects_login(talk)
+    assert talk.core.cluster.is_news(address(1, port=9999))
+    assert not talk.core.cluster.is_news(address(1))
+
+
+def test_after_a_refusal_the_others_are_asked_without_waiting_for_each():
+    talk = Conversation(brokers=30)
+    talk.up(*range(1, 31), at=10)
+    talk.refuses_head()
+    for _ in range(29):
+        talk.wait(RETRY_MS)
+    assert len(talk.head_probes) == 29
+
+
+def test_a_slow_first_head_may_be_that_of_a_resumed_leader():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=10)
+    talk.wait(900)
+    talk.head_response(quorum(10, fetched_ms_ago=0))
+    assert talk.core.cluster.view.head is None
+    talk.head(quorum(12))
+    assert talk.core.cluster.view.head.offset == 12
