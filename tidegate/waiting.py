@@ -87,5 +87,5 @@ async def wait_async(
         if not TOPIC_NAME.fullmatch(name):
             raise ValueError(f"{name!r} cannot be the name of a topic")
     cluster = load_cluster(bootstrap, command_config, security)
-    async with surveying(cluster.bootstrap_servers, cluster.security) as surveyor:
+    async with surveying(cluster.bootstrap_servers, cluster.security, allowed_hosts=cluster.allowed_hosts) as surveyor:
         return await wait_caught_up(surveyor, topics=topics, effective=effective, timeout_s=timeout_s)

@@ -27,7 +27,10 @@ TIMEOUTS: Final = Timeouts(response_ms=10_000)
 
 @contextlib.asynccontextmanager
 async def watching(
-    bootstrap: Sequence[HostPort], security: ClusterSecurity, report: Callable[[Arrival], None]
+    bootstrap: Sequence[HostPort],
+    security: ClusterSecurity,
+    report: Callable[[Arrival], None],
+    allowed_hosts: Sequence[str] = (),
 ) -> AsyncIterator[Watch]:
     """Watches the brokers of a cluster; `report` receives the arrival of each change, in their order.
 
@@ -35,7 +38,7 @@ async def watching(
         ClusterUnreachable: No broker describes the cluster at the start.
         config.faults.ConfigError: A configured file cannot be used.
     """
-    async with surveying(bootstrap, security, TIMEOUTS) as surveyor:
+    async with surveying(bootstrap, security, TIMEOUTS, allowed_hosts) as surveyor:
         watch = Watch(surveyor, report)
         await watch.list_brokers()
         listing, probing = asyncio.create_task(watch.keep_listing()), asyncio.create_task(watch.keep_probing())

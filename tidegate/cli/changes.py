@@ -19,8 +19,8 @@ from tidegate.cli.cluster_options import BootstrapServers, Servers, command_conf
 from tidegate.cli.exit_codes import NO, UNREACHABLE, USAGE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.codec.errors import CodecError
-from tidegate.config.load import load_security
-from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.cluster_arguments import load_cluster
+from tidegate.config.sidecar import Cluster
 from tidegate.sidecar.connections import Connector
 from tidegate.sidecar.survey import ClusterUnreachable
 
@@ -70,10 +70,10 @@ def changes(
     Example:
       tidegate changes --controllers 127.0.0.1:9093 --since 0
     """
-    security = load_security(command_config)
+    cluster = load_cluster(controllers, command_config)
     try:
         with until_ctrl_c():
-            asyncio.run(_run(controllers, brokers, security, since, as_json))
+            asyncio.run(_run(controllers, brokers, cluster, since, as_json))
     except OtherCluster as error:
         _note(f"--controllers and --bootstrap name different clusters: {error}")
         ctx.exit(USAGE)
@@ -87,13 +87,15 @@ def changes(
 
 
 async def _run(
-    controllers: Servers, brokers: Servers | None, security: ClusterSecurity, since: int | None, as_json: bool
+    controllers: Servers, brokers: Servers | None, cluster: Cluster, since: int | None, as_json: bool
 ) -> None:
     def show(found: Change | Arrival) -> None:
         click.echo(json.dumps(_as_object(found)) if as_json else _as_line(found))
 
-    async with watching(brokers, security, show) if brokers else contextlib.nullcontext() as watch:
-        observer = Observer(controllers, Connector(security), _note, watch.cluster_id if watch else None)
+    security, allowed_hosts = cluster.security, cluster.allowed_hosts
+    async with watching(brokers, security, show, allowed_hosts) if brokers else contextlib.nullcontext() as watch:
+        connector = Connector(security, bootstrap=controllers, allowed_hosts=allowed_hosts)
+        observer = Observer(controllers, connector, _note, watch.cluster_id if watch else None)
         try:
             async for change in follow(observer, since, _note):
                 show(change)
@@ -101,6 +103,7 @@ async def _run(
                     watch.add(change)
         finally:
             observer.close()
+            connector.access.close()
 
 
 def _as_line(found: Change | Arrival) -> str:

@@ -17,7 +17,7 @@ from tidegate.cli.exit_codes import DONE, UNREACHABLE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.cli.pages import create_console, refreshing
 from tidegate.config.cluster_arguments import load_cluster
-from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.sidecar import Cluster
 from tidegate.config.values import HostPort
 from tidegate.sidecar.survey import BrokerPosition, ClusterUnreachable, NoHead, Survey, Surveyor, surveying
 
@@ -35,8 +35,8 @@ def lag(ctx: click.Context, servers: Servers | None, watch: bool, as_json: bool,
     """Show how far each broker's metadata is behind.
 
     Asks the cluster itself; no sidecar is needed. The lag is the number of committed metadata records
-    that a broker has not applied yet. It is unknown without the permission Describe on the cluster. The
-    exit code is 3 if no broker responds.
+    that a broker has not applied yet. It is unknown without the permission Describe on the cluster. A
+    verdict follows: what a sidecar with this login gets here. The exit code is 3 if no broker responds.
 
     \b
     Example:
@@ -44,11 +44,11 @@ def lag(ctx: click.Context, servers: Servers | None, watch: bool, as_json: bool,
     """
     cluster = load_cluster(servers, command_config)
     with until_ctrl_c() if watch else contextlib.nullcontext():
-        ctx.exit(asyncio.run(_run(cluster.bootstrap_servers, cluster.security, watch, as_json)))
+        ctx.exit(asyncio.run(_run(cluster, watch, as_json)))
 
 
-async def _run(servers: Servers, security: ClusterSecurity, watch: bool, as_json: bool) -> int:
-    async with surveying(servers, security) as surveyor:
+async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
+    async with surveying(cluster.bootstrap_servers, cluster.security, allowed_hosts=cluster.allowed_hosts) as surveyor:
         try:
             if watch:
                 await (_print_lines(surveyor) if as_json else _refresh(surveyor))
@@ -59,10 +59,13 @@ async def _run(servers: Servers, security: ClusterSecurity, watch: bool, as_json
             if as_json:
                 click.echo(json.dumps(_UNREACHABLE))
             return UNREACHABLE
-    if as_json:
-        click.echo(json.dumps(as_object(survey)))
-    else:
-        create_console().print(_page(survey))
+        if as_json:
+            click.echo(json.dumps(as_object(survey)))
+        else:
+            create_console().print(_page(survey))
+            if survey.answered:
+                verdict = (await surveyor.conclude(survey)).verdict()
+                click.echo("\n".join(["", *map(_printable, verdict)]))
     if not survey.answered:
         click.echo("tidegate lag: no broker responds at its advertised address", err=True)
         return UNREACHABLE
@@ -142,5 +145,5 @@ def _number(value: int | None) -> str:
 
 
 def _printable(text: str) -> str:
-    """Escape control characters in a host name from the cluster."""
+    """Escape control characters in a text from the cluster."""
     return text if text.isprintable() else ascii(text)[1:-1]

@@ -70,6 +70,11 @@ class Evidence:
         """Whether a position was level with the head, or has moved below it."""
         return any(e.was_level or (e.has_moved and e.is_above is False) for e in self._brokers.values())
 
+    @property
+    def awaits_head(self) -> bool:
+        """Whether an epoch has not been compared with a head yet."""
+        return any(epochs.is_above is None for epochs in self._brokers.values())
+
     def is_above_head(self, node_id: NodeId) -> bool:
         """Returns whether this broker reports more than was committed."""
         return node_id in self._brokers and bool(self._brokers[node_id].is_above)

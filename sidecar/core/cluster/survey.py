@@ -94,7 +94,7 @@ class Survey:
         verdict = _VERDICTS[self.offer]
         if self.offer is Offer.HEAD and self.weaknesses:
             verdict = "this cluster offers this login the full guarantee, but it does not hold for all reads now."
-        return [f"Verdict: {verdict}", *(f"In the way of more: {weakness}." for weakness in self.weaknesses)]
+        return [f"Verdict: {verdict}", *(f"Why not more: {weakness}." for weakness in self.weaknesses)]
 
     def lag_records(self, position: BrokerPosition) -> int | None:
         """Returns how many committed records the broker had not applied; None if that is unknown."""

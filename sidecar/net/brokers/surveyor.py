@@ -30,6 +30,7 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.evidence import TRIAL_MS
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
+from tidegate.sidecar.core.cluster.offer import Offer
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.survey import NO_POSITION, BrokerPosition, NoHead, Survey, head_since
@@ -120,14 +121,10 @@ class Surveyor:
 
     async def conclude(self, survey: Survey) -> Survey:
         """Returns a snapshot with the offer once it is known whether positions are real, which may take seconds."""
-        cluster, evidence = self._cluster, self._cluster.evidence
         if isinstance(survey.head, Head) or survey.head.refused:
             self._wants_evidence = True
             try:
-                await self._until(
-                    lambda: cluster.promises_nothing or evidence.follows_head or evidence.has_moved,
-                    TRIAL_MS + self._timeouts.response_ms,
-                )
+                await self._until(self._is_conclusive, TRIAL_MS + self._timeouts.response_ms)
             finally:
                 self._wants_evidence = False
         return self._with_offer(survey)
@@ -175,6 +172,7 @@ class Surveyor:
         self._is_closed = True
         self._listed = {}
         self._watcher.close()
+        self._watcher.connector.access.close()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -207,6 +205,12 @@ class Surveyor:
         head = head_since(self._cluster, self._head_wanted_since)
         return isinstance(head, NoHead) and not head.refused
 
+    def _is_conclusive(self) -> bool:
+        offer, evidence = self._cluster.offer, self._cluster.evidence
+        if offer is Offer.POSITIONS:
+            return evidence.has_moved
+        return offer is Offer.NOTHING or (offer is Offer.HEAD and not evidence.awaits_head)
+
     def _with_offer(self, survey: Survey) -> Survey:
         _, weaknesses = self._cluster.guarantee()
         return replace(survey, offer=self._cluster.offer, weaknesses=tuple(weaknesses))
@@ -233,7 +237,9 @@ class Surveyor:
             cluster.invalidate(node_id, probe_closed=True)
             watcher.reset_probe(node_id)
         wanted = cluster.live if self._wants_evidence else self._position_wanted_since
-        cluster.want(frozenset(wanted), head=self._wants_head)
+        cluster.want(
+            frozenset(wanted), head=self._wants_head or (self._wants_evidence and cluster.evidence.awaits_head)
+        )
         turn.next_seq()
         cluster.probe()
         for action in turn.actions:

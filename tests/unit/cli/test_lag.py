@@ -12,6 +12,7 @@ from click.testing import CliRunner, Result
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster, FakeRequest
+from tests.support.waiting import end_at_first_pause
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -38,12 +39,55 @@ def bootstrap(cluster: FakeCluster) -> str:
     return ",".join(str(broker.address) for broker in cluster.brokers.values())
 
 
+def keep_moving(cluster):
+    """Lets every probe of broker 1 find a new record."""
+    handlers = cluster.brokers[1].handlers
+    respond = handlers[ApiKey.API_VERSIONS]
+    handlers[ApiKey.API_VERSIONS] = lambda request: cluster.commit() and respond(request)
+
+
+@pytest.mark.parametrize(
+    ("refuses_quorum", "position", "expected"),
+    [
+        (False, "moves", ["gets the full guarantee"]),
+        (True, "moves", ["but not the head", "lacks Describe on the cluster; grant it"]),
+        (False, None, ["shows no positions", "only Apache Kafka in KRaft mode"]),
+        (False, 10**9, ["shows no positions", "above the head"]),
+        pytest.param(True, 7, ["shows no positions", "has ever moved"], marks=pytest.mark.slow),
+    ],
+)
+async def test_verdict(cluster, refuses_quorum, position, expected):
+    cluster.refuses_quorum = refuses_quorum
+    if position == "moves":
+        keep_moving(cluster)
+    else:
+        for broker in cluster.brokers.values():
+            broker.position = position
+    result = await lag("--bootstrap", bootstrap(cluster))
+    verdict = result.stdout.partition("\n\nVerdict: ")[2].splitlines()
+    assert result.exit_code == 0
+    assert len(verdict) == len(expected), verdict
+    assert all(words in line for words, line in zip(expected, verdict, strict=True)), verdict
+
+
+@pytest.mark.parametrize("command", ["lag", "wait"])
+async def test_no_connection_to_a_host_that_is_not_allowed(cluster, tmp_path, monkeypatch, command):
+    end_at_first_pause(monkeypatch)
+    first, second = cluster.brokers.values()
+    cluster.listed = {1: first.address, 2: Address("localhost", second.address.port)}
+    (file := tmp_path / "login.yaml").write_text("cluster: {allowed_hosts: ['*.example'], security: {}}")
+    words = [command, "--bootstrap", str(first.address), "--command-config", str(file), "--json"]
+    result = await asyncio.to_thread(CliRunner().invoke, tidegate, words)
+    assert "localhost is not an allowed host" in result.stdout
+    assert second.accepted == 0
+
+
 async def test_table(cluster: FakeCluster) -> None:
     cluster.commit(seen_by=(1,))
     first, second = (str(broker.address) for broker in cluster.brokers.values())
     result = await lag("--bootstrap", bootstrap(cluster))
     assert (result.exit_code, result.stderr) == (0, "")
-    assert [line.split() for line in result.stdout.splitlines()] == [
+    assert [line.split() for line in result.stdout.partition("\n\n")[0].splitlines()] == [
         ["head", "101", "at", "leader", "epoch", "1"],
         ["broker", "address", "visible", "lag"],
         ["1", first, "101", "0"],
@@ -52,12 +96,13 @@ async def test_table(cluster: FakeCluster) -> None:
 
 
 async def test_table_has_reasons_for_unknown_values(cluster: FakeCluster) -> None:
+    keep_moving(cluster)
     cluster.refuses_quorum = True
     await cluster.brokers[2].stop()
     result = await lag("--bootstrap", bootstrap(cluster))
-    title, _, first, second = result.stdout.splitlines()
+    title, _, first, second = result.stdout.partition("\n\n")[0].splitlines()
     assert title.startswith("head unknown: DescribeQuorum was refused with CLUSTER_AUTHORIZATION_FAILED")
-    assert first.split()[-2:] == ["100", "-"]
+    assert (int(first.split()[-2]) > 100, first.split()[-1]) == (True, "-")
     assert second.endswith("-    -  cannot connect: Connection refused")
     assert (result.exit_code, result.stderr) == (0, "")
 
