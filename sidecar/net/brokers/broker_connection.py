@@ -244,24 +244,13 @@ class BrokerConnection(asyncio.Protocol):
         payload = await self.response_to(api_key, api_version, body)
         if bytes_max is not None and len(payload) > bytes_max:
             raise LongResponse
-        return await self.decode(payload, api_key, api_version, piecewise=bytes_max is not None)
-
-    async def decode(self, payload: bytes, api_key: int, api_version: int, *, piecewise: bool = True) -> dict[str, Any]:
-        """Returns the body of a response on this connection.
-
-        Raises:
-            BrokerUnavailable: it is malformed.
-        """
         try:
             start = response_body_offset(payload, api_key, api_version)
-            if piecewise and len(payload) > PAUSE_BYTES:
-                body, _ = await in_pieces(read_piecewise(payload, start, response_table(api_key), api_version))
-            else:
-                body = decode_response(api_key, api_version, payload, start)
+            if len(payload) <= PAUSE_BYTES or bytes_max is None:
+                return decode_response(api_key, api_version, payload, start)
+            return (await in_pieces(read_piecewise(payload, start, response_table(api_key), api_version)))[0]
         except CodecError as error:
             raise self._malformed_response(error) from error
-        self._throttled(body.get("throttle_time_ms", 0))
-        return body
 
     async def call_newest(self, api_key: int, body: Mapping[str, Any], bytes_max: int | None = None) -> dict[str, Any]:
         """The same in the newest version that both sides support.
@@ -430,6 +419,8 @@ class BrokerConnection(asyncio.Protocol):
         response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
         def resolve(payload: bytes) -> None:
+            # The connection is muted even if nobody waits for this response any more.
+            self._throttled(_leading_throttle_ms(payload, api_key, api_version))
             if not response.done():
                 response.set_result(payload)
 
@@ -472,6 +463,15 @@ class BrokerConnection(asyncio.Protocol):
         if cause == "closed" and not self._negotiates:
             return BrokerUnavailable(cause, CLOSED)
         return closed_error(cause, self._responses, is_tls=self._is_tls, unauthenticated=self._unauthenticated)
+
+
+def _leading_throttle_ms(payload: bytes, api_key: int, api_version: int) -> int:
+    """Returns the throttle time of a response that begins with it, as those to the sidecar's own reads do; else 0."""
+    first = next(response_table(api_key).body.untagged(api_version), None)
+    if first is None or first.name != "throttle_time_ms":
+        return 0
+    start = response_body_offset(payload, api_key, api_version)
+    return int.from_bytes(payload[start : start + 4], "big", signed=True)
 
 
 async def connect(

@@ -152,7 +152,8 @@ class Discovery:
         live = [cluster.addresses[n] for n in cluster.live_by_position if n not in cluster.refused_logins]
         known = {HostPort(at.host, at.port): at.node_id for at in live}
         faults: dict[HostPort, BrokerUnavailable] = {}
-        groups = [list(known), self._bootstrap]
+        # A live broker that takes long is throttled; one that hangs loses its connection to a probe's timeout.
+        groups = [(list(known), self._timeout_ms / 1000), (self._bootstrap, NEXT_SERVER_S)]
         self._refusing.clear()
 
         async def ask(server: HostPort) -> Listing:
@@ -160,8 +161,8 @@ class Discovery:
                 return await self._ask_broker(server, known[server])
             return await self._ask_server(server)
 
-        for servers in reversed(groups) if self._bootstrap_comes_first else groups:
-            listing, failures = await first_success(servers, ask, delay_s=NEXT_SERVER_S)
+        for servers, delay_s in reversed(groups) if self._bootstrap_comes_first else groups:
+            listing, failures = await first_success(servers, ask, delay_s=delay_s)
             if listing is not None:
                 self._bootstrap_comes_first &= listing.server not in self._bootstrap
                 self._watcher.described(listing.cluster, listing.server, listing.connection)

@@ -275,7 +275,6 @@ class Link:
         state = UNASKED if can_carry(ApiKey.METADATA, version) else None
         async with in_time(self._connector.timeout_ms):
             payload = await connection.response_to(ApiKey.METADATA, version, NO_TOPICS, state)
-        await connection.decode(payload, ApiKey.METADATA, version)
         return state_in(payload, ApiKey.METADATA, version) is not None
 
     async def _pause(self, delay_s: float) -> None:

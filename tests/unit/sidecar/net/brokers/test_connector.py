@@ -11,6 +11,7 @@ import uvloop
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.systems import needs_other_host
+from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers.connector import Connector
@@ -55,3 +56,20 @@ async def test_the_fourth_connection_to_a_broker_waits_for_a_second():
         for connection in await asyncio.gather(*(connector.connect(server) for _ in range(4))):
             connection.close()
         assert time.monotonic() - started_s >= 1
+
+
+async def test_a_throttle_counts_when_its_request_was_cancelled():
+    def throttles(request):
+        call.cancel()
+        return cluster.description() | {"throttle_time_ms": 700}
+
+    async with FakeCluster() as cluster:
+        cluster.brokers[1].handlers[ApiKey.DESCRIBE_CLUSTER] = throttles
+        connection = await Connector(ClusterSecurity()).connect(HostPort(*cluster.brokers[1].address))
+        delays = []
+        connection.report_delays(lambda *delay: delays.append(delay))
+        call = asyncio.create_task(connection.call_newest(ApiKey.DESCRIBE_CLUSTER, {}))
+        await asyncio.wait([call])
+        await connection.api_versions()
+        connection.close()
+        assert delays == [(700, True)]

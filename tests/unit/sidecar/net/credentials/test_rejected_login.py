@@ -1,16 +1,17 @@
-"""A rejected login is not repeated as often as a connection that failed."""
+"""A rejected login is not repeated as often as a connection that failed, and keeps out only who needs it."""
 
 import math
 from pathlib import Path
 
 import pytest
 from kio.schema.api_versions.v3 import ApiVersionsResponse
+from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
-from tests.support.raw_client import API_VERSIONS, RawConnection
+from tests.support.raw_client import API_VERSIONS, PlainLogin, RawConnection
 from tests.support.waiting import until
-from tests.unit.sidecar.running import running, settings
+from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.sidecar.net import backoff
 from tidegate.sidecar.net.brokers import discovery
 
@@ -34,4 +35,42 @@ async def test_a_rejected_login_delays_the_next_one(tmp_path: Path, monkeypatch:
             assert found.rounds == 1
             password.write_text("new")
             found.refresh()
-            await sidecar.ready()
+            await until(lambda: found.fault is None)
+
+
+def with_wrong_password(cluster, tmp_path, identity):
+    (password := tmp_path / "password").write_text("wrong")
+    login = {"mechanism": "PLAIN", "username": "tidegate", "password_file": str(password)}
+    security = {"protocol": "SASL_PLAINTEXT", "sasl": login}
+    config = settings(cluster={"bootstrap_servers": str(cluster.brokers[1].address), "security": security})
+    return config.model_copy(update={"listeners": (config.listeners[0].model_copy(update={"identity": identity}),)})
+
+
+@pytest.mark.slow
+async def test_brokers_are_learned_from_clients_and_still_watched(tmp_path, monkeypatch):
+    monkeypatch.setattr(backoff.Backoff, "failed", lambda *_: 3600.0)
+    bob = PlainLogin.of("bob")
+    async with (
+        FakeCluster(2, sasl=FakeSasl(passwords={"bob": bob.password})) as cluster,
+        running(with_wrong_password(cluster, tmp_path, "client")) as sidecar,
+    ):
+        await sidecar.ready()
+        assert "login as 'tidegate' failed" in sidecar.app.rejected_login()
+        async with await RawConnection.open(sidecar.bootstrap, login=bob) as client:
+            brokers = (await client.ask(ALL_TOPICS, MetadataResponse)).brokers
+        async with await RawConnection.open((brokers[1].host, brokers[1].port), login=bob) as client:
+            assert (await client.ask(ALL_TOPICS, MetadataResponse)).brokers == brokers
+        known = sidecar.app.driver.core.cluster
+        await until(lambda: 2 in known.live)
+        await cluster.brokers[2].stop()
+        await until(lambda: 2 not in known.live)
+        assert sidecar.app.readiness().ready
+
+
+async def test_a_sidecar_that_only_lends_its_login_is_not_ready_without_it(tmp_path, caplog):
+    async with (
+        FakeCluster(1, sasl=FakeSasl()) as cluster,
+        running(with_wrong_password(cluster, tmp_path, "sidecar")) as sidecar,
+    ):
+        await until(lambda: "not ready: the sidecar cannot log in" in caplog.text)
+        assert not sidecar.app.readiness().ready
