@@ -157,13 +157,13 @@ class LeaderWaits:
         brokers = self._cluster.view.brokers
         if wait.offset == UNKNOWN_OFFSET:
             source = brokers.get(wait.source)
-            if source is None or not (source.up and source.positions):
+            if source is None or not (_responds(source) and source.positions):
                 wait.offset = self._cluster.highest_position
             elif source.probe_sent > wait.received:
                 wait.offset = source.visible
         for node_id, leader in list(wait.leaders.items()):
             broker = brokers.get(node_id)
-            if broker is None or not broker.up or node_id in self._late or self._is_ready(broker, leader, wait):
+            if broker is None or not _responds(broker) or node_id in self._late or self._is_ready(broker, leader, wait):
                 del wait.leaders[node_id]
             elif self._may_ask(broker, leader, wait) and leader.ask_ms <= self._turn.now_ms:
                 leader.ask_ms = _NOT_DUE
@@ -255,6 +255,11 @@ class LeaderWaits:
         asks = (leader.ask_ms for wait in waits for leader in wait.leaders.values() if leader.ask_ms > now_ms)
         deadlines = (held.deadline_ms for held in self.responses.values())
         return min((*asks, *deadlines, *(wait.deadline_ms for wait in waits)))
+
+
+def _responds(broker: Broker) -> bool:
+    """Returns whether the sidecar's own requests get a response soon."""
+    return broker.up and not broker.throttled
 
 
 def _has_logs(broker: Broker) -> bool:

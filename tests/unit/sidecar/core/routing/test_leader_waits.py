@@ -11,6 +11,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import ResponseHeader, encode_response_header
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
+from tidegate.sidecar.core.cluster.events import ProbeDelayed
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics, serves
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import LeaderAnswered, ResponseReceived
@@ -106,6 +107,12 @@ def test_a_dead_leader_is_not_waited_for():
     reader = Reader()
     reader.reads(topic(leaders=(2, -1)))
     assert "deliver" in reader.talk.down(2)
+
+
+def test_a_leader_that_throttles_the_sidecar_is_not_waited_for():
+    reader = Reader()
+    reader.reads(topic())
+    assert reader.talk(ProbeDelayed(2, 5000, throttled=True)) == released()
 
 
 def test_produce_waits_for_the_stall_limit_at_most():
