@@ -112,9 +112,10 @@ TRAITS: Final[dict[int, Traits]] = {
     ApiKey.ALTER_SHARE_GROUP_OFFSETS: _REVEALS,
     ApiKey.DELETE_SHARE_GROUP_OFFSETS: _REVEALS,
     ApiKey.DESCRIBE_TRANSACTIONS: _REVEALS,
-    # Reveal an assignment that the leader of a classic group has made from the Metadata of any broker
+    # Reveals an assignment that the leader of a classic group has made from the Metadata of any broker
     ApiKey.SYNC_GROUP: _REVEALS_HEAD,
-    ApiKey.DESCRIBE_GROUPS: _REVEALS_HEAD,
+    # Repeats it, but to monitors, which ask in bulk: each response would cost the controller a DescribeQuorum
+    ApiKey.DESCRIBE_GROUPS: PLAIN,
     # The controller responds, which may be ahead of every broker
     ApiKey.LIST_PARTITION_REASSIGNMENTS: _REVEALS_HEAD,
     ApiKey.DESCRIBE_QUORUM: _REVEALS_HEAD,
