@@ -36,6 +36,7 @@ from tidegate.backend.raft.storage import ReplicaStorage
 from tidegate.backend.storage.errors import StorageError
 from tidegate.backend.storage.files import FileStorage
 from tidegate.backend.storage.memory import MemoryStorage
+from tidegate.codec.tagless_clients import TaglessClients
 
 log = logging.getLogger("tidegate.app")
 
@@ -58,6 +59,7 @@ class Backend:
 
     def __init__(self, settings: ClusterSettings) -> None:
         self.settings = settings
+        self._tagless_clients = TaglessClients()
         self.network = Network(
             settings.cluster_id,
             settings.controllers,
@@ -246,6 +248,7 @@ class Backend:
             advertised_host=node.advertised_host,
             state_wait_ms=self.settings.state_wait_ms,
             linearizable=self.settings.linearizable,
+            tagless_clients=self._tagless_clients,
             security=self.settings.security,
         )
         if node_id in self._controllers:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, assert_never
 
 from tidegate.codec.headers import stamp_request
+from tidegate.codec.tagless_clients import TaglessClients
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
@@ -55,7 +56,6 @@ from tidegate.sidecar.core.exchanges.events import (
     TokenRequested,
 )
 from tidegate.sidecar.core.messages.requests import payload_to_send
-from tidegate.sidecar.core.messages.software import Software
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.core.sidecar import Sidecar
@@ -114,7 +114,7 @@ class Driver:
         audit: the audit log; None if it is off.
         listeners, links, discovery, responses: execute the actions; set by `sidecar.app`.
         own_addresses: the IP addresses and ports that the listeners are bound to.
-        expose_state: whether clients receive the ConsistencyState of responses.
+        expose_state: whether clients receive the ConsistencyState of responses, unless they are `tagless_clients`.
     """
 
     def __init__(self, core: Sidecar, settings: DriverSettings) -> None:
@@ -125,6 +125,7 @@ class Driver:
         self.scope = settings.scope
         self.connect_timeout_ms = settings.connect_timeout_ms
         self.expose_state = settings.expose_state
+        self.tagless_clients = TaglessClients()
         self.counters = Counters()
         self.timings = Timings(self.counters)
         self.piecewise_tasks = PiecewiseTasks()
@@ -238,10 +239,6 @@ class Driver:
     def client_of(self, connection: ClientConnection) -> ClientHandle | None:
         """Returns the client of a connection; None once it is closed."""
         return self._clients.get(connection)
-
-    def exposes_state_to(self, software: Software) -> bool:
-        """Returns whether a client gets the ConsistencyState; sarama fails on any tag in a response header."""
-        return self.expose_state and software is not Software.SARAMA
 
     def held_by_listener(self) -> dict[str, int]:
         """Returns the number of held requests by the name of the listener."""

@@ -43,6 +43,7 @@ class UpstreamOwner(Protocol):
 
     peer: str
     software: Software
+    gets_state: bool
     connection: ClientConnection
 
     @property

@@ -12,7 +12,7 @@ import logging
 import random
 import ssl
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, final
 
 from tidegate.backend.metadata.image.image import Image
@@ -37,6 +37,7 @@ from tidegate.backend.net.listener.node_info import NodeInfo
 from tidegate.backend.net.listener.security import NO_SECURITY, PROTOCOLS, Security
 from tidegate.backend.net.listener.supported_apis import FEATURES
 from tidegate.backend.raft.interfaces import Observer
+from tidegate.codec.tagless_clients import TaglessClients
 
 log = logging.getLogger("tidegate.broker")
 
@@ -60,6 +61,7 @@ class BrokerSettings:
         state_wait_ms: How long a request may wait for its token.
         security: The settings of its listener.
         linearizable: Whether reads without a token reflect everything committed before they arrived.
+        tagless_clients: Shared by the brokers of a process, since a client may name its software to only one of them.
     """
 
     node_info: NodeInfo
@@ -69,6 +71,7 @@ class BrokerSettings:
     state_wait_ms: int
     security: Security = NO_SECURITY
     linearizable: bool = False
+    tagless_clients: TaglessClients = field(default_factory=TaglessClients)
 
 
 @final
@@ -188,7 +191,10 @@ class Broker:
         )
         limits = LoginLimits()
         await run.listener.serve(
-            lambda connection: BrokerRequestHandler(apis, security, run.publication, limits, connection), self._tls
+            lambda connection: BrokerRequestHandler(
+                apis, security, run.publication, limits, connection, self._settings.tagless_clients
+            ),
+            self._tls,
         )
         run.spawn(self._send_heartbeats(run, quorum_access.controller), f"broker {self.node_id}: heartbeat", on_failure)
         self._serving = True

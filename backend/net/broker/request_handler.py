@@ -9,7 +9,6 @@ import asyncio
 import secrets
 import time
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any, Final, final
 
 from tidegate.backend.metadata.access.client import Client
@@ -26,20 +25,19 @@ from tidegate.backend.net.listener.login_limits import LoginLimits
 from tidegate.backend.net.listener.sasl_authenticator import IllegalSaslState, SaslAuthenticator
 from tidegate.backend.net.listener.sasl_server import AuthenticatedPrincipal, CredentialStore
 from tidegate.backend.net.listener.security import Security
-from tidegate.codec import CodecError, encode_response
+from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import ResponseHeader, encode_response_header, peek_request, read_request_header
 from tidegate.codec.registry import request_table
+from tidegate.codec.tagless_clients import TaglessClients
 
 SASL_FRAME_BYTES_MAX: Final = 512 * 1024
 """Kafka's `sasl.server.max.receive.size`: the maximum frame size before authentication."""
 FAILED_AUTHENTICATION_DELAY_S: Final = 0.1
 """Kafka's `connection.failed.authentication.delay.ms`."""
 _SASL_APIS: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
-_READS_NO_TAGS: Final = frozenset({"sarama"})
-"""Client software that takes a response header to have a fixed length, and fails on a tagged field in it."""
 
 
 @final
@@ -53,6 +51,7 @@ class BrokerRequestHandler:
         publication: Publication,
         login_limits: LoginLimits,
         connection: ConnectionInfo,
+        tagless_clients: TaglessClients | None = None,
     ) -> None:
         self._apis = apis
         self._host = connection.host
@@ -70,7 +69,8 @@ class BrokerRequestHandler:
             )
             self._authenticator = SaslAuthenticator(store, security.session_lifetime_ms)
         self._client = connection.client
-        self._reads_tags = True
+        self._tagless_clients = tagless_clients or TaglessClients()
+        self._reads_tags: bool | None = None
 
     @property
     def frame_bytes_max(self) -> int:
@@ -99,10 +99,8 @@ class BrokerRequestHandler:
             # Without SASL, or after authentication: Kafka's brokers return this error in all versions of both APIs.
             self._apis.check_version(api_key, api_version)
             return _encode(api_key, api_version, correlation_id, _UNEXPECTED_SASL)
-        if api_key == ApiKey.API_VERSIONS:
-            # What is wrong with the request is said below.
-            with suppress(CodecError):
-                self._reads_tags &= _decode(payload).get("client_software_name") not in _READS_NO_TAGS
+        if self._reads_tags is None or api_key == ApiKey.API_VERSIONS:
+            self._reads_tags = self._tagless_clients.reads_tags(payload)
         return await self._apis.handle(payload, self._client, reads_tags=self._reads_tags)
 
     def _reject(self, payload: bytes, error: IllegalSaslState) -> CloseAfterResponse | CloseWithoutResponse:

@@ -1,7 +1,6 @@
 """The client software, by its name in ApiVersions requests (KIP-511).
 
-A client can send any name, so it only decides how a read ends that timed out (`sidecar.core.messages.timeouts`), and
-whether a ConsistencyState is kept from it.
+A client can send any name, so it only decides how a read ends that timed out (`sidecar.core.messages.timeouts`).
 """
 
 from enum import Enum
@@ -20,12 +19,8 @@ class Software(Enum):
     UNNAMED = ""
     """No name: kafkajs, and clients from before Kafka 2.4."""
     FRANZ_GO = "kgo"
-    SARAMA = "sarama"
     OTHER = "other"
     """Any other name."""
-
-
-_BY_NAME: Final = {software.value: software for software in (Software.FRANZ_GO, Software.SARAMA)}
 
 
 def software_of(payload: bytes) -> Software:
@@ -37,4 +32,4 @@ def software_of(payload: bytes) -> Software:
         body = decode_request(ApiKey.API_VERSIONS, api_version, payload, request_body_offset(payload))
     except CodecError:
         return Software.OTHER
-    return _BY_NAME.get(body["client_software_name"], Software.OTHER)
+    return Software.FRANZ_GO if body["client_software_name"] == Software.FRANZ_GO.value else Software.OTHER

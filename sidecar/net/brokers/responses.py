@@ -161,7 +161,7 @@ class Responses:
             if exchange.stamp is not None and (rejection := rejection_in(payload, api_key, api_version)):
                 driver.handle(ResponseReceived(exchange, b"", state=state, rejection=rejection))
                 return
-            if state is not None and not driver.exposes_state_to(client.software):
+            if state is not None and not client.gets_state:
                 payload = strip_response(payload, api_key, api_version)
             reading = yield from self._read(exchange, payload, api_version, ports)
         except (CodecError, PortsExhausted) as error:

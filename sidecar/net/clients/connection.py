@@ -48,6 +48,7 @@ class Client(ClientProtocol):
         connection: its state in the core, once it has a broker.
         upstream: the connection to its own broker.
         software: the client library, if it names itself.
+        gets_state: the ConsistencyState stays in its responses.
     """
 
     def __init__(self, driver: Driver, listener: ClientListener, node_id: NodeId | None) -> None:
@@ -71,6 +72,7 @@ class Client(ClientProtocol):
         self._watching: asyncio.TimerHandle | None = None
         self.peer = "?"
         self.software = Software.UNNAMED
+        self.gets_state = False
 
     def closing(self) -> bool:
         """Whether the connection is closed or closing."""

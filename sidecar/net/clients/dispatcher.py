@@ -109,6 +109,10 @@ class Dispatcher:
             return len(data)
         if end > len(data) and size < STREAM_BYTES_MIN:
             return self._wait(data, position, end - position)
+        if self._driver.expose_state and (not self.has_request or api_key == ApiKey.API_VERSIONS):
+            self._client.gets_state = self._driver.tagless_clients.reads_tags(
+                data[start : min(end, start + PAUSE_BYTES)]
+            )
         self.has_request = True
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
@@ -381,5 +385,5 @@ class Dispatcher:
     def _look_for_state(self, request: Request, payload: bytes) -> ConsistencyState | None:
         """Returns the state in a response header. Later responses are looked at only if it has to be removed."""
         state = state_in(payload, request.api_key, request.api_version)
-        self._relay.looks_for_state = state is not None and not self._driver.exposes_state_to(self._client.software)
+        self._relay.looks_for_state = state is not None and not self._client.gets_state
         return state

@@ -1,6 +1,7 @@
 // One script for two Go clients: `clients franz-go|sarama BOOTSTRAP TOPIC`; with `steady-` before the client, work without
 // an end (steady.go); with `late-`, a topic that no broker knows of yet (late.go); with `fresh-`, new clients for
 // new topics and users (fresh.go), which take no TOPIC. `clients judge` is no client (judge.go).
+// With `admin-`, also before kafka-go, metadata alone (admin.go); `dial-kafka-go` is in segmentio.go.
 //
 // Prints `NAME = VALUE` for everything that the client has seen, `settle` where the next read shall show the last write,
 // and `spread` where every broker shall know of it: it waits for a line then.
@@ -76,6 +77,9 @@ func main() {
 	case "fresh-franz-go":
 		freshFranz(strings.Split(os.Args[2], ","))
 		return
+	case "dial-kafka-go":
+		dialLeaders(os.Args[2])
+		return
 	case "fresh-sarama":
 		freshShop(strings.Split(os.Args[2], ","))
 		return
@@ -86,6 +90,12 @@ func main() {
 		franz(strings.Split(bootstrap, ","), topic)
 	case "sarama":
 		shop(strings.Split(bootstrap, ","), topic)
+	case "admin-franz-go":
+		adminFranz(strings.Split(bootstrap, ","), topic)
+	case "admin-sarama":
+		adminSarama(strings.Split(bootstrap, ","), topic)
+	case "admin-kafka-go":
+		adminKafkaGo(strings.Split(bootstrap, ","), topic)
 	case "late-franz-go":
 		lateFranz(strings.Split(bootstrap, ","), topic)
 	case "late-sarama":
