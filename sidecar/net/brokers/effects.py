@@ -196,7 +196,8 @@ class _Inquiry:
     async def _describe(self, node_id: NodeId, check: Describe, in_effect: bool) -> Finding:
         as_writer, cluster = check.as_writer or self._was_refused, self._driver.core.cluster
         identity = self._writer.identity if as_writer else OWN
-        if identity is None or (identity != OWN and self._writer.closed):
+        broker = cluster.view.brokers.get(node_id)
+        if broker is None or identity is None or (identity != OWN and self._writer.closed):
             raise NotProvable
         if identity != OWN and (node_id, identity) not in cluster.channels:
             self._driver.handle(ChannelWanted(node_id, identity))
@@ -214,7 +215,6 @@ class _Inquiry:
         elif finding is Finding.NOT_YET:
             self.late.add(node_id)
         elif finding is Finding.SHOWN and in_effect and check.in_effect:
-            broker = cluster.view.brokers.get(node_id)
-            if broker is not None and (further := check.in_effect(broker, response)) is not None:
-                return await self._describe(node_id, further, in_effect)
+            further = check.in_effect(broker, response)
+            return finding if further is None else await self._describe(node_id, further, in_effect)
         return finding
