@@ -1,0 +1,73 @@
+"""Kafka with ZooKeeper, and the oldest supported versions of KRaft; each test starts a small cluster of its own."""
+
+import asyncio
+from functools import partial
+from itertools import count
+
+import pytest
+
+import tidegate
+from tests.integration.test_without_head import LAG_MS, compare
+from tests.support import raw_topics
+from tests.support.change_then_use import CASES, add_user_then_log_in, raise_limit_then_produce
+from tests.support.kafka import KafkaCluster
+from tests.support.kafka.slot import SLOT
+from tests.support.kafka.zookeeper import ZooKeeperCluster
+from tests.support.raw_client import PlainLogin
+from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar_admin import SidecarAdmin
+from tests.support.workload import KINDS
+from tests.support.workload.spread import login_settings, run_spread
+
+pytestmark = [pytest.mark.kafka, pytest.mark.nightly, pytest.mark.timeout(900)]
+
+ALICE = PlainLogin.of("alice")
+
+
+@pytest.fixture(autouse=True)
+def no_other_cluster():
+    SLOT.close()
+
+
+def test_change_then_use_and_wait_with_zookeeper(tmp_path):
+    numbers = count()
+    # Brokers describe configs from ZooKeeper, so they cannot be asked whether they have applied one.
+    cases = [case for case in CASES if case is not raise_limit_then_produce]
+
+    def create_and_wait():
+        name, late = f"wait-{next(numbers)}", kafka.brokers[kafka.lagging_broker]
+        raw_topics.create(kafka.brokers[1], name, [kafka.lagging_broker])
+        was_stale = raw_topics.partition(late, name) is None
+        assert tidegate.wait(kafka.bootstrap, topics=[name]).offset == -1
+        assert raw_topics.partition(late, name) is not None
+        return was_stale
+
+    with (
+        ZooKeeperCluster() as kafka,
+        SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(ALICE, tmp_path), patient=False) as sidecar,
+    ):
+        compare(kafka, sidecar, cases, "zookeeper", settle=create_and_wait, lag=partial(kafka.lag, LAG_MS / 3))
+        assert sum(create_and_wait() for _ in range(5)) > 0
+
+
+@pytest.mark.parametrize(("version", "has_credentials"), [("3.3.2", False), ("3.7.2", True)])
+def test_older_kraft_has_the_full_guarantee(version, has_credentials, tmp_path):
+    login = login_settings(ALICE, tmp_path)
+    lacking = () if has_credentials else ("scram", "token")
+    kinds = [kind for kind in KINDS if not any(word in kind.name for word in lacking)]
+    cases = [case for case in CASES if has_credentials or case is not add_user_then_log_in]
+    with KafkaCluster(version=version, controllers=1, brokers=2) as kafka:
+        with SidecarProcess(kafka.sasl_bootstrap, settings=login, patient=False) as sidecar:
+            settle = partial(kafka.wait_caught_up, effective=True)
+            compare(kafka, sidecar, cases, "kraft", settle=settle, lag=partial(kafka.lag, LAG_MS))
+            assert SidecarAdmin(sidecar.admin).get("/readyz")[1]["guarantee"] == "full"
+        with SidecarProcess(kafka.sasl_bootstrap, settings=login) as without_barrier:
+            direct, through = (
+                asyncio.run(run_spread(nodes, rounds=5, copies=5, kinds=kinds, login=ALICE))
+                for nodes in (kafka.sasl_brokers, without_barrier.nodes)
+            )
+    assert not through.write_errors, through.table()
+    for kind in kinds:
+        total = through.total(kind.name)
+        assert (total.reads, total.stale, total.errors.total()) == (10, 0, 0), through.table()
+    assert any(direct.total(kind.name).stale for kind in kinds), direct.table()
