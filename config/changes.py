@@ -74,6 +74,9 @@ def changes(old: SidecarConfig, new: SidecarConfig) -> Changes:
     if config is None:
         raise RestartRequired("; ".join(f"{dotted(path)}: {reason}" for path, reason in violations))
     restart = [path for path in differing if path not in live]
+    if ("cluster", "security", "protocol") in restart and config.cluster.security != old.cluster.security:
+        # Otherwise a file that was emptied would leave TLS without its authority and certificate.
+        raise RestartRequired("cluster.security.protocol: has changed, and the other keys of its section belong to it")
     return Changes(config=config, live=tuple(map(dotted, live)), restart=tuple(map(dotted, restart)))
 
 

@@ -67,6 +67,9 @@ def cluster_keys(properties: Mapping[str, Property]) -> dict[str, Any]:
     elif meant := next(filter(_is_meant_as_security, properties.values()), None):
         reason = "security.protocol is not set, so nothing would be secured; set it, to PLAINTEXT if that is meant"
         settings.faults.append(replace(meant, key="").fault(reason))
+    elif module := next((each for each in properties.values() if "LoginModule" in each.key + each.value), None):
+        reason = "has a login module; put it into sasl.jaas.config, with security.protocol and sasl.mechanism"
+        settings.faults.append(replace(module, key="").fault(reason))
     return {**keys, "security": settings.security()}
 
 

@@ -92,7 +92,10 @@ def provided(setting: Property, properties: Mapping[str, Property]) -> Property:
             raise ConfigError([setting.fault(f"the config provider has no value for {printable(variable[0])}")])
         return value
 
-    return replace(setting, value=_VARIABLE.sub(replacement, setting.value).strip(_BLANKS))
+    value = _VARIABLE.sub(replacement, setting.value)
+    # Blanks that a secret still has were within quotes, in sasl.jaas.config or in Python.
+    is_literal_secret = value == setting.value and setting.key.lower().endswith(("password", "secret"))
+    return setting if is_literal_secret else replace(setting, value=value.strip(_BLANKS))
 
 
 def _look_up(provider: Property, path: str, key: str) -> str | None:

@@ -167,8 +167,9 @@ def _load(config: SidecarConfig, source: Path | None) -> SidecarConfig:
 
     if source is not None:
         return load_sidecar(source)
-    servers = config.cluster.bootstrap_servers
-    return config.model_copy(update={"cluster": load_cluster(servers, config.cluster.command_config)})
+    found = load_cluster(config.cluster.bootstrap_servers, config.cluster.command_config)
+    cluster = config.cluster.model_copy(update={key: getattr(found, key) for key in found.model_fields_set})
+    return config.model_copy(update={"cluster": cluster})
 
 
 def _file_state(file: Path) -> _FileState | None:

@@ -5,15 +5,18 @@ That Kafka's own clients read them alike is in tests/integration/test_secured_cl
 
 import contextlib
 import random
+from collections import Counter
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from tidegate.config.changes import changes
+from tidegate.config.changes import RestartRequired, changes
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.load import from_arguments, load_security, load_sidecar, parse_sidecar
+from tidegate.sidecar.reloading import Reloader
 
 SSL = "security.protocol=SSL\n"
 SASL = "security.protocol=SASL_SSL\nsasl.mechanism="
@@ -28,6 +31,7 @@ SECRET = Inline("", "hunter2")
 def in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PASSWORD", "hunter2")
+    monkeypatch.setenv("BLANKS", " PLAIN\n")
     Path("secrets").write_text("kafka=hunter2\n")
 
 
@@ -57,6 +61,8 @@ def test_however_it_is_saved(encoding, line_end):
             f"{SSL}ssl.cipher.suites=TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, TLS_RSA_WITH_AES_128_CBC_SHA",
             {"cipher_suites": ("ECDHE-RSA-CHACHA20-POLY1305", "AES128-SHA")},
         ),
+        (PLAIN.replace("hunter2", " hunter2 "), {"password_file": Inline("", " hunter2 ")}),
+        (f"{SASL}${{env:BLANKS}}\nsasl.username=a\nsasl.password=b\n{ENV}", {"mechanism": "PLAIN"}),
         (ENV + PLAIN.replace("hunter2", "${env:PASSWORD}"), {"password_file": SECRET}),
         (ENV.replace("EnvVar", "File") + PLAIN.replace("hunter2", "${env:secrets:kafka}"), {"password_file": SECRET}),
         (PLAIN.replace("hunter2", "${env:PASSWORD}"), {"password_file": Inline("", "${env:PASSWORD}")}),
@@ -97,6 +103,7 @@ def test_meaning(text, expected):
         ("acks=1\nsecurty.protocol=SSL", "f:2: security.protocol is not set"),
         ("export KAFKA_SECURITY_PROTOCOL=SSL", "f:1: security.protocol is not set"),
         ("spring.kafka.security.protocol=SSL", "f:1: security.protocol is not set"),
+        ('KafkaClient {\n a.PlainLoginModule required\n password="hunter2";\n};', "f:2: has a login module"),
         ("sasl.password=hunter2", "f:1: security.protocol is not set"),
         ("bootstrap.servers=h:hunter2", "f:1: bootstrap.servers: must have a port"),
         ("security.protocol=SASL_SSL", "f:1: security.protocol: GSSAPI, the default, is not supported"),
@@ -145,6 +152,27 @@ def test_a_secret_survives_a_reload_and_shows_nowhere():
     shown = f"{outcome!r} {outcome.config.model_dump()} {outcome.config.model_dump(mode='json')}"
     assert "f:3: sasl.jaas.config password" in shown
     assert "hunter2" not in shown
+
+
+def test_an_emptied_file_does_not_take_the_authority_away():
+    old = from_arguments(bootstrap="h", command_config=saved(f"{SSL}ssl.ca.location=ca.pem"))
+    with pytest.raises(RestartRequired, match="protocol"):
+        changes(old, from_arguments(bootstrap="h", command_config=saved("")))
+
+
+def test_a_reload_of_only_the_properties_keeps_the_other_keys():
+    saved(PLAIN)
+    config = parse_sidecar("cluster: {command_config: f, bootstrap_servers: h, allowed_hosts: [b]}", "y")
+    applied = []
+    app = SimpleNamespace(config=config, reconfigure=lambda new, _: applied.append(new.cluster))
+    saved(PLAIN.replace("app", "other"))
+    Reloader(app, None, Counter()).reload("a test")
+    assert [(each.security.sasl.username, each.allowed_hosts) for each in applied] == [("other", ("b",))]
+
+
+def test_blanks_in_a_dict_count_only_in_secrets():
+    login = {"security.protocol": "SASL_SSL\n", "sasl.mechanism": " PLAIN", "sasl.username": "a", "sasl.password": "b "}
+    assert load_cluster("h", security=login).security.sasl.password_file == Inline("", "b ")
 
 
 def test_servers_of_the_file_are_the_default():
