@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls
+from tidegate.sidecar.net.credentials.access import CHECK_CERTIFICATE, ClientTls, explain_tls
 
 _REASONS: Final[Mapping[str, str]] = MappingProxyType(
     {
@@ -31,12 +31,12 @@ _CLOSED_EARLY: Final = (
 )
 _CLOSED_ANONYMOUS: Final = (
     "the connection was closed at the first request after ApiVersions: the listener probably requires SASL; "
-    "set credentials in cluster.security, or use a PLAINTEXT listener"
+    "set credentials in cluster.security or --command-config, or use a PLAINTEXT listener"
 )
 CLOSED: Final = "the connection was closed before the response"
 _CLOSED_EARLY_TLS: Final = (
     "the connection was closed after the TLS handshake: the broker probably requires a client certificate; "
-    "check cluster.security.ssl.cert_file"
+    + CHECK_CERTIFICATE
 )
 _CLOSED_IN_TLS: Final = (
     "the connection was closed during the TLS handshake: the port probably does not use TLS; "

@@ -24,6 +24,7 @@ log = logging.getLogger("tidegate.access")
 
 SHUTDOWN_TIMEOUT_S: Final = 2.0
 """The timeout of the TLS shutdown."""
+CHECK_CERTIFICATE: Final = "check ssl.keystore.location, or in YAML cluster.security.ssl.cert_file"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -168,11 +169,13 @@ def explain_tls(error: ssl.SSLError, host: str) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         what = error.verify_message or "not valid"
         if "mismatch" in what:
-            return f"the certificate is not for {host}: {what}; connect to a name in it, or set verify_hostname: false"
-        return f"the certificate is not trusted: {what}; add its authority to cluster.security.ssl.ca_file"
+            keys = "an empty ssl.endpoint.identification.algorithm, or in YAML verify_hostname: false"
+            return f"the certificate is not for {host}: {what}; connect to a name in it, or set {keys}"
+        keys = "ssl.truststore.location or ssl.ca.location, or in YAML to cluster.security.ssl.ca_file"
+        return f"the certificate is not trusted: {what}; add its authority to {keys}"
     reason = (error.reason or "").upper()
     if "CERTIFICATE" in reason or "UNKNOWN_CA" in reason:
-        return f"the broker rejected the client certificate ({reason}); check cluster.security.ssl.cert_file"
+        return f"the broker rejected the client certificate ({reason}); {CHECK_CERTIFICATE}"
     if reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):
         return "this port has no TLS; set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port"
     return f"TLS failed: {reason or type(error).__name__}"
