@@ -98,3 +98,11 @@ def test_a_wrong_password_is_reported_without_waiting(identity, tmp_path, monkey
         code, out, errors = ended(started(*options, "--", "echo", "ran"))
     assert (code, out) == (3, "")
     assert "password" in errors.splitlines()[-1]
+
+
+def test_properties_from_a_pipe_are_read_once(cluster):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        options = ("--command-config", "/dev/stdin", "--listen", f"127.0.0.1:{taken.getsockname()[1]}")
+        code, _, errors = ended(started(*options, "--", "true"), f"bootstrap.servers={cluster.bootstrap}")
+    assert code == 2
+    assert "Address already in use" in errors

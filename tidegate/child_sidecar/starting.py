@@ -2,10 +2,10 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final, NamedTuple, TypeAlias
 
-from tidegate.config.sidecar import SidecarConfig
+from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 from tidegate.free_ports import LOOPBACK, free_ports
 from tidegate.sidecar.app import App, StartError
@@ -40,20 +40,25 @@ async def start(
         StartError: a port cannot be bound.
         ConnectionError: it is not ready in time, or the brokers reject its login.
     """
+    free = _addresses(first_port)
+    config = configure(free)  # Only once: its file may be a pipe.
     for _ in range(TRIES):
-        first = first_port or free_ports(PORTS)[0]
-        nodes = PortRange(first + 2, first + PORTS - 1)
-        config = configure(Addresses(HostPort(LOOPBACK, first), HostPort(LOOPBACK, first + 1), nodes))
         app = App(config, lambda _line: None)
         running = asyncio.create_task(app.run())
         try:
             await _until_ready(app, running, timeout_s, needs_login=first_port is None)
         except StartError as error:
             # Another process took a port between the check and its use.
-            fault = error
+            fault, taken, free = error, free, _addresses(first_port)
+            config = with_addresses(config, free, taken)
         else:
             return app, running
     raise fault
+
+
+def _addresses(first_port: int | None) -> Addresses:
+    first = first_port or free_ports(PORTS)[0]
+    return Addresses(HostPort(LOOPBACK, first), HostPort(LOOPBACK, first + 1), PortRange(first + 2, first + PORTS - 1))
 
 
 async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float, *, needs_login: bool) -> None:
@@ -71,9 +76,13 @@ async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float, 
             raise ConnectionError("; ".join(found.reasons))
 
 
-def with_addresses(config: SidecarConfig, free: Addresses) -> SidecarConfig:
-    """Returns the configuration with free addresses where it leaves those of admin and first listener to defaults."""
+def with_addresses(config: SidecarConfig, free: Addresses, taken: Container[object] = ()) -> SidecarConfig:
+    """Returns the configuration with free addresses for admin and first listener, instead of default or taken ones."""
+
+    def moved(section: Section, **addresses: object) -> Section:
+        kept = {key for key in section.model_fields_set if getattr(section, key) not in taken}
+        return section.model_copy(update={key: addresses[key] for key in addresses.keys() - kept})
+
     first, *others = config.listeners
-    unset = {key: getattr(free, key) for key in ("bind", "node_ports") if key not in first.model_fields_set}
-    admin = config.admin.model_copy(update={} if "bind" in config.admin.model_fields_set else {"bind": free.admin})
-    return config.model_copy(update={"listeners": (first.model_copy(update=unset), *others), "admin": admin})
+    listeners = (moved(first, bind=free.bind, node_ports=free.node_ports), *others)
+    return config.model_copy(update={"listeners": listeners, "admin": moved(config.admin, bind=free.admin)})
