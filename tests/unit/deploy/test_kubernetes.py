@@ -109,7 +109,10 @@ def test_secrets_and_environment_reach_only_the_sidecar():
         pytest.importorskip("kubernetes_validate").validate(manifest, VERSIONS[-1], strict=True)
 
 
-@pytest.mark.parametrize(("servers", "ports"), [('"a:9093, SSL://b:9093,c,"', [9093, 9092, 9096]), ("null", [9096])])
+@pytest.mark.parametrize(
+    ("servers", "ports"),
+    [('"a:9093, SSL://b:9093,c,"', [9093, 9092, 9096]), ("null", [9096]), ('"${KAFKA},${HOST}:9094"', [9094, 9096])],
+)
 def test_network_policy_can_be_narrowed(servers, ports):
     policy = 'networkPolicy={"kafkaNamespace":"kafka","kafkaCidrs":["192.0.2.0/24"],"kafkaPorts":[9096]}'
     found = manifests(

@@ -56,16 +56,18 @@ configMap: {name: {{ .Release.Name }}-tidegate}
 {{ .Values.config.admin.bind | splitList ":" | last }}
 {{- end }}
 
-{{- /* `bootstrap_servers` is a list or a text with commas, and an address may lack its port. */ -}}
+{{- /* `bootstrap_servers` is a list or a text with commas, and an address may lack its port, or have it in a variable. */ -}}
 {{- define "tidegate.kafkaPorts" -}}
 {{- $ports := list }}
 {{- range .Values.config.cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
+{{- if not (hasSuffix "}" .) }}
 {{- $ports = append $ports (regexFind ":[0-9]+$" . | trimPrefix ":" | default "9092") }}
+{{- end }}
 {{- end }}
 {{- range concat $ports (toStrings .Values.networkPolicy.kafkaPorts) | uniq }}
 - port: {{ . }}
 {{- else }}
-{{- fail "set networkPolicy.kafkaPorts to the ports of the brokers, since config.cluster.bootstrap_servers is empty" }}
+{{- fail "set networkPolicy.kafkaPorts to the ports of the brokers, since config.cluster.bootstrap_servers does not show them" }}
 {{- end }}
 {{- end }}
 
