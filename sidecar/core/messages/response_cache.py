@@ -27,6 +27,8 @@ class ResponseCache:
 
         If the request may create topics, only a response counts in which no topic was missing.
         """
+        if len(payload) > RESPONSE_BYTES_MAX:
+            return None
         key = ports, request.api_key, request.api_version, request.topics_end > 0, payload[_ID_BYTES:]
         rewritten = self._rewritten.get(key)
         return None if rewritten is None else payload[:_ID_BYTES] + rewritten

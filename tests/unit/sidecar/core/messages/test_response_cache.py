@@ -1,5 +1,7 @@
 """The response cache gives back what a response was rewritten to, with the correlation id of the new one."""
 
+import tracemalloc
+
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.messages.addresses import NodePorts
@@ -50,3 +52,13 @@ def test_the_cache_is_bounded() -> None:
     cache.clear()
     cache.keep(PORTS, metadata(), bytes(RESPONSE_BYTES_MAX + 1), b"idid", complete=False)
     assert len(cache) == 0
+
+
+def test_a_response_that_is_too_long_for_the_cache_is_not_copied() -> None:
+    payload = bytes(5_000_000)
+    tracemalloc.start()
+    try:
+        assert ResponseCache().find(PORTS, metadata(), payload) is None
+        assert tracemalloc.get_traced_memory()[1] < len(payload) // 10
+    finally:
+        tracemalloc.stop()
