@@ -19,6 +19,7 @@ from tidegate.codec.registry import (
     response_table,
 )
 from tidegate.codec.schema import Message
+from tidegate.sidecar.core.messages.timeouts import ERROR_CODE
 from tidegate.sidecar.core.sessions.apis import TRAITS
 
 pytestmark = pytest.mark.kafka
@@ -135,8 +136,9 @@ def test_header_versions_match_kafka(version: str, numbers: Callable[[str, str],
 
 
 def test_error_codes_match_kafka(numbers: Callable[[str, str], list[list[str]]]) -> None:
-    kafkas = {(name, int(code), retriable == "true") for name, code, retriable in numbers("4.4.0", "error")}
-    assert {(error.name, error.value, error.retriable) for error in ErrorCode} == kafkas
+    kafkas = {(name, int(code)): retriable == "true" for name, code, retriable in numbers("4.4.0", "error")}
+    assert {(error.name, error.value) for error in ErrorCode} == set(kafkas)
+    assert kafkas[ERROR_CODE.name, ERROR_CODE.value], "Java clients retry a read that timed out"
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -3,7 +3,6 @@
 import pytest
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.registry import (
     known_versions,
     request_header_version,
@@ -54,9 +53,3 @@ def test_tables_match_api_key_and_direction() -> None:
 def test_header_versions(api_key: int, api_version: int, request_header: int, response_header: int) -> None:
     assert request_header_version(api_key, api_version) == request_header
     assert response_header_version(api_key, api_version) == response_header
-
-
-def test_retriable_errors() -> None:
-    assert ErrorCode.NOT_LEADER_OR_FOLLOWER.retriable
-    assert not ErrorCode.TOPIC_ALREADY_EXISTS.retriable
-    assert not ErrorCode.NONE.retriable

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+from aiokafka.errors import for_code
 
 from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
@@ -78,7 +79,7 @@ def test_the_sentence_stands_wherever_there_is_room_for_it(api_key: int) -> None
 
 
 def test_the_code_is_one_that_clients_may_retry() -> None:
-    assert ERROR_CODE.retriable
+    assert for_code(ERROR_CODE).retriable
 
 
 @pytest.mark.parametrize("api_version", versions(ApiKey.DESCRIBE_CLUSTER))
