@@ -39,18 +39,10 @@ def frame(payload: bytes) -> bytes:
     Raises:
         CodecError: It has more than 2**31 - 1 bytes.
     """
-    return size_of(payload) + payload
-
-
-def frame_buffer(payload: bytes) -> bytearray:
-    """The payload with its size in front, in a buffer that can be changed before it is sent; copies once.
-
-    Raises:
-        CodecError: It has more than 2**31 - 1 bytes.
-    """
-    buffer = bytearray(size_of(payload))
-    buffer += payload
-    return buffer
+    try:
+        return _SIZE.pack(len(payload)) + payload
+    except struct.error:
+        raise CodecError(0, "frame.size", f"a payload of {len(payload)} bytes does not fit in a frame") from None
 
 
 def add_piece(pieces: list[bytearray], data: bytes) -> None:
@@ -79,18 +71,6 @@ def explain_prefix(first_bytes: bytes) -> PrefixCause | None:
     if len(first_bytes) >= 4 and any(_agree(first_bytes, word) for word in _HTTP_WORDS):
         return "http"
     return None
-
-
-def size_of(payload: bytes) -> bytes:
-    """The size field that precedes the payload in its frame.
-
-    Raises:
-        CodecError: It has more than 2**31 - 1 bytes.
-    """
-    try:
-        return _SIZE.pack(len(payload))
-    except struct.error:
-        raise CodecError(0, "frame.size", f"a payload of {len(payload)} bytes does not fit in a frame") from None
 
 
 def _agree(first_bytes: bytes, word: bytes) -> bool:

@@ -27,8 +27,6 @@ from tidegate.codec.tags import TagSection, read_tag_section, skip_tag_section, 
 
 _REQUEST_START: Final = struct.Struct(">hhi")
 _CORRELATION_ID: Final = struct.Struct(">i")
-_pack_correlation_id = _CORRELATION_ID.pack
-_put_correlation_id = _CORRELATION_ID.pack_into
 _unpack_request_start = _REQUEST_START.unpack_from
 _INT16: Final = struct.Struct(">h")
 _CLIENT_ID_AT: Final = 8
@@ -83,25 +81,15 @@ def peek_correlation_id(payload: bytes) -> int:
         raise Truncated(0, "response_header", f"4 bytes wanted, {len(payload)} there") from None
 
 
-def put_request_correlation_id(buffer: bytearray, start: int, correlation_id: int) -> None:
-    """Overwrite the correlation id of the request that starts at `start`, in place.
-
-    Raises:
-        CodecError: The number is not an int32, or the buffer ends before the correlation id does. The buffer must not
-            be used then.
-    """
-    try:
-        _put_correlation_id(buffer, start + 4, correlation_id)
-    except struct.error as error:
-        raise CodecError(start + 4, "request_header.correlation_id", str(error)) from None
+def with_request_correlation_id(payload: bytes, correlation_id: int) -> bytes:
+    """The request with another correlation id, an int32."""
+    packed = _pack(_CORRELATION_ID, "request_header.correlation_id", correlation_id)
+    return b"".join((payload[:4], packed, memoryview(payload)[8:]))
 
 
 def with_response_correlation_id(payload: bytes, correlation_id: int) -> bytes:
     """The response with another correlation id, an int32."""
-    try:
-        return b"".join((_pack_correlation_id(correlation_id), memoryview(payload)[4:]))
-    except struct.error as error:
-        raise CodecError(0, "response_header.correlation_id", str(error)) from None
+    return _pack(_CORRELATION_ID, "response_header.correlation_id", correlation_id) + memoryview(payload)[4:]
 
 
 def client_id_of(payload: bytes) -> str | None:

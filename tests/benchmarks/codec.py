@@ -26,7 +26,7 @@ from tidegate.codec import decode_response, encode_response, skipping
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.constructs import parse
-from tidegate.codec.frames import SIZE_BYTES, frame, frame_buffer
+from tidegate.codec.frames import frame
 from tidegate.codec.headers import (
     RequestHeader,
     ResponseHeader,
@@ -34,10 +34,10 @@ from tidegate.codec.headers import (
     encode_request_header,
     encode_response_header,
     peek_request,
-    put_request_correlation_id,
     request_body_offset,
     response_body_offset,
     stamp_request,
+    with_request_correlation_id,
 )
 from tidegate.codec.registry import response_table
 from tidegate.codec.skipper import COMPILED
@@ -105,25 +105,14 @@ def to_loopback(brokers: list[dict[str, Any]]) -> list[dict[str, Any]]:
 def header_calls() -> Calls:
     """Returns the functions for request headers."""
     request = metadata_request()
-    framed = frame_buffer(request)
     bare = struct.Struct(">hhi").unpack_from
     state = ConsistencyState(cluster_id="MkU3OEVBNTcwNTJENDM2Qg", consistency_token=123456)
-
-    def peek_and_put() -> None:
-        peek_request(request)
-        put_request_correlation_id(framed, SIZE_BYTES, 9)
-
-    def relay() -> bytearray:
-        buffer = frame_buffer(request)
-        put_request_correlation_id(buffer, SIZE_BYTES, 9)
-        return buffer
 
     return {
         "bare struct unpack": lambda: bare(request),
         "peek_request": lambda: peek_request(request),
-        "peek_request and correlation id in place": peek_and_put,
         "frame": lambda: frame(request),
-        "frame with another correlation id": relay,
+        "frame with another correlation id": lambda: frame(with_request_correlation_id(request, 9)),
         "client_id_of": lambda: client_id_of(request),
         "request_body_offset": lambda: request_body_offset(request),
         "stamp_request": lambda: stamp_request(request, state),

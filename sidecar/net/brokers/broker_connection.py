@@ -24,13 +24,13 @@ from tidegate.codec import CodecError, decode_response, encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.frames import SIZE_BYTES, FrameReader, explain_prefix, frame, frame_buffer
+from tidegate.codec.frames import FrameReader, explain_prefix, frame
 from tidegate.codec.headers import (
     RequestHeader,
     encode_request_header,
     peek_correlation_id,
-    put_request_correlation_id,
     response_body_offset,
+    with_request_correlation_id,
 )
 from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.codec.piecewise import read_piecewise
@@ -115,7 +115,7 @@ class BrokerConnection(asyncio.Protocol):
         self._timeout_ms = 0
         self._reauthentication_timer: asyncio.TimerHandle | None = None
         self._reauthentication: asyncio.Task[None] | None = None
-        self._queued_requests: list[tuple[bytes | bytearray, int, OnResponse]] | None = None
+        self._queued_requests: list[tuple[bytes, int, OnResponse]] | None = None
 
     # asyncio.Protocol
 
@@ -225,9 +225,7 @@ class BrokerConnection(asyncio.Protocol):
     def relay(self, payload: bytes, on_response: OnResponse) -> None:
         """Sends a client's request with a new correlation id, which the response carries too."""
         correlation_id = self._next_id()
-        framed = frame_buffer(payload)
-        put_request_correlation_id(framed, SIZE_BYTES, correlation_id)
-        self._send(framed, correlation_id, on_response)
+        self._send(frame(with_request_correlation_id(payload, correlation_id)), correlation_id, on_response)
 
     async def call(
         self, api_key: int, api_version: int, body: Mapping[str, Any], bytes_max: int | None = None
@@ -434,9 +432,7 @@ class BrokerConnection(asyncio.Protocol):
     def _next_id(self) -> int:
         return next(self._ids) & _CORRELATION_ID_MASK
 
-    def _send(
-        self, framed: bytes | bytearray, correlation_id: int, on_response: OnResponse, *, waits: bool = True
-    ) -> None:
+    def _send(self, framed: bytes, correlation_id: int, on_response: OnResponse, *, waits: bool = True) -> None:
         if self._transport is None or self._cause is not None or self._transport.is_closing():
             return
         if waits and self._queued_requests is not None:

@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from tidegate.codec.errors import CodecError
-from tidegate.codec.frames import FrameReader, add_piece, explain_prefix, frame, frame_buffer
+from tidegate.codec.frames import FrameReader, add_piece, explain_prefix, frame
 
 PAYLOADS = [b"first", b"", b"x" * 300, b"last"]
 STREAM = b"".join(map(frame, PAYLOADS))
@@ -18,13 +18,6 @@ def read_all(reader: FrameReader, chunks: list[bytes]) -> list[bytes]:
 def test_frame_starts_with_the_size() -> None:
     assert frame(b"abc").hex() == "00000003616263"
     assert frame(b"").hex() == "00000000"
-
-
-def test_frame_buffer_is_mutable() -> None:
-    buffer = frame_buffer(b"abc")
-    assert buffer == frame(b"abc")
-    buffer[4:5] = b"A"
-    assert buffer == frame(b"Abc")
 
 
 @pytest.mark.parametrize("at", range(len(STREAM) + 1))

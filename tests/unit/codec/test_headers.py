@@ -17,7 +17,6 @@ from tidegate.codec.headers import (
     encode_response_header,
     peek_correlation_id,
     peek_request,
-    put_request_correlation_id,
     read_request_header,
     read_response_header,
     request_body_offset,
@@ -26,6 +25,7 @@ from tidegate.codec.headers import (
     response_state,
     stamp_request,
     strip_response,
+    with_request_correlation_id,
     with_response_correlation_id,
 )
 
@@ -105,15 +105,12 @@ def test_response_body_offset() -> None:
         response_body_offset(bytes(3), ApiKey.METADATA, 8)
 
 
-def test_put_request_correlation_id() -> None:
-    buffer = bytearray(b"size" + METADATA_V12 + BODY)
-    put_request_correlation_id(buffer, 4, -1)
-    assert buffer == b"size" + METADATA_V12[:4] + b"\xff" * 4 + METADATA_V12[8:] + BODY
+def test_with_request_correlation_id() -> None:
+    request = METADATA_V12 + BODY
+    assert with_request_correlation_id(request, -1) == request[:4] + b"\xff" * 4 + request[8:]
     with pytest.raises(CodecError) as too_large:
-        put_request_correlation_id(buffer, 4, 2**31)
-    assert (too_large.value.offset, too_large.value.field) == (8, "request_header.correlation_id")
-    with pytest.raises(CodecError):
-        put_request_correlation_id(bytearray(METADATA_V12[:7]), 0, 1)
+        with_request_correlation_id(request, 2**31)
+    assert too_large.value.field == "request_header.correlation_id"
 
 
 def test_with_response_correlation_id() -> None:
