@@ -1,7 +1,6 @@
 # `make run` and `make test` are all that a newcomer needs; CONTRIBUTING.md explains the rest.
 PYTHON ?= python3
 BIN := .venv/bin
-# Most modules are never imported, and compiling them all takes longer than the rest of the installation.
 INSTALL := $(BIN)/pip install -q --disable-pip-version-check --no-compile
 BUILT_FROM := pyproject.toml $(wildcard setup.py codec/skipper.p* sidecar/net/relay.p*)
 # Hypothesis marks its tests itself.
@@ -76,19 +75,25 @@ lock: .venv/dev
 		$(BIN)/uv pip compile -q --no-strip-extras --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
 			requirements/$$name.in -o requirements/$$name.lock || exit; done
 
+# uv is several times faster than pip, but does not read pip's settings. So pip installs if it has an index of its own, or if uv fails.
+install_locked = { ! $(BIN)/pip config list | grep -q index \
+	&& sed -n '/^uv==/,/via/p' requirements/dev.lock > .venv/uv.lock && $(INSTALL) -r .venv/uv.lock \
+	&& $(BIN)/uv pip install -q --python $(BIN)/python --require-hashes -r $(1) \
+	|| $(INSTALL) --require-hashes -r $(1); }
+
 .venv/bin/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Tidegate needs Python 3.11 or later; name one with PYTHON=")'
 	$(PYTHON) -m venv .venv
 
 .venv/runtime: .venv/bin/python requirements/backend.lock $(BUILT_FROM)
 	@test -e .venv/dev || echo "Installing Tidegate's packages into .venv, once; this takes up to a minute."
-	@test -e .venv/dev || $(INSTALL) --require-hashes -r requirements/backend.lock
+	@test -e .venv/dev || $(call install_locked,requirements/backend.lock)
 	$(INSTALL) --no-deps --no-build-isolation -e .
 	@touch $@
 
 .venv/dev: .venv/bin/python requirements/dev.lock $(BUILT_FROM)
 	@echo "Installing the packages of the tests into .venv; this takes about a minute."
-	$(INSTALL) --require-hashes -r requirements/dev.lock
+	@$(call install_locked,requirements/dev.lock)
 	$(INSTALL) --no-deps --no-build-isolation -e .
 	@touch $@ .venv/runtime
 
