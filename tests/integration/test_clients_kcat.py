@@ -15,14 +15,14 @@ from confluent_kafka.admin import AdminClient
 
 from tests.support import raw_topics
 from tests.support.kafka import KafkaCluster
-from tests.support.matrix import every_kafka
+from tests.support.matrix import every_kafka_nightly
 from tests.support.programs import program
 from tests.support.raw_client import PlainLogin
 from tests.support.routes import Route, both_routes
 from tests.support.sidecar import SidecarProcess
 from tests.support.workload.spread import login_settings
 
-pytestmark = [pytest.mark.kafka, every_kafka]
+pytestmark = [pytest.mark.kafka, every_kafka_nightly]
 
 TIMEOUT_S = 120.0
 RECORDS = 3000

@@ -6,13 +6,13 @@ Go and npm download the clients (`go/go.sum`, `js/package.json`). Older versions
 import pytest
 
 from tests.support.kafka import KafkaCluster
-from tests.support.matrix import every_kafka
+from tests.support.matrix import every_kafka_nightly
 from tests.support.routes import Route, both_routes
 from tests.support.script import run_script
 from tests.support.sidecar import SidecarProcess
 from tests.support.steady_work import GO, JS, build_others, start_program
 
-pytestmark = [pytest.mark.kafka, every_kafka]
+pytestmark = [pytest.mark.kafka, every_kafka_nightly]
 
 LAG_MS = 400.0
 RECORDS = 3000
