@@ -12,6 +12,7 @@ import re
 import ssl
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from operator import attrgetter
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
 
@@ -31,6 +32,14 @@ _VERIFY: Final = {"none": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "require
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 
 
+class _TlsObject(ssl.SSLObject):
+    """Hands out the C methods that `ssl.SSLObject` only wraps: the event loop calls them for every record."""
+
+    read = property(attrgetter("_sslobj.read"))
+    write = property(attrgetter("_sslobj.write"))
+    pending = property(attrgetter("_sslobj.pending"))
+
+
 class TlsContext(ssl.SSLContext):
     """A TLS context that knows whom it trusts.
 
@@ -39,6 +48,7 @@ class TlsContext(ssl.SSLContext):
         presented: the file with the certificates for peers, and when the first of them expires, in seconds since 1970.
     """
 
+    sslobject_class = _TlsObject
     trusted: tuple[bytes, ...] = ()
     presented: tuple[Source, float] | None = None
 
