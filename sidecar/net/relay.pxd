@@ -48,18 +48,21 @@ cdef class _Slot:
     cdef Known known
     cdef Py_ssize_t correlation_id
     cdef double sent_s
+    cdef _Slot following
 
 
 @cython.final
 cdef class InFlight:
     cdef readonly Py_ssize_t count
-    cdef Py_ssize_t _first, _in_load
-    cdef list _slots
+    cdef Py_ssize_t _in_load
+    cdef _Slot oldest, _newest
     cdef object _load
 
     @cython.locals(slot=_Slot)
     cdef add(self, Known known, Py_ssize_t correlation_id, double sent_s)
-    cdef _Slot oldest(self)
+    @cython.locals(slot=_Slot)
+    cdef release(self)
+    @cython.locals(slot=_Slot)
     cdef _Slot remove(self)
     @cython.locals(slot=_Slot)
     cpdef pop(self)
@@ -124,7 +127,6 @@ cdef class Relay:
         size=Py_ssize_t, start=Py_ssize_t, end=Py_ssize_t, correlation_id=Py_ssize_t, arrived_s=double,
     )
     cdef _responses(self, bytes data)
-    cdef _check_size(self, Py_ssize_t size)
     @cython.locals(slot=_Slot, known=Known)
     cdef Known _passing(self, Py_ssize_t correlation_id)
     @cython.locals(tail_start=Py_ssize_t)

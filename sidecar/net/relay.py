@@ -18,7 +18,7 @@ import struct
 from collections import defaultdict
 from collections.abc import Callable
 from itertools import accumulate
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from tidegate.codec import CodecError, Truncated
 from tidegate.codec.frames import add_piece
@@ -149,8 +149,9 @@ class Known:
 class _Slot:
     """A place in the ring of `InFlight`."""
 
-    def __init__(self) -> None:
+    def __init__(self, following: "_Slot | None") -> None:
         self.known: Known
+        self.following: _Slot = following or self
         self.correlation_id, self.sent_s = 0, 0.0
 
 
@@ -158,29 +159,34 @@ class InFlight:
     """The plain requests in flight that have no exchange: `ClientConnection.relayed`. A ring that grows when full."""
 
     def __init__(self, load: Load) -> None:
-        self.count = self._first = self._in_load = 0
-        self._slots: list[_Slot] = []
+        self.count = self._in_load = 0
+        self.oldest = self._newest = _Slot(None)
         self._load = load
 
     def add(self, known: Known, correlation_id: int, sent_s: float) -> None:
         """Adds the newest request."""
-        if self.count == len(self._slots):
-            self._slots.insert(self._first, _Slot())
-            self._first = (self._first + 1) % len(self._slots)
-        slot = self._slots[(self._first + self.count) % len(self._slots)]
+        slot = self._newest.following
+        if self.count and slot is self.oldest:
+            slot = self._newest.following = _Slot(self.oldest)
         slot.known, slot.correlation_id, slot.sent_s = known, correlation_id, sent_s
+        self._newest = slot
         self.count += 1
-
-    def oldest(self) -> _Slot:
-        """Returns the request of the next response."""
-        return self._slots[self._first]
 
     def remove(self) -> _Slot:
         """Removes and returns the oldest request."""
-        slot = self._slots[self._first]
-        self._first = (self._first + 1) % len(self._slots)
+        slot = self.oldest
+        self.oldest = slot.following
         self.count -= 1
         return slot
+
+    def release(self) -> None:
+        """Drops all requests, and frees the ring slot by slot: it is a cycle, and may be too long for a recursion."""
+        self.count = 0
+        self.update_load()
+        slot: Any = self.oldest
+        while slot is not None:
+            following, slot.following = slot.following, None
+            slot = following
 
     def pop(self) -> tuple[Request, int, float]:
         """Hands the oldest request over to the core."""
@@ -304,7 +310,7 @@ class Relay:
         self._known: dict[int, Known] = {}
         self._latest: Known | None = None
         self._latest_api = 0
-        self._skipper = Skipper()
+        self._skipper: Skipper = None  # type: ignore[assignment]  # made by the first request that needs it
 
     def open(self, connection: ClientConnection, load: Load, dispatcher: "Dispatcher") -> None:
         """Begins to relay; a client that is refused instead is `Side.ended`."""
@@ -325,8 +331,7 @@ class Relay:
 
     def release(self) -> None:
         """Drops the reference to the dispatcher and the requests in flight, once the client is closed."""
-        self._relayed.count = 0
-        self._relayed.update_load()
+        self._relayed.release()
         self._dispatcher = None  # type: ignore[assignment]  # no more data arrives
 
     # Requests
@@ -360,9 +365,10 @@ class Relay:
         """Forwards the plain request at the present position, as its bytes arrive."""
         self.request_left = 4 + size
         if known.count is None:
-            known.count = self._counters.relayed_requests[
-                known.request.api_key, "silent" if known.is_silent else "plain"
-            ]
+            decision = "silent" if known.is_silent else "plain"
+            known.count = self._counters.relayed_requests[known.request.api_key, decision]
+            if known.program is not None:
+                self._skipper = self._skipper or Skipper()
         known.count.value += 1
         if not known.is_silent:
             self._relayed.add(known, correlation_id, arrived_s)
@@ -382,7 +388,7 @@ class Relay:
         room = self._room()
         while position < length:
             if self.request_left:
-                step = min(self.request_left, length - position)
+                step = self.request_left if self.request_left < length - position else length - position
                 position += step
                 self.request_left -= step
                 if self.behind and not self.request_left:
@@ -505,15 +511,16 @@ class Relay:
                     unwritten = position = position + self._dispatcher.broker_tokens(data[position:])
                     continue
                 if length - position < 8:
-                    if length - position >= 4:
-                        self._check_size(_int32(data, position))
+                    if length - position >= 4 and not 4 <= _int32(data, position) <= self.frame_bytes_max:
+                        raise self._wrong_size(_int32(data, position))
                     broker.keep(data[position:], 0)
                     break
                 if _COMPILED:
                     size, correlation_id = _int32(data, position), _int32(data, position + 4)
                 else:
                     size, correlation_id = _response_start(data, position)
-                self._check_size(size)
+                if not 4 <= size <= self.frame_bytes_max:
+                    raise self._wrong_size(size)
                 start, end = position, position + 4 + size
                 known = self._passing(correlation_id)
                 if known is not None and end <= length and self._is_unchanged(known, data, start + 4, end):
@@ -535,15 +542,14 @@ class Relay:
             client.flush(_part(data, unwritten, position))
             self._relayed.update_load()
 
-    def _check_size(self, size: int) -> None:
-        if not 4 <= size <= self.frame_bytes_max:
-            raise CodecError(0, "frame.size", f"{size} bytes; the limit is {self.frame_bytes_max}")
+    def _wrong_size(self, size: int) -> CodecError:
+        return CodecError(0, "frame.size", f"{size} bytes; the limit is {self.frame_bytes_max}")
 
     def _passing(self, correlation_id: int) -> Known | None:
         """Returns the request of the next response, if only its partitions could make that need a decision."""
         if self._exchanges or not self._relayed.count:
             return None
-        slot = self._relayed.oldest()
+        slot = self._relayed.oldest
         known = slot.known
         if correlation_id != slot.correlation_id or (self.looks_for_state and known.can_carry_state):
             return None
@@ -590,8 +596,9 @@ class Relay:
         if known.program is not None and self.tail is None:
             raise Truncated(end, "partitions", "the response ends within them")
         self.tail = None
-        if self._exchanges or tail != known.empty_tail or (known.program is not None and self._skipper.error_codes):
-            self._dispatcher.response_streamed(data[:passed], tail, frozenset(self._skipper.error_codes))
+        error_codes = () if known.program is None else self._skipper.error_codes
+        if self._exchanges or error_codes or tail != known.empty_tail:
+            self._dispatcher.response_streamed(data[:passed], tail, frozenset(error_codes))
         else:
             self.client.write(data[:end] if passed else tail)
             self._complete(self.clock_s())

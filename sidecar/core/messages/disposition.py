@@ -5,6 +5,7 @@ The API key and version are enough, except for Produce: with ``acks=0`` it has n
 
 from contextlib import suppress
 from enum import Enum
+from functools import lru_cache
 from typing import Final
 
 from tidegate.codec import Truncated
@@ -42,6 +43,7 @@ _ACKS_WITHIN_BYTES: Final = 512
 """``acks`` lies within so many bytes, unless the client id or the transactional id is very long."""
 
 
+@lru_cache(256)
 def plain_request(api_key: int, api_version: int) -> Request:
     """Returns the facts about all plain requests of this API and version."""
     effect = TRAITS.get(api_key, PLAIN).session_effect

@@ -68,6 +68,7 @@ class Client(ClientProtocol):
         self._cause: str | None = None
         self._last: Exchange | None = None
         self._last_cause = ""
+        self._setup: asyncio.TimerHandle | None = None
         self._ending: asyncio.TimerHandle | None = None
         self._watching: asyncio.TimerHandle | None = None
         self.peer = "?"
@@ -122,13 +123,20 @@ class Client(ClientProtocol):
         self._admitted = True
         self._driver.backoff.succeeded(self.upstream.node_id)
         self.upstream.open(connection.node_id)
-        self._end_later(SETUP_TIMEOUT_S, self._expect_request)
+        self._setup = asyncio.get_running_loop().call_later(SETUP_TIMEOUT_S, self._expect_request)
+
+    def broker_responded(self) -> None:
+        """Ends the broker's backoff, and the setup of a client that need not log in."""
+        self._driver.backoff.succeeded(self.connection.node_id)
+        if self._setup is not None and self._dispatcher.has_request and not self.connection.awaits_login:
+            self._setup.cancel()
+            self._setup = None
 
     def _expect_request(self) -> None:
         if not self._dispatcher.has_request:
             self._setup_timed_out("sent no request")
         elif self.connection.awaits_login:
-            self._end_later(SETUP_TIMEOUT_S, self._expect_login)
+            self._setup = asyncio.get_running_loop().call_later(SETUP_TIMEOUT_S, self._expect_login)
 
     def _expect_login(self) -> None:
         if self.connection.awaits_login:
@@ -160,7 +168,7 @@ class Client(ClientProtocol):
         self._driver.disconnects.handle(self._remove)
 
     def _remove(self) -> None:
-        for timer in (self._ending, self._watching):
+        for timer in (self._setup, self._ending, self._watching):
             if timer is not None:
                 timer.cancel()
         self.upstream.close()
@@ -326,8 +334,9 @@ class Client(ClientProtocol):
         self._end_later(CLOSE_TIMEOUT_S, self._transport.abort)
 
     def _end_later(self, delay_s: float, end: Callable[[], None]) -> None:
-        if self._ending is not None:
-            self._ending.cancel()
+        for timer in (self._setup, self._ending):
+            if timer is not None:
+                timer.cancel()
         self._ending = asyncio.get_running_loop().call_later(delay_s, end)
 
     def drain(self, cause: str) -> None:

@@ -352,7 +352,7 @@ class Dispatcher:
 
     def first_response(self) -> None:
         """The broker has sent its first data on this upstream connection."""
-        self._driver.backoff.succeeded(self._connection.node_id)
+        self._client.broker_responded()
 
     def responses_relayed(self) -> None:
         """A client that is paused may have room again, one that is about to be closed may have all its responses."""

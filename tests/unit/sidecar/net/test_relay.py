@@ -68,6 +68,7 @@ def wired(warm=True):
             wire.answer(response(OPAQUE))
         yield wire
         wire.leaves()
+        assert {load.in_flight for load in wire.driver.core.cluster.loads.values()} == {0}
 
 
 @pytest.fixture
@@ -141,6 +142,15 @@ async def test_a_producer_that_never_pauses_needs_no_exchanges_after_an_error(wi
         assert (connection.exchanges, connection.in_flight, connection.upstream.load.in_flight) == ([], 5, 5)
     assert connection.awaits_data
     assert not connection.upstream_is_replaceable
+
+
+async def test_requests_stay_in_order_while_their_ring_grows(wire):
+    asked, answered = itertools.count(), itertools.count()
+    for more, fewer in ((3, 2), (4, 1), (9, 13), (20, 5)):
+        wire.client.data_received(b"".join(request(*OPAQUE, next(asked), None) for _ in range(more)))
+        responses = b"".join(frame(next(answered).to_bytes(4) + b"\0") for _ in range(fewer))
+        assert wire.answer(responses) == responses
+    assert wire.client.connection.upstream.load.in_flight == 15
 
 
 @pytest.mark.skipif(running_build() != "compiled", reason="needs the compiled build")
