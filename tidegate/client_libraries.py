@@ -7,6 +7,8 @@ from functools import cache, wraps
 from importlib import import_module
 from typing import Any, Final, Literal, TypeAlias
 
+from tidegate.flushing import close_interrupted_consumer, close_producers
+
 Library: TypeAlias = Literal["confluent-kafka", "kafka-python", "aiokafka"]
 Role: TypeAlias = Literal["admin", "producer", "consumer"]
 
@@ -61,26 +63,39 @@ def create_client(
     settings[key] = bootstrap
     if library == "aiokafka":
         return client(**settings)
-    made = _reporting(client)(settings) if library == "confluent-kafka" else _reporting(client)(**settings)
+    client = _reporting(client, role)
+    made = client(settings) if library == "confluent-kafka" else client(**settings)
     made._on_close = on_close
     return made
 
 
 @cache
-def _reporting(client: type) -> Any:
-    """Return the same class, whose instances call `_on_close` when they have been closed."""
+def _reporting(client: Any, role: Role) -> Any:
+    """Return the same class, whose instances call `_on_close` when they have been closed, and obey Ctrl-C in `with`."""
+
+    def leave(self: Any, kind: object, error: object, trace: object) -> None:
+        interrupted = isinstance(error, KeyboardInterrupt)
+        if role == "producer" and not self._has_reported:
+            close_producers([self], interrupted=interrupted)
+        elif role == "consumer" and interrupted and not self._has_reported:
+            close_interrupted_consumer(self)
+        else:
+            client.__exit__(self, kind, error, trace)
 
     def reporting(close: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(close)
         def close_and_report(self: Any, *args: Any, **options: Any) -> Any:
             result = close(self, *args, **options)
+            self._has_reported = True
             self._on_close(self)
             return result
 
         return close_and_report
 
-    closing = {name: reporting(getattr(client, name)) for name in ("close", "__exit__") if hasattr(client, name)}
+    closing = {"close": reporting(client.close)} if hasattr(client, "close") else {}
+    if hasattr(client, "__exit__"):
+        closing["__exit__"] = reporting(leave)
     # One that cannot connect closes itself in its constructor.
     nobody = staticmethod(lambda _client: None)
-    own = {"__module__": client.__module__, "__doc__": client.__doc__, "_on_close": nobody}
+    own = {"__module__": client.__module__, "__doc__": client.__doc__, "_on_close": nobody, "_has_reported": False}
     return type(client.__name__, (client,), own | closing)

@@ -1,4 +1,4 @@
-"""Flushes the producers of a factory that closes, in a way that Ctrl-C can interrupt."""
+"""Closes the clients of a factory so that Ctrl-C ends the program, also while the cluster does not respond."""
 
 import logging
 import math
@@ -11,7 +11,7 @@ from typing import Any, Final
 log = logging.getLogger("tidegate.factory")
 
 INTERRUPTED_S: Final = 3.0
-"""How long records may still take once the user has pressed Ctrl-C."""
+"""How long records, or a consumer's coordinator, may still take once the user has pressed Ctrl-C."""
 STEP_S: Final = 0.1
 
 
@@ -32,6 +32,29 @@ def close_producers(producers: Sequence[Any], *, interrupted: bool) -> None:
             _close(producer)
 
 
+def close_interrupted_consumer(consumer: Any) -> None:
+    """Closes a consumer after Ctrl-C; as at any exception, one of kafka-python does not commit.
+
+    One of confluent-kafka would wait for its coordinator for a whole session, and no signal ends that. Another thread
+    cannot do the waiting, because it would also run the application's callbacks.
+    """
+    if not hasattr(consumer, "consume"):
+        consumer.close(autocommit=False, timeout_ms=INTERRUPTED_S * 1000)
+    elif _reaches_coordinator(consumer):
+        consumer.close()
+    else:
+        log.warning("a consumer cannot reach its coordinator: it is not closed, and its last offsets are not committed")
+
+
+def _reaches_coordinator(consumer: Any) -> bool:
+    try:
+        if partitions := consumer.assignment():
+            consumer.committed(partitions, INTERRUPTED_S)
+    except import_module("confluent_kafka").KafkaException as error:
+        return bool(error.args[0].code() > 0)  # librdkafka's own codes are negative.
+    return True
+
+
 def _is_confluent(producer: object) -> bool:
     return isinstance(producer, Sized)
 
@@ -48,11 +71,11 @@ def _flush(producer: Any, timeout_s: float) -> bool:
 
 def _close(producer: Any) -> None:
     if _flush(producer, 0):
-        producer.__exit__(None, None, None)
+        producer.close()
     elif _is_confluent(producer):
         log.warning("a producer was closed with %d undelivered record(s)", len(producer))
         producer.purge(blocking=False)
-        producer.__exit__(None, None, None)
+        producer.close()
     else:
         # kafka-python does not tell how many.
         log.warning("a producer was closed with undelivered records")

@@ -1,4 +1,4 @@
-"""Ctrl-C ends a program whose factory cannot deliver its records."""
+"""Ctrl-C ends a program whose factory cannot deliver its records, or commit its offsets."""
 
 import subprocess
 import sys
@@ -6,6 +6,8 @@ import sys
 import pytest
 
 from tests.support.waiting import PATIENCE_S
+from tidegate import ConsistencyContextStore, Factory
+from tidegate.free_ports import free_ports
 
 PROGRAM = """
 import signal, sys, tidegate, tidegate.flushing
@@ -23,12 +25,38 @@ with tidegate.Factory(tidegate.ConsistencyContextStore(), cluster.bootstrap) as 
         producer.partitions_for("orders")
         send = producer.send
     else:
-        send = factory.producer().produce
+        producer = factory.producer()
+        send = producer.produce
     cluster.close()
     send("orders", b"record")
     if when == "in the block":
         raise KeyboardInterrupt
     signal.setitimer(signal.ITIMER_REAL, 0.3)
+    if when == "in its own block":
+        with producer:
+            pass
+"""
+
+# librdkafka's mock cluster keeps records and groups, which the embedded one does not.
+CONSUMER = """
+import sys, tidegate, tidegate.flushing
+from confluent_kafka import Producer, TopicPartition
+
+cluster = Producer({"test.mock.num.brokers": 1})
+cluster.produce("orders", b"record", partition=0)
+cluster.flush()
+broker = cluster.list_topics().brokers[1]
+with tidegate.Factory(tidegate.ConsistencyContextStore.empty(), f"{broker.host}:{broker.port}") as factory:
+    committed = lambda error, partitions: print(error or partitions[0].offset)
+    rarely = {"auto.commit.interval.ms": 300_000, "session.timeout.ms": 300_000}
+    consumer = factory.consumer({"group.id": "billing", "on_commit": committed, **rarely})
+    consumer.assign([TopicPartition("orders", 0, 0)])
+    consumer.poll()
+    tidegate.flushing.INTERRUPTED_S = 60
+    if sys.argv[1] == "stopped":
+        tidegate.flushing.INTERRUPTED_S = 0.1
+        cluster.close()
+    raise KeyboardInterrupt
 """
 
 
@@ -37,6 +65,7 @@ with tidegate.Factory(tidegate.ConsistencyContextStore(), cluster.bootstrap) as 
     [
         ("confluent-kafka", "in the block", "1 undelivered record"),
         ("confluent-kafka", "in the flush", "1 undelivered record"),
+        ("confluent-kafka", "in its own block", "1 undelivered record"),
         ("kafka-python", "in the block", "undelivered records"),
     ],
 )
@@ -45,3 +74,21 @@ def test_ctrl_c_ends_the_program_and_says_what_was_not_delivered(library, when, 
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert f"a producer was closed with {said}" in done.stderr
     assert done.returncode == -2, done.stderr
+
+
+@pytest.mark.parametrize(("cluster", "committed"), [("running", "1\n"), ("stopped", "")])
+def test_after_ctrl_c_a_consumer_commits_only_if_it_can(cluster, committed):
+    command = [sys.executable, "-c", CONSUMER, cluster]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert (done.returncode, done.stdout) == (-2, committed), done.stderr
+    assert ("offsets are not committed" in done.stderr) == (not committed)
+
+
+def test_a_producer_may_be_closed_within_its_block():
+    with (
+        Factory(ConsistencyContextStore.empty(), f"127.0.0.1:{free_ports(1)[0]}") as factory,
+        factory.producer() as producer,
+    ):
+        producer.close()
+    with pytest.raises(RuntimeError, match="closed"):
+        producer.produce("orders")
