@@ -42,6 +42,7 @@ from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_unavailable import (
     CLOSED,
+    CLOSED_IN_LOGIN,
     BrokerUnavailable,
     closed_error,
     connect_error,
@@ -364,6 +365,10 @@ class BrokerConnection(asyncio.Protocol):
                 lifetime_ms = await login(self, current)
         except LoginFailed as error:
             raise BrokerUnavailable("login", str(error)) from error
+        except BrokerUnavailable as error:
+            if error.cause != "closed":
+                raise
+            raise BrokerUnavailable("closed", CLOSED_IN_LOGIN) from error
         self._login_s = time.monotonic() - began_s
         self._session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
         self.reauthenticate_after_s = None

@@ -34,6 +34,7 @@ _CLOSED_ANONYMOUS: Final = (
     "set credentials in cluster.security or --command-config, or use a PLAINTEXT listener"
 )
 CLOSED: Final = "the connection was closed before the response"
+CLOSED_IN_LOGIN: Final = "the connection was closed during the login; check user name and password"
 _CLOSED_EARLY_TLS: Final = (
     "the connection was closed after the TLS handshake: the broker probably requires a client certificate; "
     + CHECK_CERTIFICATE
