@@ -130,7 +130,7 @@ def test_cluster_metrics_are_shown() -> None:
     assert {name: value(text, name, node_id="1") for name in expected} == expected
     assert (value(text, "head_offset"), value(text, "head_leader_epoch")) == (41, 3)
     assert value(text, "head_age_seconds") == 0.5
-    assert (value(text, "guarantee"), value(text, "ready")) == (1, 1)
+    assert (value(text, "guarantee"), value(text, "ready")) == (0.5, 1), "no position has followed the head"
     assert 'tidegate_broker_effective_offset{node_id="1"}' not in text
 
 
