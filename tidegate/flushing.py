@@ -79,5 +79,6 @@ def _close(producer: Any) -> None:
     else:
         # kafka-python does not tell how many.
         log.warning("a producer was closed with undelivered records")
-        with suppress(import_module("kafka.errors").KafkaTimeoutError):
-            producer.close(0)
+        # Its `close` begins with a flush, whose timeout would leave it open and sending.
+        producer.flush = lambda *_, **__: None
+        producer.close(0)

@@ -73,6 +73,7 @@ def test_ctrl_c_ends_the_program_and_says_what_was_not_delivered(library, when, 
     command = [sys.executable, "-c", PROGRAM, library, when]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert f"a producer was closed with {said}" in done.stderr
+    assert "Exception ignored" not in done.stderr
     assert done.returncode == -2, done.stderr
 
 
