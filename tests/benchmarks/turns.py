@@ -104,6 +104,7 @@ async def longest_turns(key: int, version: int, things: int) -> tuple[int, float
     )
     delivered: list[bytes] = []
     harness._socket.write = delivered.append  # type: ignore[assignment, method-assign]  # the original copies
+    harness.client.relay.client.open(harness._socket)
     response_ms = await _longest_turn(harness, harness.client.upstream.data_received, response)
     assert sum(map(len, delivered)) > len(response) // 2, "the response must be delivered"
     harness.leaves()
