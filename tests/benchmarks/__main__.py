@@ -73,7 +73,7 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     ),
     "barrier": Benchmark(
         title="what a write barrier costs, on real Kafka",
-        run=lambda quick: write_barrier.main(["--rounds", "3" if quick else "40"]),
+        run=lambda quick: write_barrier.main(["--rounds", "3" if quick else "200"]),
         needs_kafka=True,
     ),
     "visible": Benchmark(

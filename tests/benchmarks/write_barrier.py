@@ -65,7 +65,7 @@ async def run(routes, kinds, writes, limit_s):
     """Prints a Markdown table in ms, row by row."""
     say("| Write | at a time | writes | direct p50 | sidecar p50 | ratio | direct p99 | sidecar p99 |")
     say("|---" * 8 + "|")
-    # The quicker half first: it also warms up the brokers.
+    # The first rows also warm up the brokers.
     for clients in (10, 1):
         for name in kinds:
             direct, through = await measure(routes, BY_NAME[name], clients, writes, limit_s)
