@@ -46,6 +46,7 @@ async def test_brokers_and_head() -> None:
         assert head == {"offset": offset, "leader_epoch": 1, "source": "describe_quorum"}
 
 
+@pytest.mark.logs("was fenced by the controllers")
 async def test_a_fenced_broker_is_reported_until_it_returns() -> None:
     async with FakeCluster(2) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()
@@ -198,6 +199,8 @@ async def test_config_metrics_and_unknown_paths() -> None:
         assert await sidecar.get("/token", "PUT") == (405, {"error": "/token allows GET, HEAD, POST"})
 
 
+@pytest.mark.logs("DescribeQuorum is refused")
+@pytest.mark.logs("the guarantee is now")
 async def test_a_refused_head_degrades_the_guarantee() -> None:
     async with FakeCluster(1) as cluster:
         cluster.refuses_quorum = True
@@ -222,6 +225,7 @@ async def test_brokers_without_positions_are_served_with_no_promise() -> None:
 
 
 @pytest.mark.row("6.6")
+@pytest.mark.logs("is down:")
 async def test_unready_while_no_broker_responds(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "tidegate")
     async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:

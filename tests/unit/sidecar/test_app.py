@@ -61,6 +61,7 @@ async def test_the_port_of_a_controller_is_recognised() -> None:
 
 
 @pytest.mark.row("6.6")
+@pytest.mark.logs("cannot describe the cluster")
 async def test_it_waits_for_a_cluster_that_is_not_there(caplog: pytest.LogCaptureFixture) -> None:
     cluster = FakeCluster(2)
     async with cluster:
@@ -111,6 +112,7 @@ async def test_a_taken_node_port_is_a_start_error() -> None:
 
 
 @pytest.mark.row("2.3")
+@pytest.mark.logs("cannot be served:")
 async def test_a_range_of_taken_ports_makes_the_sidecar_unready() -> None:
     async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()
@@ -146,6 +148,7 @@ async def test_a_broker_found_without_file_descriptors_is_served_later() -> None
 
 
 @pytest.mark.row("2.2")
+@pytest.mark.logs("no port is left for broker")
 async def test_a_broker_without_a_port_gets_that_of_one_that_left() -> None:
     last = NODE_PORTS + 1
     async with FakeCluster(last) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
@@ -266,6 +269,7 @@ async def test_everything_that_was_opened_is_closed() -> None:
 # The unexpected
 
 
+@pytest.mark.logs("unexpected, please report")
 async def test_the_unexpected_is_counted_each_time_and_shown_once(caplog: pytest.LogCaptureFixture) -> None:
     async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()

@@ -83,7 +83,11 @@ async def clusters_reached(bootstrap):
     return {node_id: (await metadata(at)).cluster_id for node_id, at in (await advertised(bootstrap)).items()}
 
 
-@pytest.mark.parametrize(("taken", "served"), [(1, {1, 2}), (3, {1})], ids=["another is free", "none is free"])
+@pytest.mark.parametrize(
+    ("taken", "served"),
+    [pytest.param(1, {1, 2}, marks=pytest.mark.logs("give each sidecar its own node_ports")), (3, {1})],
+    ids=["another is free", "none is free"],
+)
 async def test_a_port_that_the_sidecar_of_another_cluster_has_is_not_advertised(taken, served):
     async with (
         FakeCluster(1, cluster_id="ours") as ours,

@@ -22,6 +22,7 @@ async def test_ports_are_remembered(tmp_path: Path) -> None:
         assert json.loads(path.read_text())["listeners"] == expected
 
 
+@pytest.mark.logs("cannot be used: ")
 async def test_a_malformed_state_file_is_reported_and_kept(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     path = tmp_path / "state.json"
     path.write_text("precious")

@@ -3,6 +3,8 @@
 Keeps the sequence numbers of probes, so that a test names only the broker that responds.
 """
 
+import logging
+
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.actions import (
@@ -134,7 +136,9 @@ class Conversation:
                 self.head_probes[action.via] = action.sent
             elif isinstance(action, Prevented):
                 self.prevented += 1
-            elif not isinstance(action, (Decided, LogMessage, Unanswered)):
+            elif isinstance(action, LogMessage):
+                logging.getLogger(__name__).log(logging.getLevelNamesMapping()[action.level.upper()], action.message)
+            elif not isinstance(action, (Decided, Unanswered)):
                 lines.append(_describe(action))
         return lines
 

@@ -91,6 +91,7 @@ async def test_a_broker_that_never_accepts_ends_its_clients(
         assert closed(sidecar, "client", "broker_unreachable") == 1
 
 
+@pytest.mark.slow
 async def test_a_silent_host_is_given_up_when_probes_fail(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -141,6 +142,7 @@ async def test_a_half_closed_client_is_closed_in_the_end(cluster: FakeCluster, m
 
 
 @pytest.mark.row("6.5")
+@pytest.mark.logs("has read nothing for")
 async def test_a_broker_that_reads_nothing_is_disconnected(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -191,6 +193,7 @@ async def test_reading_stops_at_the_in_flight_limit(cluster: FakeCluster) -> Non
 # Limits
 
 
+@pytest.mark.logs("is reached")
 async def test_clients_above_the_limit_are_refused(cluster: FakeCluster, caplog: pytest.LogCaptureFixture) -> None:
     async with serving(str(cluster.brokers[1].address), limits={"connections": 1, "drain_timeout_ms": 0}) as sidecar:
         async with await RawConnection.open(sidecar.nodes[1]) as client:

@@ -102,6 +102,7 @@ async def test_a_broker_with_a_new_address_keeps_its_port(sidecar: ServingSideca
 
 
 @pytest.mark.row("2.4")
+@pytest.mark.logs("is no longer listed by the cluster")
 async def test_a_removed_broker_closes_clients_and_keeps_its_port(
     sidecar: ServingSidecar, cluster: FakeCluster
 ) -> None:

@@ -57,6 +57,8 @@ async def test_an_unreachable_broker_keeps_no_client_waiting(
             assert await correlation_ids(client, 1) == [2]
 
 
+@pytest.mark.logs("is not used:")
+@pytest.mark.logs("a port of this sidecar")
 async def test_a_broker_advertised_at_the_sidecars_own_port_is_refused(
     cluster: FakeCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -171,6 +173,7 @@ GARBAGE: Final = {
 
 
 @pytest.mark.row("5.7")
+@pytest.mark.logs("malformed response from")
 async def test_a_corrupt_response_closes_its_client_only(cluster: FakeCluster) -> None:
     handlers = cluster.brokers[1].handlers
     async with before(cluster) as sidecar, await RawConnection.open(sidecar.nodes[1]) as other:

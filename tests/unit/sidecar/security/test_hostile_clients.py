@@ -80,6 +80,7 @@ async def test_produce_without_acks_among_held_reads(cluster: FakeCluster) -> No
 
 
 @pytest.mark.row("6.5")
+@pytest.mark.logs("sent no request")
 async def test_silent_connections_are_closed(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     async with before(cluster) as sidecar, await RawConnection.open(sidecar.nodes[1]) as used:
         await used.send_bytes(software())

@@ -275,6 +275,7 @@ async def test_a_lent_login_is_renewed_on_another_connection(tmp_path: Path, mon
 
 
 @pytest.mark.parametrize("version", [0, 1])
+@pytest.mark.logs("tried to authenticate, but listener")
 async def test_a_login_on_a_lending_listener_is_refused(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, version: int
 ) -> None:

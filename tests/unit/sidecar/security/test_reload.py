@@ -178,6 +178,7 @@ async def until_closed(client: StateClient) -> None:
                 await client.ask(*METADATA)
 
 
+@pytest.mark.logs("its certificate was verified with a former")
 async def test_no_handshake_outlives_a_revocation(at: Scene, caplog: pytest.LogCaptureFixture) -> None:
     mallory = at.authority.sign("mallory")
     (listener,) = at.tree["listeners"]
@@ -212,6 +213,7 @@ async def test_a_changed_file_is_reloaded_by_itself(at: Scene, caplog: pytest.Lo
     assert said(caplog)[2] == "applied: limits.connections"
 
 
+@pytest.mark.logs("changed, but not applied until a restart")
 async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, caplog: pytest.LogCaptureFixture) -> None:
     token = at.file.with_name("token")
     token.write_text("a-token")
@@ -240,6 +242,7 @@ async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, cap
     assert (consistency["level"], consistency["scope"], shown["state_file"]) == ("eventual", "service", None)
 
 
+@pytest.mark.logs("the cluster id changed")
 async def test_new_bootstrap_servers_lead_to_their_cluster(at: Scene) -> None:
     async with FakeCluster(1, cluster_id="other") as other:
         at.write(cluster={"bootstrap_servers": [str(other.brokers[1].address)]})
@@ -354,6 +357,7 @@ def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> None:
     assert len(obeyed) == 1
 
 
+@pytest.mark.logs("reload failed")
 def test_the_file_of_command_config_is_reloaded_and_failures_are_counted(tmp_path, monkeypatch):
     file, counts, logins = tmp_path / "client.properties", defaultdict(int), []
     text = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=app\nsasl.password="

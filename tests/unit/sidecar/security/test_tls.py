@@ -136,6 +136,7 @@ async def test_only_allowed_certificates_are_accepted(
     assert "its certificate (mallory, spiffe://acme/mallory) is not in allowed_clients" in caplog.text
 
 
+@pytest.mark.logs("the client does not trust the listener's certificate")
 async def test_a_client_that_distrusts_the_certificate_is_explained(
     authority: Authority, own: Identity, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -157,10 +158,11 @@ def _shake_hands(address: Address, context: ssl.SSLContext) -> None:
 @pytest.mark.parametrize(
     ("first_bytes", "cause", "words"),
     [
-        (
+        pytest.param(
             b"\0\0\0\x0c\0\x12\0\x03\0\0\0\1\xff\xff\0\0",
             "plain",
             "the client does not use TLS: set its security.protocol",
+            marks=pytest.mark.logs("the client does not use TLS"),
         ),
         (b"GET / HTTP/1.1\r\n\r\n", "http", "HTTP request on a Kafka port"),
     ],

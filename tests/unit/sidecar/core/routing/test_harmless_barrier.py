@@ -138,6 +138,7 @@ def hints_after(rounds, *, at_once=1, pause_ms=0, name=lambda number: "terraform
     return [each.message for each in messages if "Bulk" in each.message]
 
 
+@pytest.mark.logs("Bulk provisioning is faster")
 def test_log_says_once_how_bulk_provisioning_goes_faster():
     assert hints_after(9) == []
     (hint,) = hints_after(10)

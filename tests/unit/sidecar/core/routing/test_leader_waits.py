@@ -94,6 +94,7 @@ def test_responses_share_a_wait():
     assert reader.talk.delivered(reader.client) == ["Metadata"] * 2
 
 
+@pytest.mark.logs("was not ready for a topic that it leads")
 def test_a_late_leader_delays_once():
     reader = Reader()
     reader.reads(topic())

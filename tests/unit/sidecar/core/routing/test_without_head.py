@@ -1,5 +1,7 @@
 """Kafka serves metadata while its controllers are unavailable, and so does the sidecar."""
 
+import pytest
+
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
@@ -193,6 +195,7 @@ def test_without_a_head_a_broken_channel_delivers_one_response() -> None:
     assert talk.shows(1, 14) == ["deliver"]
 
 
+@pytest.mark.logs("the metadata log was recreated")
 def test_without_a_head_a_recreated_log_resets_sessions() -> None:
     talk = Conversation(brokers=1)
     talk.up(1, at=50)

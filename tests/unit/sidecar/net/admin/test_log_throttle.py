@@ -167,6 +167,7 @@ def test_the_number_of_remembered_lines_is_bounded(caplog: pytest.LogCaptureFixt
     assert caplog.messages[-1] == "first"
 
 
+@pytest.mark.logs("request failed:")
 async def test_reads_that_time_out_leave_one_counted_line(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

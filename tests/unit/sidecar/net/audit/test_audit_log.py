@@ -86,6 +86,7 @@ def test_an_unusable_file_is_a_configuration_error(tmp_path: Path, kind: str) ->
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="only Linux has /dev/full")
+@pytest.mark.logs("events are missing in logging.audit_file")
 async def test_a_full_disk_is_counted_and_logged_once(log: AuditLog, caplog: pytest.LogCaptureFixture) -> None:
     log.use(AuditFile(Path("/dev/full")))
     for _ in range(3):

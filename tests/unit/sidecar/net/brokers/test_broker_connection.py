@@ -372,6 +372,7 @@ async def test_requests_wait_while_a_login_is_renewed(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.row("5.4")
+@pytest.mark.logs("re-authentication failed")
 async def test_a_login_that_cannot_be_renewed_ends_the_connection(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

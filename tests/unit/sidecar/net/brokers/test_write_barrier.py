@@ -77,6 +77,7 @@ async def test_response_leaves_when_every_broker_shows_the_write(cluster: FakeCl
         assert [topic.name for topic in response.topics] == ["orders"]
 
 
+@pytest.mark.logs("did not wait for")
 async def test_broker_that_is_given_up_is_logged_and_counted(
     cluster: FakeCluster, caplog: pytest.LogCaptureFixture
 ) -> None:

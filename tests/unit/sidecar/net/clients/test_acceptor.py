@@ -68,6 +68,7 @@ async def test_a_client_accepted_during_the_stop_is_closed(
 
 
 @pytest.mark.parametrize("closes", [False, True])
+@pytest.mark.logs("cannot accept connections")
 async def test_accepting_resumes_once_there_are_file_descriptors(
     context: TlsContext, bound: socket.socket, caplog: pytest.LogCaptureFixture, closes: bool
 ) -> None:

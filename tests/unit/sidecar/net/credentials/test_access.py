@@ -25,6 +25,7 @@ def test_without_sasl_and_tls_there_is_nothing_to_say() -> None:
     assert tls_arguments(None, 1000) == {}
 
 
+@pytest.mark.logs("the previous credentials remain in use")
 def test_a_token_is_read_again_for_every_login(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     file = tmp_path / "token"
     file.write_text("first\n")

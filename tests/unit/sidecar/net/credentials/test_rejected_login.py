@@ -67,6 +67,7 @@ async def test_brokers_are_learned_from_clients_and_still_watched(tmp_path, monk
         assert sidecar.app.readiness().ready
 
 
+@pytest.mark.logs("the sidecar cannot log in")
 async def test_a_sidecar_that_only_lends_its_login_is_not_ready_without_it(tmp_path, caplog):
     async with (
         FakeCluster(1, sasl=FakeSasl()) as cluster,

@@ -1,0 +1,56 @@
+"""Causes the warnings of docs/operations.md that no other test of a running sidecar does."""
+
+import pytest
+from kio.schema.metadata.v12 import MetadataResponse
+
+from tests.support.fake_broker import FakeCluster
+from tests.support.raw_client import RawConnection
+from tests.support.waiting import until
+from tests.support.workload.topics import metadata_of
+from tests.unit.sidecar.running import running, settings
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+
+
+@pytest.fixture
+async def cluster():
+    async with FakeCluster(1) as fake:
+        yield fake
+
+
+@pytest.mark.logs("probes are throttled")
+async def test_a_broker_that_throttles_probes(cluster, caplog):
+    broker = cluster.brokers[1]
+    respond = broker.handlers[ApiKey.API_VERSIONS]
+    async with running(settings(broker.address)) as sidecar:
+        await sidecar.ready()
+        broker.handlers[ApiKey.API_VERSIONS] = lambda request: {**respond(request), "throttle_time_ms": 30_000}
+        await until(lambda: "request_percentage" in caplog.text)
+
+
+@pytest.mark.logs("DescribeQuorum fails")
+async def test_a_broker_that_does_not_serve_the_head(cluster, caplog):
+    broker = cluster.brokers[1]
+    broker.handlers[ApiKey.DESCRIBE_QUORUM] = lambda _: {"error_code": ErrorCode.UNSUPPORTED_VERSION, "topics": []}
+    async with running(settings(broker.address)):
+        await until(lambda: "ask whoever runs the cluster" in caplog.text)
+
+
+@pytest.mark.logs("metadata position has ever moved")
+async def test_a_position_that_never_follows_the_head(cluster, caplog, monkeypatch):
+    for limit in ("TRIAL_MS", "STANDSTILL_MS"):
+        monkeypatch.setattr(f"tidegate.sidecar.core.cluster.evidence.{limit}", 50)
+    cluster.commit(seen_by=())
+    async with running(settings(cluster.brokers[1].address)):
+        await until(lambda: cluster.commit(seen_by=()) and "have stopped reading" in caplog.text)
+
+
+@pytest.mark.logs("received a possibly stale")
+async def test_a_read_that_times_out_with_a_stale_response(cluster):
+    consistency = {"level": "linearizable", "on_timeout": "stale", "wait_timeout_ms": 100}
+    async with running(settings(cluster.brokers[1].address, consistency=consistency)) as sidecar:
+        await until(lambda: sidecar.app.readiness().guarantee == "full")
+        await sidecar.ready()
+        cluster.commit(seen_by=())
+        async with await RawConnection.open(sidecar.bootstrap) as client:
+            assert (await client.ask(metadata_of([]), MetadataResponse)).brokers
