@@ -55,6 +55,7 @@ def test_documentation_lists_the_expected_differences() -> None:
     assert {name for name in names if f"`{name}`" in page} == DIFFERENT
 
 
+@pytest.mark.slow
 async def test_running_backend_responds_as_the_pure_functions() -> None:
     """Listener, controller, log and replay do not change the responses."""
     names = {case.name for case in cases() if case.api_key in SUPPORTED_APIS and case.user is None}

@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 from functools import cache
 from typing import Any, Final, get_args, get_type_hints
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from kio.index import load_request_schema, load_response_schema
@@ -26,6 +27,8 @@ from tests.support.message_values import every_table, values
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import encoder
 from tidegate.codec.schema import Array, Message, Struct
+
+pytestmark = pytest.mark.slow
 
 UUID_ZERO: Final = bytes(16)
 

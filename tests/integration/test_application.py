@@ -12,6 +12,8 @@ from tests.support.backend import BackendThread
 from tests.support.sidecar import SidecarProcess
 from tidegate.backend.cluster_settings import embedded
 
+pytestmark = pytest.mark.slow
+
 APPLICATION: Final = Path(__file__).parents[2] / "deploy/application/application.py"
 LAG_MS: Final = 300
 

@@ -16,6 +16,8 @@ from tidegate.backend.net.listener.supported_apis import SUPPORTED_APIS
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.registry import request_header_version
 
+pytestmark = pytest.mark.slow
+
 TIMEOUT_S: Final = 20
 NEVER_MS: Final = 3_600_000
 LAGGING: Final = 3

@@ -56,6 +56,7 @@ def test_only_direct_reads_are_stale() -> None:
 
 
 @pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.slow
 def test_signal_stops_the_demo_with_exit_code_0(signum: signal.Signals) -> None:
     with demo("--lag-ms", "300") as process:
         assert process.stdout is not None

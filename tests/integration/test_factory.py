@@ -27,7 +27,7 @@ from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.net.listener.security import Security
 from tidegate.client_libraries import Library
 
-pytestmark = [*KAFKA_PYTHON]
+pytestmark = [pytest.mark.slow, *KAFKA_PYTHON]
 
 LAG_MS: Final = 300
 FOR_EVER_MS: Final = 3_600_000

@@ -9,6 +9,8 @@ from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContextStore, Factory
 from tidegate.free_ports import free_ports
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import signal, sys, tidegate, tidegate.flushing
 from confluent_kafka.admin import NewTopic

@@ -72,6 +72,7 @@ def test_complaint(
 
 
 @pytest.mark.parametrize("patient", [False, True], ids=["default settings", "no barrier"])
+@pytest.mark.slow
 def test_complaint_after_a_restart(tmp_path: Path, topic_name: str, patient: bool) -> None:
     """On the embedded cluster, which restarts within a second."""
     nodes = tuple(BrokerNode(node_id=node_id, port=port) for node_id, port in enumerate(free_ports(3), 1))

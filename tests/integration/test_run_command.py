@@ -14,6 +14,8 @@ from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.net.listener.security import Security
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
+pytestmark = pytest.mark.slow
+
 PROVISION = """
 import os, sys
 from confluent_kafka.admin import AdminClient, NewTopic

@@ -85,6 +85,7 @@ async def stale_reads(nodes: Mapping[int, tuple[str, int]], *, flexible: bool, r
 
 
 @pytest.mark.parametrize("flexible", [True, False], ids=["flexible", "inflexible"])
+@pytest.mark.slow
 async def test_legacy_client_has_no_stale_reads(cluster: Backend, flexible: bool) -> None:
     cluster.broker(3).replay_delay_ms = FOR_EVER_MS
     direct = {node_id: broker.address for node_id, broker in cluster.brokers.items()}

@@ -11,6 +11,7 @@ from tests.support.recipes import ROOT, blocks
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 
+@pytest.mark.slow
 def test_the_race_is_lost_every_time(tmp_path: Path) -> None:
     for block in blocks("python", ROOT / "docs/testing.md"):
         name = block.partition("\n")[0].removeprefix("# ")

@@ -13,6 +13,8 @@ from tests.support.sidecar import SidecarProcess
 from tests.support.workload import KINDS, run
 from tidegate.backend.cluster_settings import embedded
 
+pytestmark = pytest.mark.slow
+
 LATE: Final = 3
 LAG_MS: Final = 500
 ROUNDS: Final = 20

@@ -67,6 +67,7 @@ async def outcomes(first_seed, count):
         return [f"{seed}:{await outcome(conversation(Random(seed)))}" for seed in range(first_seed, first_seed + count)]
 
 
+@pytest.mark.slow
 def test_both_builds_do_the_same(pytestconfig):
     first_seed = pytestconfig.getoption("randomly_seed", 1) * SEEDS
     found = asyncio.run(outcomes(first_seed, SEEDS))

@@ -15,6 +15,8 @@ from tidegate.sidecar.core.exchanges.actions import TokenRefusal
 from tidegate.sidecar.core.exchanges.events import TokenRequested
 from tidegate.sidecar.core.sessions.bounds import Bound
 
+pytestmark = pytest.mark.slow
+
 SEEDS: Final = 3 * len(KINDS)
 OVER: Final = (-3, 0, 0, 1, 1000)
 """By how much a token is above what is committed when it is merged."""

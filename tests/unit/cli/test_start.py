@@ -47,6 +47,7 @@ STARTS: dict[str, tuple[list[str | Path], dict[str, str]]] = {
 
 
 @pytest.mark.parametrize("start", STARTS)
+@pytest.mark.slow
 def test_modules_in_the_working_directory_are_not_imported(trapped: Path, start: str) -> None:
     command, environment = STARTS[start]
     result = run(*command, "check", EXAMPLE, cwd=trapped, **environment)

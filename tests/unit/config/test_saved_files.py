@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
+from tests.support import programs
 from tests.support.certificates import Authority
-from tests.support.programs import program
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import read_signing_key, read_token
 from tidegate.config.load import parse_sidecar
@@ -91,7 +91,7 @@ def test_a_key_that_is_encrypted_the_old_way(files, tmp_path):
     key, password = tmp_path / "key", tmp_path / "password"
     password.write_text("hunter2")
     arguments = ["ec", "-aes256", "-in", files["key_file"], "-out", key, "-passout", f"file:{password}"]
-    subprocess.run([program("openssl", "openssl"), *arguments], check=True, capture_output=True)
+    subprocess.run([programs.openssl(), *arguments], check=True, capture_output=True)
     assert "DEK-Info" in key.read_text()
     assert client_context(Ssl(cert_file=files["cert_file"], key_file=key, key_password_file=password)).presented
 

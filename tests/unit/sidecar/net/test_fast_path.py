@@ -344,6 +344,7 @@ async def test_a_slow_client_is_not_read() -> None:
         harness.leaves()
 
 
+@pytest.mark.slow
 def test_whole_frames_and_single_bytes_give_the_same_result() -> None:
     async def plays() -> list[bool]:
         return [await run_both(seed) for seed in range(SEEDS)]

@@ -8,6 +8,8 @@ from random import Random
 from typing import Any, Final
 from unittest.mock import patch
 
+import pytest
+
 from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, quorum
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
@@ -186,6 +188,7 @@ class Run:
         return {name: copy(getattr(bound, name)) for name in bound.__slots__}
 
 
+@pytest.mark.slow
 def test_the_fast_path_equals_the_full_path() -> None:
     went: Counter[str] = Counter()
 

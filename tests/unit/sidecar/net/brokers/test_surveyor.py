@@ -136,6 +136,7 @@ def stale_voters(count: int) -> list[dict[str, Any]]:
     ],
     ids=["deposed leader", "new leader", "error"],
 )
+@pytest.mark.slow
 async def test_a_head_that_is_not_to_be_believed(cluster: FakeCluster, fields: dict[str, Any], reason: str) -> None:
     for broker in cluster.brokers.values():
         broker.handlers[ApiKey.DESCRIBE_QUORUM] = changed(cluster, **fields)
