@@ -2,7 +2,8 @@
 
 What a session requires may be a promise, so such a request waits, as a read does, until a later head has turned that
 into an offset. The same head tells whether a token from elsewhere names a record that exists
-(docs/design/consistency.md, "Promises").
+(docs/design/consistency.md, "Promises"). Where reads are not gated, because no broker has a position, a token is passed
+on unchecked and binds no session.
 """
 
 from typing import Final
@@ -53,14 +54,21 @@ class TokenRequests:
         for request, result in done:
             del self._pending[request]
             session = self._sessions.find(request.session_name)
-            if session is not None and not isinstance(result, TokenRefusal):
+            if session is not None and not isinstance(result, TokenRefusal) and not self._has_no_positions:
                 # If it was evicted, the next one of that name starts with the head, which includes this.
                 session.bound.at_least(request.merged)
             self._turn.add(TokenAnswered(request, result))
         return bool(done)
 
+    @property
+    def _has_no_positions(self) -> bool:
+        # Brokers that reject this sidecar may show positions to another, which would trust a token that is too low.
+        return self._cluster.promises_nothing and bool(self._cluster.logged_in)
+
     def _result(self, request: TokenRequested) -> Offset | TokenRefusal | None:
         bound, deadline_ms = self._pending[request]
+        if self._has_no_positions:
+            return max(bound.visible, request.merged, Offset(0))
         if self._cluster.view.head is not None:
             bound.resolve_head(self._cluster.view.head)
         if self._cluster.head_tracker.unavailable:

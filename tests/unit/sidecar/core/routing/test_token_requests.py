@@ -3,6 +3,7 @@
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import at_rest
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.events import LoginRefused
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.routing.token_requests import PENDING_MAX
 
@@ -106,3 +107,19 @@ def test_the_number_of_waiting_requests_is_limited() -> None:
     for _ in range(PENDING_MAX):
         assert talk.token(merged=11) == []
     assert talk.token(merged=11)[0] == "token: UNCONFIRMED"
+
+
+def test_without_positions_a_token_is_passed_on_and_binds_nothing():
+    talk = Conversation()
+    talk.up(1, at=None)
+    assert talk.token() == ["token: 0"]
+    assert talk.token(merged=2**62) == [f"token: {2**62}"]
+    assert talk.token() == ["token: 0"], "nobody has checked it"
+
+
+def test_a_sidecar_that_cannot_log_in_tells_no_token():
+    talk = Conversation()
+    talk.up(1, at=10)
+    talk(LoginRefused(1, "wrong password"))
+    assert talk.token() == []
+    assert talk.wait(TIMEOUT_MS) == ["token: UNCONFIRMED"]
