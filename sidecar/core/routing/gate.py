@@ -50,7 +50,7 @@ class Gate:
         self.routed_reads = RoutedReads()
         self.position_waits = PositionWaits(cluster)
         self.barrier = WriteBarrier(settings, cluster, turn)
-        self.leader_waits = LeaderWaits(settings, cluster, self.barrier.late, turn)
+        self.leader_waits = LeaderWaits(settings, cluster, self.barrier, turn)
         self.token_requests = TokenRequests(cluster, sessions, turn)
         self.requirements = Requirements(settings.level, cluster, sessions, turn)
         self.prevented = PreventedReads(turn)

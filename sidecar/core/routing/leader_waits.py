@@ -28,8 +28,8 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import LeaderAnswered
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
+from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 WAITS_MAX: Final = 256
@@ -87,13 +87,13 @@ class LeaderWaits:
         responses: by exchange.
     """
 
-    def __init__(self, settings: GateSettings, cluster: Cluster, late: LateBrokers, turn: Turn) -> None:
+    def __init__(self, settings: GateSettings, cluster: Cluster, barrier: WriteBarrier, turn: Turn) -> None:
         self.settings = settings
         self.known = KnownTopics()
         self.responses: dict[Exchange, HeldResponse] = {}
         self._waits: dict[int, _Wait] = {}
         self._bytes = 0
-        self._late = late
+        self._barrier = barrier
         self._cluster = cluster
         self._turn = turn
 
@@ -162,8 +162,8 @@ class LeaderWaits:
             elif source.probe_sent > wait.received:
                 wait.offset = source.visible
         for node_id, leader in list(wait.leaders.items()):
-            broker = brokers.get(node_id)
-            if broker is None or not _responds(broker) or node_id in self._late or self._is_ready(broker, leader, wait):
+            broker, is_late = brokers.get(node_id), self._barrier.has_given_up(node_id)
+            if broker is None or not _responds(broker) or is_late or self._is_ready(broker, leader, wait):
                 del wait.leaders[node_id]
             elif self._may_ask(broker, leader, wait) and leader.ask_ms <= self._turn.now_ms:
                 leader.ask_ms = _NOT_DUE
@@ -230,7 +230,7 @@ class LeaderWaits:
         del self._waits[wait.new.checksum]
         self.known.add(wait.new)
         for node_id in wait.leaders:
-            self._late.give_up(node_id)
+            self._barrier.late.give_up(node_id)
             text = f"broker {node_id} was not ready for a topic that it leads within consistency.wait_timeout_ms"
             self._turn.add(LogMessage("warning", f"{text}: clients are sent to it all the same"))
 

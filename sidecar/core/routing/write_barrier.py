@@ -273,6 +273,11 @@ class WriteBarrier:
         """Returns whether all brokers that are waited for have a write."""
         return (slowest is None or _has(slowest, write.bound)) and self.searches.late.issuperset(self._not_found(write))
 
+    def has_given_up(self, node_id: NodeId) -> bool:
+        """Returns whether a broker was too late, by its position or by the object of a write."""
+        searches = self.searches
+        return node_id in self.late or (node_id in searches.late and node_id in searches.without_position)
+
     def _awaited(self) -> list[Broker]:
         return [broker for broker in self._brokers() if broker.node_id not in self.late]
 
@@ -391,9 +396,9 @@ class WriteBarrier:
             cause = Cause.UNPROVEN
         causes = {node_id: Cause.UNPROVEN for node_id, is_proven in search.found.items() if not is_proven}
         for node_id in (*(broker.node_id for broker in behind), *self._not_found(write)):
-            causes[node_id] = Cause.LATE if node_id in self.late or node_id in searches.late else cause
+            causes[node_id] = Cause.LATE if self.has_given_up(node_id) else cause
         for why in Cause:
-            if node_ids := tuple(node_id for node_id in causes if causes[node_id] is why):
+            if node_ids := tuple(node_id for node_id in sorted(causes) if causes[node_id] is why):
                 turn.add(GaveUp(exchange, node_ids, why.value))
         self._remove(write, GIVEN_UP if causes else "proven")
         exchange.connection.add_response(exchange, write.payload)

@@ -1,16 +1,17 @@
 """The write barrier without a head, and without positions."""
 
 from tests.unit.sidecar.core.conversation import Conversation
+from tests.unit.sidecar.core.routing.test_leader_waits import METADATA, find_new, topic
 from tests.unit.sidecar.core.routing.test_write_barrier import GIVEN_UP, PROVEN, writes
-from tidegate.sidecar.core.exchanges.events import WriteFound
+from tidegate.sidecar.core.exchanges.events import ResponseReceived, WriteFound
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.write_searches import RUNNING_MAX
 
 SEARCH = ["search CreateTopics"]
 
 
-def cluster_at(*positions):
-    talk = Conversation(settings=GateSettings(write_barrier=Barrier.VISIBLE))
+def cluster_at(*positions, barrier=Barrier.VISIBLE):
+    talk = Conversation(settings=GateSettings(write_barrier=barrier))
     for node_id, position in enumerate(positions, start=1):
         talk.up(node_id, at=position)
     if any(positions):
@@ -111,3 +112,20 @@ def test_searches_take_turns_and_leave_nothing_behind():
     talk.wait(1)
     barrier = talk.core.gate.barrier
     assert (barrier.writes, barrier.searches.running) == ({}, {})
+
+
+def test_brokers_are_named_in_one_order_whoever_responds_first():
+    talk = cluster_at(None, None)
+    writes(talk, talk.client(1))
+    found(talk, 2, is_proven=False)
+    assert found(talk, 1, is_proven=False) == ["CreateTopics gives up 1, 2: unproven", *GIVEN_UP]
+
+
+def test_a_broker_that_was_too_late_for_a_write_does_not_delay_new_topics():
+    talk = cluster_at(None, None, barrier=Barrier.EFFECTIVE)
+    writes(talk, talk.client(1))
+    found(talk, 1)
+    talk.wait(3000)
+    talk.request(reader := talk.client(1), METADATA)
+    new = find_new(talk.core.gate.leader_waits.known, topic(leaders=(2,)))
+    assert "deliver" in talk(ResponseReceived(reader.upstream_responded(), b"response", new_topics=new))
