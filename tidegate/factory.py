@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
+from tidegate.arguments import check_security
 from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library, Role, create_client
 from tidegate.flushing import close_producers
@@ -76,6 +77,7 @@ class Factory:
         level: Literal["session", "linearizable"] | None = None,
         write_barrier: Literal["none", "visible", "effective"] | None = None,
     ) -> None:
+        check_security(security)
         names_brokers = bootstrap is not None or command_config is not None
         if names_brokers if sidecar is not None else not (names_brokers or security):
             raise ValueError("pass either bootstrap, the brokers, or sidecar, the admin address of a sidecar")

@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from tidegate.arguments import check_security
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -86,6 +88,7 @@ async def wait_async(
     for name in topics:
         if not TOPIC_NAME.fullmatch(name):
             raise ValueError(f"{name!r} cannot be the name of a topic")
+    check_security(security)
     cluster = load_cluster(bootstrap, command_config, security)
     async with surveying(cluster.bootstrap_servers, cluster.security, allowed_hosts=cluster.allowed_hosts) as surveyor:
         return await wait_caught_up(surveyor, topics=topics, effective=effective, timeout_s=timeout_s)
