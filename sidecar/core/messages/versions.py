@@ -60,18 +60,20 @@ class ApiVersions:
 
 
 def read_api_versions(payload: bytes, api_version: int, body_offset: int) -> ApiVersions:
-    """Reads an ApiVersions response.
+    """Reads an ApiVersions response; ignores bytes after its body, as clients do.
 
     Raises:
         codec.CodecError: the response is malformed.
     """
     version, error_code = _body_version(payload, api_version, body_offset)
     offered, end = _offered(payload, version, body_offset + _ERROR_CODE_BYTES)
+    has_throttle = version >= 1 and error_code != ErrorCode.UNSUPPORTED_VERSION
+    throttle = payload[end : end + _THROTTLE_BYTES] if has_throttle else b""
     return ApiVersions(
         error_code=error_code,
         versions=offered.versions,
         position=_position(payload, version, end),
-        throttle_time_ms=int.from_bytes(payload[end : end + _THROTTLE_BYTES], "big", signed=True),
+        throttle_time_ms=int.from_bytes(throttle, "big", signed=True),
     )
 
 
@@ -116,7 +118,12 @@ def _body_version(payload: bytes, api_version: int, body_offset: int) -> tuple[i
     if len(payload) < body_offset + _ERROR_CODE_BYTES:
         raise Truncated(body_offset, "error_code", "the response ends before it")
     error = int.from_bytes(payload[body_offset : body_offset + _ERROR_CODE_BYTES], "big", signed=True)
-    return (0 if error == ErrorCode.UNSUPPORTED_VERSION else api_version), error
+    if error == ErrorCode.UNSUPPORTED_VERSION:
+        # Java tries both versions too: the refusal of librdkafka's mock cluster can be read only in the requested one.
+        with suppress(CodecError):
+            _offered(payload, 0, body_offset + _ERROR_CODE_BYTES)
+            return 0, error
+    return api_version, error
 
 
 @final
@@ -174,8 +181,8 @@ def _position(payload: bytes, version: int, offset: int) -> int | None:
             if entry.end - entry.content_start != _POSITION_BYTES:
                 raise CodecError(entry.content_start, "finalized_features_epoch", "no int64")
             position = int.from_bytes(payload[entry.content_start : entry.end], "big", signed=True)
-    if offset != len(payload):
-        raise CodecError(min(offset, len(payload)), "api_versions", "the response ends elsewhere")
+    if offset > len(payload):
+        raise CodecError(len(payload), "api_versions", "the response ends too early")
     return position
 
 

@@ -20,8 +20,9 @@ from importlib import metadata as packages
 from types import MappingProxyType
 from typing import Any, Final, cast
 
-from tidegate.codec import CodecError, decode_response, encode_request
+from tidegate.codec import CodecError, encode_request
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.compiled import decoder
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.frames import FrameReader, explain_prefix, frame
@@ -87,6 +88,7 @@ class BrokerConnection(asyncio.Protocol):
         versions: the broker's supported versions, (lowest, highest) by API key.
         position: the offset of its metadata image when the connection was opened; None if it reports none.
         reauthenticate_after_s: time between authentications; None if the session does not expire.
+        round_trip_s: how long the last call of `api_versions` took.
     """
 
     def __init__(self, address: HostPort, frame_bytes_max: int, client_id: str = CLIENT_ID) -> None:
@@ -99,7 +101,7 @@ class BrokerConnection(asyncio.Protocol):
         self._client_id = client_id
         self._api_versions_version = API_VERSIONS_VERSION
         self._on_delay: Callable[[float, bool], None] | None = None
-        self._muted_until_s = self._received_s = self._round_trip_s = self._login_s = 0.0
+        self._muted_until_s = self._received_s = self.round_trip_s = self._login_s = 0.0
         self._session_ends_s = math.inf
         self._idle_check: asyncio.TimerHandle | None = None
         self._fault: BrokerUnavailable | None = None
@@ -194,7 +196,7 @@ class BrokerConnection(asyncio.Protocol):
         """
         idle_s = time.monotonic() - max(self._received_s, self._muted_until_s)
         if idle_s > IDLE_S and self.is_open and not self._waiting and self._queued_requests is None:
-            timeout_s = probe_timeout_ms / 4000 + 2 * self._round_trip_s
+            timeout_s = probe_timeout_ms / 4000 + 2 * self.round_trip_s
             check = self._idle_check = asyncio.get_running_loop().call_later(timeout_s, self.close, "timeout")
             self.send_api_versions(lambda _: check.cancel())
 
@@ -245,8 +247,9 @@ class BrokerConnection(asyncio.Protocol):
             raise LongResponse
         try:
             start = response_body_offset(payload, api_key, api_version)
+            # Clients ignore bytes after the body; librdkafka's mock cluster sends one.
             if len(payload) <= PAUSE_BYTES or bytes_max is None:
-                return decode_response(api_key, api_version, payload, start)
+                return decoder(response_table(api_key), api_version)(payload, start)[0]
             return (await in_pieces(read_piecewise(payload, start, response_table(api_key), api_version)))[0]
         except CodecError as error:
             raise self._malformed_response(error) from error
@@ -273,7 +276,7 @@ class BrokerConnection(asyncio.Protocol):
         self._negotiates = True
         version, sent_s = self._api_versions_version, time.monotonic()
         payload = await self.response_to(ApiKey.API_VERSIONS, version, SOFTWARE)
-        self._round_trip_s = time.monotonic() - sent_s
+        self.round_trip_s = time.monotonic() - sent_s
         try:
             response = self._read_api_versions(payload)
         except CodecError as error:

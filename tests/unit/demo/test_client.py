@@ -81,7 +81,7 @@ async def test_requests_share_one_connection() -> None:
 BAD: dict[str, tuple[Serve, str]] = {
     "closed": (lambda request, n: b"", "DESCRIBE_CLUSTER to 127.0.0.1:.*the connection was closed"),
     "another response": (lambda request, n: good(b"\0\0\0\0\x7f\xff\xff\xff"), "not in Kafka's protocol"),
-    "a byte too many": (lambda request, n: frame(good(request)[4:] + b"\0"), "1 bytes left over"),
+    "a byte too few": (lambda request, n: frame(good(request)[4:-1]), "malformed response"),
     "no frame": (lambda request, n: b"HTTP", "port of an HTTP server"),
 }
 

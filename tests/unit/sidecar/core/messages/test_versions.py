@@ -125,6 +125,23 @@ def test_the_error_is_read_before_a_version_0_body(asked: int) -> None:
     assert narrow_api_versions(payload, asked, 4) is payload
 
 
+def test_the_refusal_of_librdkafkas_mock_cluster_is_read_and_passed_on():
+    payload = bytes.fromhex("00000001 0023 01 0012 0000 0002 00000000")
+    found = read_api_versions(payload, 3, 4)
+    assert (found.error_code, found.versions, found.throttle_time_ms) == (UNSUPPORTED, {}, 0)
+    assert narrow_api_versions(payload, 3, 4) is payload
+    with pytest.raises(CodecError):
+        read_api_versions(payload[:9], 3, 4)
+
+
+@pytest.mark.parametrize("version", range(4))
+def test_bytes_may_follow_the_body_but_none_may_be_missing(version):
+    payload = offered({KEY: (0, 3)}, version)
+    assert read_api_versions(payload + b"more", version, 4) == read_api_versions(payload, version, 4)
+    with pytest.raises(CodecError):
+        read_api_versions(payload[:-1], version, 4)
+
+
 @pytest.mark.row("4.3")
 def test_a_newer_client_learns_the_supported_api_versions() -> None:
     assert is_newer_api_versions(KEY, newest(KEY) + 1)
