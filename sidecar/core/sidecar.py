@@ -208,8 +208,8 @@ class Sidecar:
                 self._channels.opened(event)
             case ChannelClosed():
                 self._channels.closed(event)
-            case ProbeOpened(node_id, resolved_address):
-                self.cluster.probe_opened(node_id, resolved_address)
+            case ProbeOpened(node_id, resolved_address, round_trip_ms):
+                self.cluster.probe_opened(node_id, resolved_address, round_trip_ms)
             case ProbeClosed(node_id):
                 changes.invalidate(node_id, probe_closed=True)
             case LoginRefused():

@@ -12,7 +12,7 @@ import time
 import uuid
 
 import pytest
-from confluent_kafka import admin
+from confluent_kafka import Consumer, Producer, admin
 
 from tests.support.address import Address
 from tests.support.backend import BackendThread
@@ -29,7 +29,7 @@ from tidegate.backend.net.listener.security import Security
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import Consistency
-from tidegate.sidecar.core.cluster import evidence
+from tidegate.sidecar.core.cluster import evidence, obstacles
 from tidegate.sidecar.net.brokers import advertised_hosts
 from tidegate.sidecar.net.brokers.broker_connection import IDLE_S, connect
 from tidegate.sidecar.net.credentials.sasl import Credentials
@@ -187,6 +187,62 @@ async def test_scram_and_tls_at_400_ms(scram_cluster, scram, tmp_path, caplog):
             assert await asyncio.to_thread(provision, sidecar.bootstrap, login) == await direct
             await has_guarantee(sidecar, "full")
             assert warnings(caplog) == []
+
+
+@pytest.mark.logs("probes take longer than")
+async def test_brokers_that_become_slower_than_the_timeout_of_probes(gateway):
+    async def write_and_read(address):
+        await ask(address, write_topics([name := f"orders-{address.port}"]))
+        return await topic_at(address, name)
+
+    async with sidecar_of(gateway) as sidecar:
+        await has_guarantee(sidecar, "full")
+        gateway.round_trip_s = 1.1
+        known = sidecar.app.driver.core.cluster
+        await until(lambda: all(known.obstacle(node_id) == obstacles.SLOW for node_id in gateway.nodes))
+        routes = [*gateway.nodes.values(), *(node(sidecar, node_id) for node_id in gateway.nodes)]
+        assert await asyncio.gather(*map(write_and_read, routes)) == [FRESH] * 6
+        assert sidecar.app.readiness().guarantee == "degraded"
+
+
+def produce_and_consume(bootstrap):
+    servers, name = {"bootstrap.servers": str(bootstrap)}, uuid.uuid4().hex
+    producer = Producer(servers | {"enable.idempotence": True})
+    producer.produce(name, b"value")
+    assert producer.flush(PATIENCE_S) == 0
+    with contextlib.closing(Consumer(servers | {"group.id": name, "auto.offset.reset": "earliest"})) as consumer:
+        consumer.subscribe([name])
+        return consumer.poll(PATIENCE_S).value(), sorted(consumer.list_topics(timeout=PATIENCE_S).brokers)
+
+
+async def test_the_mock_cluster_of_librdkafka(caplog):
+    mock = Producer({"test.mock.num.brokers": 3})
+    broker = mock.list_topics(timeout=PATIENCE_S).brokers[1]
+    direct = f"{broker.host}:{broker.port}"
+    config = settings(cluster={"bootstrap_servers": direct}, consistency=Consistency().model_dump())
+    async with running(config) as sidecar:
+        await sidecar.ready()
+        found = await asyncio.gather(
+            *(asyncio.to_thread(produce_and_consume, at) for at in (direct, sidecar.bootstrap))
+        )
+        assert found == [(b"value", [1, 2, 3])] * 2
+        assert [line for line in warnings(caplog) if "no metadata position" not in line] == []
+
+
+async def test_a_client_that_bootstraps_again_outlives_a_restart_without_a_login(scram_cluster, scram, tmp_path):
+    def brokers(client):
+        return sorted(client.list_topics(timeout=PATIENCE_S).brokers)
+
+    config = settings(cluster={"bootstrap_servers": scram_cluster.bootstrap, "security": scram})
+    routes = (scram_cluster.bootstrap, str(config.listeners[0].bind))
+    clients = [admin.AdminClient({"bootstrap.servers": at, "sasl.mechanism": SCRAM, **ALICE}) for at in routes]
+    for password, guarantee in (("secret", "full"), ("wrong", "none")):
+        (tmp_path / "password").write_text(password)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await has_guarantee(sidecar, guarantee)
+            assert [await asyncio.to_thread(brokers, client) for client in clients] == [[1, 2, 3]] * 2
+            assert sorted(sidecar.app.driver.listeners[0].ports.assigned) == [1, 2, 3]
 
 
 async def test_the_first_address_of_each_name_is_silent(gateway, monkeypatch, caplog):

@@ -44,10 +44,15 @@ class ChannelClosed:
 
 @dataclass(frozen=True, slots=True)
 class ProbeOpened:
-    """The probe connection of a broker is open, and its API versions are known."""
+    """The probe connection of a broker is open, and its API versions are known.
+
+    Attributes:
+        round_trip_ms: how long the broker took to tell them.
+    """
 
     node_id: NodeId
     resolved_address: str = ""
+    round_trip_ms: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,8 @@ REFUSED_RETRY_MS = 30_000
 """Delay before a broker that refused DescribeQuorum is tried again: the principal may have been authorized since."""
 FAULT_RETRY_MS = 5000
 """The same after a refusal that may be a passing fault."""
+SLOW_TIMEOUT_MS = 10_000
+"""The timeout of probes to a broker that is slower than the configured one; opening a connection may take as long."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,11 +55,13 @@ class _Probe:
     Attributes:
         awaited_since_ms: since when requests wait for the broker, and it has shown nothing new; None: they do not.
         muted_until_ms: the connection takes no request before.
+        timeout_ms: the configured one, or `SLOW_TIMEOUT_MS`.
     """
 
-    __slots__ = ("awaited_since_ms", "in_flight", "muted_until_ms", "sent", "sent_ms")
+    __slots__ = ("awaited_since_ms", "in_flight", "muted_until_ms", "sent", "sent_ms", "timeout_ms")
 
-    def __init__(self) -> None:
+    def __init__(self, timeout_ms: int) -> None:
+        self.timeout_ms = timeout_ms
         self.in_flight = False
         self.sent: Seq = NEVER
         self.sent_ms = float("-inf")
@@ -74,9 +78,22 @@ class PositionProbes:
         self._wanted: frozenset[NodeId] = frozenset()
         self._wanted_interval_ms: float = pace.min_interval_ms
 
-    def opened(self, node_id: NodeId) -> None:
-        """A probe connection opened; its first probe is due at once."""
-        self._probes[node_id] = _Probe()
+    def opened(self, node_id: NodeId, round_trip_ms: float = 0.0) -> None:
+        """A probe connection opened; its first probe is due at once, and gets more time if the broker needs it."""
+        timeout_ms = self._pace.timeout_ms
+        self._probes[node_id] = _Probe(max(timeout_ms, SLOW_TIMEOUT_MS) if round_trip_ms > timeout_ms else timeout_ms)
+
+    def was_slow(self, node_id: NodeId, now_ms: float) -> bool:
+        """Returns whether the probe that has just been answered got more time, and needed it.
+
+        So it takes two late responses: one also comes from a broker that resumes after a pause, and may be far behind.
+        """
+        probe, timeout_ms = self._probes[node_id], self._pace.timeout_ms
+        return probe.timeout_ms > timeout_ms and now_ms > max(probe.sent_ms, probe.muted_until_ms) + timeout_ms
+
+    def reset_timeout(self, node_id: NodeId) -> None:
+        """The broker's probes get the configured time again."""
+        self._probes[node_id].timeout_ms = self._pace.timeout_ms
 
     def closed(self, node_id: NodeId) -> None:
         """The probe connection closed; a probe in flight is lost."""
@@ -144,7 +161,7 @@ class PositionProbes:
         )
 
     def _overdue_ms(self, probe: _Probe) -> float:
-        return max(probe.sent_ms, probe.muted_until_ms) + self._pace.timeout_ms
+        return max(probe.sent_ms, probe.muted_until_ms) + probe.timeout_ms
 
     def _due_ms(self, node_id: NodeId, probe: _Probe) -> float:
         if probe.in_flight:

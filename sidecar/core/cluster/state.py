@@ -81,6 +81,7 @@ class Cluster:
         self._turn = turn
         self._position_probes = PositionProbes(pace)
         self._false_positions: set[NodeId] = set()
+        self._slow: set[NodeId] = set()
         self._throttled_until_ms: dict[NodeId, float] = {}
         self._other_address_until_ms: dict[NodeId, float] = {}
         self._lag_times = LagTimes()
@@ -143,6 +144,7 @@ class Cluster:
             self._lag_times.forget(node_id)
             self.evidence.forget(node_id)
             self._false_positions.discard(node_id)
+            self._slow.discard(node_id)
             for obstacle in (self.refused_logins, self._throttled_until_ms, self._other_address_until_ms):
                 obstacle.pop(node_id, None)
             for known in (brokers, self.addresses, self.loads, self.probed_ms, self._highest_offsets):
@@ -155,12 +157,12 @@ class Cluster:
 
     # Positions
 
-    def probe_opened(self, node_id: NodeId, resolved_address: str) -> None:
+    def probe_opened(self, node_id: NodeId, resolved_address: str, round_trip_ms: float = 0.0) -> None:
         """The probe connection opened; the next `probe` requests the position."""
         if node_id in self.addresses:
             if node_id in self.refused_logins and not self.logged_in:
                 self._turn.add(Rediscover())
-            self._position_probes.opened(node_id)
+            self._position_probes.opened(node_id, round_trip_ms)
             self._put(replace(self.view.brokers[node_id], resolved_address=resolved_address))
 
     def login_refused(self, event: LoginRefused) -> Broker | None:
@@ -192,11 +194,8 @@ class Cluster:
             return None
         self.probed_ms[event.node_id] = self._turn.now_ms
         self.refused_logins.pop(event.node_id, None)
-        broker = self.view.brokers[event.node_id]
-        if broker.throttled and self._turn.now_ms >= self._throttled_until_ms[event.node_id]:
-            broker = replace(broker, throttled=False)
         broker = positions.probed(
-            broker,
+            self._with_delay(self.view.brokers[event.node_id]),
             sent=event.sent,
             offset=self._credible_position(event),
             versions=event.versions,
@@ -204,6 +203,19 @@ class Cluster:
         )
         self._put(broker)
         return broker
+
+    def _with_delay(self, broker: Broker) -> Broker:
+        """Returns a broker that has answered a probe; a slow one counts as throttled, because reads cannot wait."""
+        node_id, now_ms = broker.node_id, self._turn.now_ms
+        if self._position_probes.was_slow(node_id, now_ms):
+            self._slow.add(node_id)
+            self._throttled_until_ms[node_id] = now_ms + LINGER_MS
+            return replace(broker, throttled=True)
+        if broker.throttled and now_ms < self._throttled_until_ms[node_id]:
+            return broker
+        self._slow.discard(node_id)
+        self._position_probes.reset_timeout(node_id)
+        return replace(broker, throttled=False) if broker.throttled else broker
 
     def _credible_position(self, event: PositionReceived) -> Offset | None:
         """Adds a probe to the evidence; returns its position unless that cannot be one."""
@@ -413,7 +425,7 @@ class Cluster:
         if self.evidence.stands_still:
             return obstacles.STANDSTILL
         if broker.throttled:
-            return obstacles.THROTTLED
+            return obstacles.SLOW if node_id in self._slow else obstacles.THROTTLED
         return obstacles.OTHER_ADDRESS if now_ms < self._other_address_until_ms.get(node_id, now_ms) else None
 
     def guarantee(self) -> tuple[Guarantee, list[str]]:

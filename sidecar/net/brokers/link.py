@@ -242,7 +242,7 @@ class Link:
             self._lost.clear()
             self._probe_connection, self.fault = connection, None
             self._connections[connection] = self._probe_connection_lost
-            self._owner.handle(ProbeOpened(self.node_id, connection.resolved_address))
+            self._owner.handle(ProbeOpened(self.node_id, connection.resolved_address, connection.round_trip_s * 1000))
             connection.report_delays(self._probe_delayed)
             await self._lost.wait()
 

@@ -8,7 +8,7 @@ from tidegate.sidecar.core.cluster import obstacles, offer
 from tidegate.sidecar.core.cluster.events import HeadFailed, LoginRefused, ProbeDelayed, ProbeOpened
 from tidegate.sidecar.core.cluster.evidence import STANDSTILL_MS
 from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
-from tidegate.sidecar.core.cluster.probing import RETRY_MS
+from tidegate.sidecar.core.cluster.probing import RETRY_MS, SLOW_TIMEOUT_MS
 from tidegate.sidecar.core.cluster.state import LINGER_MS, Guarantee
 from tidegate.sidecar.core.sessions.levels import Level
 
@@ -111,6 +111,34 @@ def test_a_throttled_broker_that_is_behind_is_waited_for():
     throttles(talk)
     assert talk.request(client, METADATA) + talk.shows(1, 11) == []
     assert talk.wait(3000)[-1].startswith("refuse Metadata")
+
+
+def reconnected_slowly(probe_ms):
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    talk.down(1)
+    talk(ProbeOpened(1, round_trip_ms=PACE.timeout_ms + 1))
+    assert talk.wait(probe_ms) == []
+    talk.probed(1, 11)
+    return talk
+
+
+def test_a_slow_broker_is_not_down_until_it_hangs():
+    talk = reconnected_slowly(PACE.timeout_ms + 1)
+    assert talk.core.cluster.obstacle(1) == obstacles.SLOW
+    assert talk.request(has_written(talk), METADATA) == [SENT]
+    assert "reset probe of 1" in talk.wait(SLOW_TIMEOUT_MS)
+
+
+@pytest.mark.parametrize(("probe_ms", "quick_ms"), [(1, 0), (PACE.timeout_ms + 1, LINGER_MS)], ids=["paused", "slow"])
+def test_a_broker_that_is_quick_again_is_like_any_other(probe_ms, quick_ms):
+    talk = reconnected_slowly(probe_ms)
+    until_ms = talk.now_ms + quick_ms
+    while talk.now_ms < until_ms:
+        talk.shows(1, 11)
+    assert talk.core.cluster.obstacle(1) is None
+    assert talk.request(has_written(talk), METADATA) + talk.wait(1000) == []
+    assert "reset probe of 1" in talk.wait(PACE.timeout_ms)
 
 
 def test_a_broker_without_position_answers_only_if_no_other_can():
