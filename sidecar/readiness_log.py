@@ -23,7 +23,7 @@ class ReadinessLog:
     def __init__(self, on_ready: Callable[[], None]) -> None:
         self._on_ready = on_ready
         self._last: Readiness | None = None
-        self._logged = "full", Offer.HEAD
+        self._logged: tuple[str, Offer] | None = "full", Offer.HEAD
         self._unknown_reports = 0
 
     def report(self, now: Readiness, offer: Offer) -> None:
@@ -40,6 +40,9 @@ class ReadinessLog:
             log.warning("not ready: %s", "; ".join(now.reasons))
         elif now.ready and not self._last.ready:
             log.info("ready again")
+            if self._logged != ("full", Offer.HEAD):
+                # The same guarantee may have another cause by now.
+                self._logged = None
         self._unknown_reports = self._unknown_reports + 1 if now.ready and offer is Offer.UNKNOWN else 0
         is_early = 0 < self._unknown_reports <= UNKNOWN_REPORTS_MAX
         if now.ready and not is_early and (now.guarantee, offer) != self._logged:
