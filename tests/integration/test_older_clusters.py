@@ -9,7 +9,13 @@ import pytest
 import tidegate
 from tests.integration.test_without_head import LAG_MS, compare
 from tests.support import raw_topics
-from tests.support.change_then_use import CASES, add_user_then_log_in, raise_limit_then_produce
+from tests.support.change_then_use import (
+    CASES,
+    add_user_then_log_in,
+    create_then_use_offsets,
+    grant_then_produce_and_consume,
+    recreate_then_produce,
+)
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.slot import SLOT
 from tests.support.kafka.zookeeper import ZooKeeperCluster
@@ -30,9 +36,8 @@ def no_other_cluster():
 
 
 def test_change_then_use_and_wait_with_zookeeper(tmp_path):
+    """Without configs: brokers describe them from ZooKeeper, so they cannot be asked whether they have applied one."""
     numbers = count()
-    # Brokers describe configs from ZooKeeper, so they cannot be asked whether they have applied one.
-    cases = [case for case in CASES if case is not raise_limit_then_produce]
 
     def create_and_wait():
         name, late = f"wait-{next(numbers)}", kafka.brokers[kafka.lagging_broker]
@@ -46,7 +51,12 @@ def test_change_then_use_and_wait_with_zookeeper(tmp_path):
         ZooKeeperCluster() as kafka,
         SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(ALICE, tmp_path), patient=False) as sidecar,
     ):
-        compare(kafka, sidecar, cases, "zookeeper", settle=create_and_wait, lag=partial(kafka.lag, LAG_MS / 3))
+        run = partial(compare, kafka, sidecar, prefix="zookeeper", settle=create_and_wait)
+        # After a change of ACLs or users a broker reads all recent notifications, one by one. With more delay or more
+        # rounds, it would be later than the sidecar waits.
+        run([grant_then_produce_and_consume], lag=partial(kafka.lag, LAG_MS / 25))
+        run([recreate_then_produce, create_then_use_offsets], lag=partial(kafka.lag, LAG_MS / 3))
+        run([add_user_then_log_in], lag=partial(kafka.lag, LAG_MS / 3), rounds=5)
         assert sum(create_and_wait() for _ in range(5)) > 0
 
 

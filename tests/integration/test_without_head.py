@@ -24,18 +24,18 @@ DIRECT_ROUNDS_MAX = 8
 LAG_MS = 600
 
 
-def compare(kafka, sidecar, cases, prefix, *, settle, lag):
+def compare(kafka, sidecar, cases, prefix, *, settle, lag, rounds=ROUNDS):
     """Asserts that each case fails directly, and in no round through the sidecar."""
     direct, through = (Access(nodes, kafka.lagging_broker) for nodes in (kafka.sasl_brokers, sidecar.nodes))
-    names = {case: [f"{prefix}-{case.__name__}-{n}" for n in range(ROUNDS + DIRECT_ROUNDS_MAX)] for case in cases}
+    names = {case: [f"{prefix}-{case.__name__}-{n}" for n in range(rounds + DIRECT_ROUNDS_MAX)] for case in cases}
     late_group(direct)
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda case: prepare(direct, case, names[case], settle), cases))
     lag()
-    failed = {case.__name__: failures(through, case, names[case][:ROUNDS]) for case in cases}
+    failed = {case.__name__: failures(through, case, names[case][:rounds]) for case in cases}
     assert not any(failed.values()), f"{failed}\n{sidecar.log_tail()}"
     for case in cases:
-        assert any(failures(direct, case, [name]) for name in names[case][ROUNDS:]), case.__name__
+        assert any(failures(direct, case, [name]) for name in names[case][rounds:]), case.__name__
 
 
 def test_change_can_be_used_at_once(kafka, tmp_path, topic_name):

@@ -230,7 +230,7 @@ class WriteBarrier:
     def broker_gone(self, node_id: NodeId) -> None:
         """A broker left or changed its address, so the connections of its clients are closed."""
         self.late.forget(node_id)
-        self.searches.late.discard(node_id)
+        self.searches.forget(node_id)
         for connection in dict.fromkeys(write.exchange.connection for write in self.writes.values()):
             if connection.node_id == node_id:
                 self.release_all(connection)
@@ -271,12 +271,13 @@ class WriteBarrier:
 
     def _is_everywhere(self, write: HeldWrite, slowest: Broker | None) -> bool:
         """Returns whether all brokers that are waited for have a write."""
-        return (slowest is None or _has(slowest, write.bound)) and self.searches.late.issuperset(self._not_found(write))
+        late = self.searches.late(write.exchange.request.api_key)
+        return (slowest is None or _has(slowest, write.bound)) and late.issuperset(self._not_found(write))
 
-    def has_given_up(self, node_id: NodeId) -> bool:
-        """Returns whether a broker was too late, by its position or by the object of a write."""
+    def has_given_up(self, node_id: NodeId, api_key: int = ApiKey.CREATE_TOPICS) -> bool:
+        """Returns whether a broker was too late, by its position or by the object of such a write."""
         searches = self.searches
-        return node_id in self.late or (node_id in searches.late and node_id in searches.without_position)
+        return node_id in self.late or (node_id in searches.late(api_key) and node_id in searches.without_position)
 
     def _awaited(self) -> list[Broker]:
         return [broker for broker in self._brokers() if broker.node_id not in self.late]
@@ -396,7 +397,7 @@ class WriteBarrier:
             cause = Cause.UNPROVEN
         causes = {node_id: Cause.UNPROVEN for node_id, is_proven in search.found.items() if not is_proven}
         for node_id in (*(broker.node_id for broker in behind), *self._not_found(write)):
-            causes[node_id] = Cause.LATE if self.has_given_up(node_id) else cause
+            causes[node_id] = Cause.LATE if self.has_given_up(node_id, exchange.request.api_key) else cause
         for why in Cause:
             if node_ids := tuple(node_id for node_id in sorted(causes) if causes[node_id] is why):
                 turn.add(GaveUp(exchange, node_ids, why.value))

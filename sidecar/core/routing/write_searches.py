@@ -62,12 +62,11 @@ class WriteSearches:
 
     Attributes:
         running: those for which brokers are asked.
-        late: brokers without a position that missed a write which others showed. They are asked, but not waited for.
     """
 
     def __init__(self, cluster: Cluster, turn: Turn) -> None:
         self.running: dict[Exchange, Search] = {}
-        self.late: set[NodeId] = set()
+        self._late: dict[int, set[NodeId]] = {}
         self._queued: dict[Exchange, Search] = {}
         self._cluster = cluster
         self._turn = turn
@@ -99,7 +98,7 @@ class WriteSearches:
             is_overdue = self._turn.now_ms >= search.since_ms + search.timeout_ms
             if is_overdue and search.found:
                 # What no broker shows was overwritten, and nobody is to blame.
-                self.late.update(self.missing(search))
+                self.late(search.exchange.request.api_key).update(self.missing(search))
             if is_overdue or not (self.missing(search) or self._may_need_locating(search)):
                 del self.running[search.exchange]
         if self._queued and (self._lacks_head or self.without_position):
@@ -119,7 +118,7 @@ class WriteSearches:
             return
         search.found[event.node_id] = event.is_proven
         if self._turn.now_ms <= search.since_ms + search.timeout_ms / 2:
-            self.late.discard(event.node_id)
+            self.late(search.exchange.request.api_key).discard(event.node_id)
         if event.node_id not in self.without_position:
             search.shown_by[event.node_id] = AfterBroker(broker.incarnation, self._turn.seq)
 
@@ -149,6 +148,18 @@ class WriteSearches:
                 b.node_id for b in cluster.view.brokers.values() if b.up and b.positions and b.visible >= floor
             ]
         return [node_id for node_id in node_ids if node_id not in search.found]
+
+    def late(self, api_key: int) -> set[NodeId]:
+        """Returns the brokers that are asked but not waited for: they missed a write of this kind that others showed.
+
+        Without one log, topics, ACLs and credentials reach a broker in different ways, so each may be late alone.
+        """
+        return self._late.setdefault(api_key, set())
+
+    def forget(self, node_id: NodeId) -> None:
+        """A broker has left; the next one with its id is waited for."""
+        for node_ids in self._late.values():
+            node_ids.discard(node_id)
 
     def missing(self, search: Search) -> list[NodeId]:
         """Returns the brokers without a position that have not shown a write."""

@@ -3,6 +3,7 @@
 from tests.unit.sidecar.core.conversation import Conversation
 from tests.unit.sidecar.core.routing.test_leader_waits import METADATA, find_new, topic
 from tests.unit.sidecar.core.routing.test_write_barrier import GIVEN_UP, PROVEN, writes
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.events import ResponseReceived, WriteFound
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.write_searches import RUNNING_MAX
@@ -98,6 +99,16 @@ def test_a_late_broker_delays_one_write_and_counts_again_once_it_is_prompt():
     assert found(talk, 1) == late
     assert asked(talk) == [2]
     found(talk, 2)
+    writes(talk, talk.client(1))
+    assert found(talk, 1) == []
+    assert found(talk, 2) == PROVEN
+
+
+def test_a_broker_that_is_late_with_credentials_is_still_awaited_for_topics():
+    talk = cluster_at(None, None)
+    talk.request(talk.client(1), ApiKey.ALTER_USER_SCRAM_CREDENTIALS)
+    talk.respond(talk.last[-1])
+    assert "AlterUserScramCredentials gives up 2: late" in found(talk, 1) + talk.wait(3000)
     writes(talk, talk.client(1))
     assert found(talk, 1) == []
     assert found(talk, 2) == PROVEN
