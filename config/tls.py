@@ -10,6 +10,7 @@ import hashlib
 import os
 import re
 import ssl
+import sys
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from operator import attrgetter
@@ -196,8 +197,9 @@ def _as_file(text: str) -> Iterator[str]:
 def _file_without_name() -> IO[bytes]:
     import tempfile
 
-    with contextlib.suppress(AttributeError, OSError):
-        return open(os.memfd_create("tidegate"), "w+b")
+    if sys.platform == "linux":
+        with contextlib.suppress(AttributeError, OSError):
+            return open(os.memfd_create("tidegate"), "w+b")
     with contextlib.suppress(OSError):
         return tempfile.TemporaryFile(dir="/dev/shm")
     return tempfile.TemporaryFile()
