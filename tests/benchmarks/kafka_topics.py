@@ -41,6 +41,11 @@ class Cluster(KafkaCluster):
         }
         super()._start_all()
 
+    def create_performance_topic(self) -> None:
+        """Returns once its partitions take records: an idempotent producer whose first batch is refused may hang."""
+        options = ("--record-size", "100", "--throughput", "-1", "--command-property", "enable.idempotence=false")
+        self._performance("Producer", self.brokers[NODE].port, 50_000, *options)
+
     def producer_rate(self, port: int, records: int) -> float:
         """Runs kafka-producer-perf-test with records of 100 bytes; returns records a second."""
         said = self._performance("Producer", port, records, "--record-size", "100", "--throughput", "-1")

@@ -1,6 +1,6 @@
 """The sidecar compared with no proxy, HAProxy and a plain relay on uvloop, in one run on loopback.
 
-    python -m tests.benchmarks.proxy_cost [--quick] [--baseline CHECKOUT] [small|large|tls|gated|kafka|memory ...]
+    python -m tests.benchmarks.proxy_cost [--quick] [--baseline CHECKOUT] [small|large|tls|gated|memory|kafka|tools ...]
 
 A client in C sends requests to a stub broker in C, then to real Kafka. All routes alternate in short rounds, and the
 median of each counts, so that other load affects all alike; only the ratios are meaningful. Every part is a process
@@ -143,9 +143,20 @@ def kafka(run: Run) -> None:
         measured = run.measure(found, _large(broker.fetch, broker.produce), HAPROXY_LARGE, SIDECAR)
         _rates("MB/s", measured, Target(against=HAPROXY_LARGE, ratio=0.95))
         _cpu(measured, HAPROXY_LARGE)
-        if missing() is None:
-            with haproxy(broker.cluster.proxy_port, broker.cluster.proxied_port, None) as other:
-                _tools(run, broker.cluster, {HAPROXY: other, SIDECAR: found[SIDECAR]})
+
+
+def tools(run: Run) -> None:
+    """Measures with Kafka's own performance tools."""
+    if (reason := jars.missing(jars.VERSIONS[0]) or missing()) is not None:
+        _say(f"left out: {reason}")
+        return
+    with (
+        kafka_topics.prepared_kafka(jars.VERSIONS[0]) as broker,
+        haproxy(broker.cluster.proxy_port, broker.cluster.proxied_port, None) as other,
+        sidecar(broker.port) as ours,
+    ):
+        broker.cluster.create_performance_topic()
+        _tools(run, broker.cluster, {HAPROXY: other, SIDECAR: ours})
 
 
 def memory(run: Run) -> None:
@@ -168,7 +179,6 @@ def memory(run: Run) -> None:
 
 
 def _tools(run: Run, cluster: kafka_topics.Cluster, found: Mapping[str, Route]) -> None:
-    """Measures with Kafka's own performance tools."""
     measured = {}
     for tool, rate_of, records in (
         ("kafka-producer-perf-test", cluster.producer_rate, run.records),
@@ -212,7 +222,7 @@ def _cpu(measured: Mapping[str, Mapping[str, Figures]], against: str, ratio: flo
 
 
 SECTIONS: Final[dict[str, Callable[[Run], None]]] = {
-    each.__name__: each for each in (small, large, tls, gated, memory, kafka)
+    each.__name__: each for each in (small, large, tls, gated, memory, kafka, tools)
 }
 
 
