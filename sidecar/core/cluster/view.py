@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN, UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq
 
 
@@ -43,6 +44,11 @@ class Broker:
     throttled: bool = False
     lists_no_brokers: bool = False
     resolved_address: str = ""
+
+    @property
+    def has_logs(self) -> bool:
+        """False if it is known to serve nothing but metadata, as Tidegate's backend does."""
+        return not self.versions or ApiKey.LIST_OFFSETS in self.versions
 
     def supports(self, api_key: int, api_version: int) -> bool:
         """Returns whether the broker supports this version; True while its versions are unknown."""

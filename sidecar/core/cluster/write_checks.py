@@ -103,8 +103,7 @@ def _serves_its_partitions(broker: Broker, metadata: Body) -> Describe | None:
         return _shown_if(not any(topic_checks.without_offsets(broker.node_id, response)))
 
     request = topic_checks.offset_requests(topic_checks.partitions(metadata)).get(broker.node_id)
-    # A broker for metadata only, such as Tidegate's own, has no records to serve.
-    return Describe(ApiKey.LIST_OFFSETS, request, judge) if request and ApiKey.LIST_OFFSETS in broker.versions else None
+    return Describe(ApiKey.LIST_OFFSETS, request, judge) if request and broker.has_logs else None
 
 
 def _names_are_free(broker: Broker, metadata: Body) -> Describe | None:
@@ -142,10 +141,11 @@ def _is_another(result: Body, topic: Body) -> bool:
     return len({result.get("topic_id", _NO_ID), topic.get("topic_id", _NO_ID)} - {_NO_ID}) > 1
 
 
-def _has_partitions(result: Body, count: int, topic: Body) -> Finding:
-    # A topic that was there before may have lost a leader long ago.
-    ready = [each for each in topic["partitions"] if each["leader_id"] >= 0 or not _was_written(result)]
-    is_complete = len(ready) >= max(count, len(topic["partitions"]))
+def _has_partitions(result: Body, count: int, topic: Body, *, is_extended: bool = False) -> Finding:
+    # A partition that was there before may have lost its leader long ago. Of added ones, only the last is known.
+    first_new = count - 1 if is_extended else 0
+    new = [each for each in topic["partitions"] if _was_written(result) and each["partition_index"] >= first_new]
+    is_complete = len(topic["partitions"]) >= count and all(each["leader_id"] >= 0 for each in new)
     return _error(topic) or _shown_if(is_complete and not _is_another(result, topic))
 
 
@@ -162,7 +162,8 @@ def _created_topics(request: Body, response: Body) -> _Checks:
 def _created_partitions(request: Body, response: Body) -> _Checks:
     counts = {topic["name"]: topic["count"] for topic in request["topics"]}
     results = [each for each in response["results"] if _was_written(each, ErrorCode.INVALID_PARTITIONS)]
-    return _topics({each["name"]: partial(_has_partitions, each, counts.get(each["name"], 1)) for each in results})
+    is_extended = partial(_has_partitions, is_extended=True)
+    return _topics({each["name"]: partial(is_extended, each, counts.get(each["name"], 1)) for each in results})
 
 
 def _deleted_topics(request: Body, response: Body) -> _Checks:

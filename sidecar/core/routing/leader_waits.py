@@ -17,7 +17,6 @@ stall limit at the latest. Responses that list the same topics share one wait.
 from dataclasses import dataclass, field
 from typing import Final
 
-from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics, LedPartitions, NewTopics
@@ -179,7 +178,7 @@ class LeaderWaits:
         return UNKNOWN_OFFSET < wait.offset <= broker.visible
 
     def _is_ready(self, broker: Broker, leader: _Leader, wait: _Wait) -> bool:
-        if not _has_logs(broker):
+        if not broker.has_logs:
             return self._shows(broker, wait)
         if not self._has_positions(broker):
             return not leader.can_be_asked
@@ -188,7 +187,7 @@ class LeaderWaits:
         return self._shows(broker, wait)
 
     def _may_ask(self, broker: Broker, leader: _Leader, wait: _Wait) -> bool:
-        return leader.can_be_asked and _has_logs(broker) and (not leader.led.appeared or self._shows(broker, wait))
+        return leader.can_be_asked and broker.has_logs and (not leader.led.appeared or self._shows(broker, wait))
 
     @property
     def to_probe(self) -> set[NodeId]:
@@ -260,8 +259,3 @@ class LeaderWaits:
 def _responds(broker: Broker) -> bool:
     """Returns whether the sidecar's own requests get a response soon."""
     return broker.up and not broker.throttled
-
-
-def _has_logs(broker: Broker) -> bool:
-    """Returns False for a broker that serves nothing but metadata."""
-    return not broker.versions or ApiKey.LIST_OFFSETS in broker.versions

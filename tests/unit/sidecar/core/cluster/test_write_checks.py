@@ -162,3 +162,18 @@ def tokens(*expiries_ms):
 )
 def test_tokens_and_features(key, written, response, before, after):
     assert [judged(key, written, response, shown) for shown in (before, after)] == [NOT_YET, SHOWN]
+
+
+@pytest.mark.parametrize(("leaders", "finding"), [((-1, 1), SHOWN), ((1, -1), NOT_YET), ((1,), NOT_YET)])
+def test_new_partitions_do_not_wait_for_an_old_one_that_is_offline(leaders, finding):
+    request, response = {"topics": [{"name": "t", "count": 2}]}, {"results": [{"name": "t"}]}
+    partitions = [{"partition_index": index, "leader_id": leader} for index, leader in enumerate(leaders)]
+    shown = {"topics": [{"name": "t", "partitions": partitions}]}
+    assert judged(ApiKey.CREATE_PARTITIONS, request, response, shown) is finding
+
+
+def test_a_leader_that_was_never_probed_is_asked_for_offsets():
+    (check,) = checks_of(ApiKey.CREATE_TOPICS, {"topics": [{"name": "t"}]}, {"topics": [{"name": "t"}]})
+    shown = as_received(ApiKey.METADATA, {"topics": [{"name": "t", "partitions": [{"leader_id": 1}]}]})
+    assert check.in_effect(Broker(node_id=1), shown).api_key == ApiKey.LIST_OFFSETS
+    assert check.in_effect(Broker(node_id=1, versions={ApiKey.METADATA: (0, 12)}), shown) is None
