@@ -27,7 +27,7 @@ from tidegate.sidecar.core.cluster.actions import (
     Watch,
 )
 from tidegate.sidecar.core.cluster.events import Address
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap, without_stand_ins
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
     AskLeader,
@@ -407,8 +407,9 @@ class Driver:
                 self.warn(client.peer, f"received a possibly stale {name} response: no broker had caught up in time")
 
     def _count_given_up(self, action: GaveUp) -> None:
-        for node_id in action.node_ids:
+        node_ids = without_stand_ins(action.node_ids)
+        for node_id in node_ids:
             self.counters.given_up[node_id, action.cause] += 1
-        names = f"broker{'s' * (len(action.node_ids) > 1)} {', '.join(map(str, action.node_ids))}"
+        names = f"broker{'s' * (len(node_ids) > 1)} {', '.join(map(str, node_ids))}"
         text = f"the response to {api_name(action.exchange.request.api_key)} did not wait for {names}"
         self.log_throttle.log(log, logging.WARNING, f"{text}: {_WHY_GIVEN_UP[action.cause]}")

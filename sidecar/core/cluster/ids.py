@@ -1,5 +1,6 @@
 """The identifiers of the core, each with its own type so that they cannot be mixed up."""
 
+from collections.abc import Sequence
 from typing import NewType
 
 NodeId = NewType("NodeId", int)
@@ -9,6 +10,11 @@ NodeId = NewType("NodeId", int)
 def is_bootstrap(node_id: NodeId) -> bool:
     """Returns whether this stands for a bootstrap server, whose own id is unknown; as in Kafka's clients."""
     return node_id < 0
+
+
+def without_stand_ins(node_ids: Sequence[NodeId]) -> list[NodeId]:
+    """Returns the ids to name in a report: those of bootstrap servers only if there are no others."""
+    return [node_id for node_id in node_ids if not is_bootstrap(node_id)] or list(node_ids)
 
 
 Seq = NewType("Seq", int)

@@ -25,7 +25,15 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.evidence import Evidence
 from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq, is_bootstrap
+from tidegate.sidecar.core.cluster.ids import (
+    UNKNOWN_OFFSET,
+    Identity,
+    NodeId,
+    Offset,
+    Seq,
+    is_bootstrap,
+    without_stand_ins,
+)
 from tidegate.sidecar.core.cluster.lag import LagTimes
 from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
 from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
@@ -430,7 +438,7 @@ class Cluster:
 
     def guarantee(self) -> tuple[Guarantee, list[str]]:
         """Returns what the sidecar can guarantee now, and the reasons if that is not everything."""
-        live = self.live
+        live = without_stand_ins(self.live)
         if not live:
             return Guarantee.NONE, ["no broker is reachable"]
         reasons = obstacles.by_cause({n: cause for n in live if (cause := self.obstacle(n))}, len(live))
