@@ -19,7 +19,7 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is_bootstrap
 from tidegate.sidecar.core.cluster.positions import has_position
-from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_S_MAX, Backoff
+from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.staggered import first_success
@@ -118,7 +118,7 @@ class Discovery:
         self._bootstrap_comes_first = False
         self._refresh_requested = asyncio.Event()
         self._refusing: set[HostPort] = set()
-        self._backoff = Backoff()
+        self._backoff = Backoff(LOGIN_BACKOFF_FACTOR)
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -184,7 +184,7 @@ class Discovery:
                 self._log(logging.WARNING, f"cannot describe the cluster: {self.fault}")
                 return RETRY_S
             self._use_stand_ins()
-            return max(RETRY_S, self._backoff.failed(self, LOGIN_BACKOFF_S_MAX))
+            return self._backoff.failed(self, LOGIN_BACKOFF_S_MAX)
         if self.fault is not None:
             self._log(logging.INFO, f"cluster {found.cluster_id} has {len(found.brokers)} brokers")
         self.fault = None

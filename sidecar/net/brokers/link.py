@@ -36,7 +36,7 @@ from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry
 from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
-from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, LOGIN_BACKOFF_S_MAX, Backoff
+from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
@@ -227,18 +227,19 @@ class Link:
         return self.fault is not None and self.fault.cause == "login"
 
     async def _keep_probe_connection(self, spare: BrokerConnection | None) -> None:
-        backoff = Backoff()
+        backoff, login_backoff = Backoff(), Backoff(LOGIN_BACKOFF_FACTOR)
         while True:
             try:
                 connection = await self._open_probe_connection(spare)
             except BrokerUnavailable as error:
                 self._failed(error)
-                delay_s = backoff.failed(self, LOGIN_BACKOFF_S_MAX if self._is_refused else BACKOFF_S_MAX)
+                delay_s = login_backoff.failed(self, LOGIN_BACKOFF_S_MAX) if self._is_refused else backoff.failed(self)
                 await self._pause(delay_s * (0.5 + random.random()))
                 continue
             finally:
                 spare = None
             backoff.succeeded(self)
+            login_backoff.succeeded(self)
             self._lost.clear()
             self._probe_connection, self.fault = connection, None
             self._connections[connection] = self._probe_connection_lost

@@ -13,7 +13,7 @@ from tests.support.raw_client import API_VERSIONS, PlainLogin, RawConnection
 from tests.support.waiting import until
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.sidecar.net import backoff
-from tidegate.sidecar.net.brokers import discovery
+from tidegate.sidecar.net.brokers import discovery, link
 
 
 async def test_a_rejected_login_delays_the_next_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,3 +75,11 @@ async def test_a_sidecar_that_only_lends_its_login_is_not_ready_without_it(tmp_p
     ):
         await until(lambda: "not ready: the sidecar cannot log in" in caplog.text)
         assert not sidecar.app.readiness().ready
+
+
+async def test_the_first_rejection_is_not_repeated_at_once(tmp_path, monkeypatch):
+    delays_s, pause = [], link.Link._pause
+    monkeypatch.setattr(link.Link, "_pause", lambda self, delay_s: delays_s.append(delay_s) or pause(self, delay_s))
+    async with FakeCluster(1, sasl=FakeSasl()) as cluster, running(with_wrong_password(cluster, tmp_path, "client")):
+        await until(lambda: delays_s)
+    assert delays_s[0] >= 0.8
