@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_QUOTED: Final = r""""(?:[^"\\\n]|\\.)*+"|'(?:[^'\\\n]|\\.)*+'"""
+# No possessive quantifiers on groups: Python 3.11.2, which Debian 12 has, matches them wrongly.
+_QUOTED: Final = r""""(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'"""
 _WORD: Final = r"[\w.$\xa0-\U0010ffff-]++"
-_GAP: Final = r"(?:[\0- ]|/\*(?s:.*?)\*/|//.*)*+"
+_GAP: Final = r"(?>(?:[\0- ]|/\*(?s:.*?)\*/|//.*)*)"
 _MODULE: Final = re.compile(rf"{_GAP}({_WORD}){_GAP}(?i:required|requisite|sufficient|optional)\b")
 _OPTION: Final = re.compile(rf"{_GAP}({_WORD}|{_QUOTED}){_GAP}={_GAP}({_WORD}|{_QUOTED})")
 _END: Final = re.compile(rf"{_GAP};{_GAP}")

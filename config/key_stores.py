@@ -17,7 +17,7 @@ from tidegate.config.files import Source, decode, file_error, read_bytes, read_s
 
 Label: TypeAlias = Literal["CERTIFICATE", "PRIVATE KEY", "X509 CRL"]
 
-_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----((?:[^-]++|-(?!----))*+)(-----END \1-----)?")
+_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)(?=-----|\Z)(-----END \1-----)?", re.DOTALL)
 _COMMENT: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 _HEADER: Final = re.compile(r"(?:Proc-Type|DEK-Info): \S+")
 _SEQUENCE: Final = rb"\x30(?:\x80|\x81.|\x82..|\x83...)"
