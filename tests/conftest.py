@@ -53,6 +53,8 @@ def pytest_collection() -> Generator[None, object, object]:
     try:
         return (yield)
     finally:
+        # Constant tuples that are frozen while tracked would keep every tuple tracked that contains them.
+        gc.collect()
         gc.freeze()
         gc.enable()
 

@@ -150,8 +150,6 @@ def test_garbage_collector_visits_no_partition() -> None:
     gc.collect()
     before = len(gc.get_objects())
     image = image_of(TOPIC, *map(partition, range(5000)))
-    # A tuple is no longer tracked once the tuples in it are not, which may take a collection for each level.
-    gc.collect()
     gc.collect()
     assert len(gc.get_objects()) - before < 1000
     assert image.topics.by_name["t"].partitions[4999].replicas == (1, 2)
