@@ -3,7 +3,7 @@
 kafka-python generates its classes from copies of Kafka's definitions, with its own encoder and decoder. Its limits, and
 how the comparison handles them:
 
-    messages that only brokers, controllers and share consumers send, and
+    messages that only brokers, controllers and share consumers send, heartbeats of the newer groups, and
         delegation tokens        not supported: listed in `UNKNOWN`
     ApiVersions v5               supported up to v4
     unknown tagged fields        decoded, but not encoded: none are drawn
@@ -40,6 +40,7 @@ UNKNOWN: Final = {
     ApiKey.BEGIN_QUORUM_EPOCH,
     ApiKey.BROKER_HEARTBEAT,
     ApiKey.BROKER_REGISTRATION,
+    ApiKey.CONSUMER_GROUP_HEARTBEAT,
     ApiKey.CONTROLLER_REGISTRATION,
     ApiKey.CREATE_DELEGATION_TOKEN,
     ApiKey.DESCRIBE_DELEGATION_TOKEN,
@@ -51,6 +52,8 @@ UNKNOWN: Final = {
     ApiKey.RENEW_DELEGATION_TOKEN,
     ApiKey.SHARE_ACKNOWLEDGE,
     ApiKey.SHARE_FETCH,
+    ApiKey.SHARE_GROUP_HEARTBEAT,
+    ApiKey.STREAMS_GROUP_HEARTBEAT,
     ApiKey.UNREGISTER_BROKER,
     ApiKey.UNREGISTER_CONTROLLER,
     ApiKey.UPDATE_RAFT_VOTER,
