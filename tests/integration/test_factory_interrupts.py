@@ -12,7 +12,7 @@ from tidegate.free_ports import free_ports
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
-import signal, sys, tidegate, tidegate.flushing
+import psutil, signal, sys, tidegate, tidegate.flushing
 from confluent_kafka.admin import NewTopic
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
@@ -30,6 +30,11 @@ with tidegate.Factory(tidegate.ConsistencyContextStore(), cluster.bootstrap) as 
         producer = factory.producer()
         send = producer.produce
     cluster.close()
+    # On a connection that is still open, kafka-python would fail the record at once: this cluster offers no Produce.
+    connected = lambda: {each.laddr for each in psutil.Process().net_connections() if each.raddr}
+    before = connected()
+    while library == "kafka-python" and before & connected():
+        pass
     send("orders", b"record")
     if when == "in the block":
         raise KeyboardInterrupt
