@@ -67,7 +67,7 @@ class Run:
         return in_turns(chosen, loads, rounds=self.rounds, seconds=self.seconds)
 
 
-FULL: Final = Run(rounds=7, seconds=0.25, records=700_000)
+FULL: Final = Run(rounds=15, seconds=0.25, records=700_000)
 QUICK: Final = Run(rounds=1, seconds=0.15, records=20_000)
 
 
