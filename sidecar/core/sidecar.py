@@ -8,14 +8,16 @@ The driver (`sidecar.net.driver`) has to:
   their responses: only what that declines is an event;
 - stop reading from a client while `ClientConnection.room` is 0.
 
-It is one file because this is the one place that lists every event. The only clock is ``now_ms``, and events are
-ordered by sequence numbers, so the same events lead to the same actions.
+What an event tells of the brokers goes first to `Cluster`, then to `Gate`, which has everything that waits for them and
+says in return what has to be probed. The only clock is ``now_ms``, and events are ordered by sequence numbers, so the
+same events lead to the same actions.
 """
 
 from collections import Counter
 from typing import Final, assert_never
 
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.sidecar.core.cluster.actions import LogMessage, ResetProbe, Unwatch
 from tidegate.sidecar.core.cluster.events import (
     BrokersSeen,
     ChannelClosed,
@@ -29,10 +31,11 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeDelayed,
     ProbeOpened,
 )
+from tidegate.sidecar.core.cluster.head import Verdict
 from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Channel
+from tidegate.sidecar.core.cluster.view import Channel, View
 from tidegate.sidecar.core.exchanges.actions import Action, CloseClient, Deliver, ReopenUpstream
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -59,9 +62,6 @@ from tidegate.sidecar.core.exchanges.events import (
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.channels import Channels
-from tidegate.sidecar.core.routing.cluster_changes import ClusterChanges
-from tidegate.sidecar.core.routing.deadlines import Deadlines
 from tidegate.sidecar.core.routing.fast_path import FastPath
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.settings import GateSettings
@@ -71,7 +71,7 @@ from tidegate.sidecar.core.sessions.session import Sessions
 FORGET_INTERVAL_MS: Final = 10_000
 
 _QUIET: Final = (RequestReceived, ResponseReceived, UpstreamOpened, UpstreamClosed, ClientClosed)
-"""After these events no probe is due earlier than before, unless the gate wants one, so the check is skipped."""
+"""After these events nothing is due before `Turn.wakeup_ms`, unless they change the view or the wanted probes."""
 
 
 class Sidecar:
@@ -96,11 +96,10 @@ class Sidecar:
         self.cluster = Cluster(self.turn, pace or Pace())
         self.sessions = Sessions(sessions_max, session_idle_ms)
         self.gate = Gate(settings, self.cluster, self.sessions, self.turn)
-        self._channels = Channels(self.gate, self.cluster, self.turn)
-        self._changes = ClusterChanges(self.cluster, self.sessions, self.gate, self._channels, self.turn)
-        self._deadlines = Deadlines(self.gate, self._channels, self.cluster, self.turn)
         self.fast_path = FastPath(self.gate.requirements, self.cluster, self.sessions, self.turn, self.gate.recent)
         self.connections: dict[int, ClientConnection] = {}
+        self._wanted_probes = self.gate.wanted_probes()
+        self._promised_nothing = False
         self._last_id = 0
         self._forget_ms = float("-inf")
 
@@ -134,26 +133,29 @@ class Sidecar:
 
     def handle(self, event: Event, now_ms: float) -> list[Action]:
         """Handles one event; returns the resulting actions."""
-        turn = self.turn
+        turn, cluster, gate = self.turn, self.cluster, self.gate
         turn.begin(now_ms)
         self.fast_path.invalidate()
+        view = cluster.view
         self._dispatch(event)
-        if now_ms < turn.wakeup_ms and isinstance(event, _QUIET) and not self.gate.wanted_probes_changed:
+        is_quiet = now_ms < turn.wakeup_ms and isinstance(event, _QUIET) and cluster.view is view
+        if is_quiet and gate.wanted_probes() == self._wanted_probes:
             turn.next_seq()
             return turn.actions
-        self._changes.reset_overdue_probes()
-        self._changes.check_offer()
-        self._changes.check_head()
-        self.gate.release_writes()
-        self.gate.release_new_topics()
-        self.gate.answer_token_requests()
-        self._changes.want_probes()
+        self._reset_overdue_probes()
+        if cluster.promises_nothing != self._promised_nothing:
+            # Positions have ended or returned, and without them nothing is recorded: all sessions start again.
+            self._promised_nothing = cluster.promises_nothing
+            gate.reset_bounds()
+        if cluster.head_tracker.became_unavailable():
+            gate.do_without_head()
+            gate.review()
+        gate.release_responses()
+        self._want_probes()
         # Probes are numbered after the event, so that they resolve the promises that it made.
         turn.next_seq()
-        self.cluster.probe()
-        forget_ms = self._forget_ms + FORGET_INTERVAL_MS
-        turn.wakeup_ms = min(self._deadlines.wakeup_ms(), self.cluster.wakeup_ms(), forget_ms)
-        turn.wake_by(self.gate.leader_waits.wakeup_ms())
+        cluster.probe()
+        turn.wakeup_ms = min(gate.wakeup_ms(), cluster.wakeup_ms(), self._forget_ms + FORGET_INTERVAL_MS)
         return turn.actions
 
     def wakeup_ms(self) -> float:
@@ -161,7 +163,7 @@ class Sidecar:
         return self.turn.wakeup_ms
 
     def _dispatch(self, event: Event) -> None:
-        gate, changes = self.gate, self._changes
+        gate = self.gate
         match event:
             case RequestReceived(connection, request, correlation_id):
                 gate.request(connection, request, correlation_id)
@@ -179,10 +181,9 @@ class Sidecar:
             case WriteFound():
                 gate.barrier.write_found(event)
             case ChannelWanted(node_id, identity):
-                gate.opening.open(node_id, identity)
+                gate.channels.open(node_id, identity)
             case TokenRequested():
                 gate.token_requests.add(event, gate.settings.wait_timeout_ms)
-                gate.wanted_probes_changed = True
             case UpstreamOpened():
                 self._upstream_opened(event)
             case UpstreamClosed():
@@ -200,36 +201,43 @@ class Sidecar:
                 if not connection.closed:
                     gate.identity_changed(connection, identity)
             case IdentityGone(identity):
-                self._channels.identity_gone(identity, self.connections.values())
+                gate.identity_gone(identity, self.connections.values())
             case ChannelThrottled(channel):
                 # The broker mutes the connection, which other clients' reads share.
-                self._channels.drop(channel)
+                gate.drop_channel(channel)
             case ChannelOpened():
-                self._channels.opened(event)
+                gate.channels.opened(event)
+                gate.review()
             case ChannelClosed():
-                self._channels.closed(event)
+                if (closed := gate.channels.closed(event)) is not None:
+                    gate.channel_lost(closed)
             case ProbeOpened(node_id, resolved_address, round_trip_ms):
                 self.cluster.probe_opened(node_id, resolved_address, round_trip_ms)
             case ProbeClosed(node_id):
-                changes.invalidate(node_id, probe_closed=True)
-            case LoginRefused():
-                changes.login_refused(event)
+                self._invalidate(node_id, probe_closed=True)
+            case LoginRefused(node_id):
+                before = self.cluster.view
+                self.cluster.login_refused(event)
+                self._broker_changed(before, node_id)
             case ProbeDelayed():
                 self.cluster.probe_delayed(event)
                 gate.review()
             case PositionReceived():
-                changes.position_received(event)
+                self._position_received(event)
             case HeadReceived():
-                changes.head_received(event)
+                self._head_received(event)
             case HeadFailed():
-                changes.head_failed(event)
+                self.cluster.head_failed(event)
+                if event.refused:
+                    # The highest position may replace the head from now on.
+                    gate.head_confirmed()
             case ClusterDescribed() | BrokersSeen():
-                changes.brokers_described(event)
+                self._brokers_described(event)
             case Tick():
                 if self.turn.now_ms >= self._forget_ms + FORGET_INTERVAL_MS:
                     self._forget_ms = self.turn.now_ms
                     self.sessions.forget_idle(self.turn.now_ms)
-                self._deadlines.expire()
+                gate.expire()
             case _:
                 assert_never(event)
 
@@ -240,7 +248,7 @@ class Sidecar:
         channel = exchange.channel or exchange.connection.upstream
         if exchange.connection.closed or channel is None:
             return
-        self.gate.routed_reads.response_received(channel, self.turn.now_ms)
+        self.gate.channels.response_received(channel)
         no_brokers_anywhere = event.rejection is Rejection.NO_BROKERS and self.cluster.promises_nothing
         if event.rejection is not None and not no_brokers_anywhere:
             self._rejected(exchange, channel, event.rejection)
@@ -255,13 +263,14 @@ class Sidecar:
             self.gate.create_topics(exchange)
         else:
             self.gate.response(exchange, event.payload, leader_changed=event.leader_changed)
-        self._changes.response_received(view, channel.node_id)
+        # It may have reported the position of its broker.
+        self._position_changed(view, channel.node_id)
 
     def _leader_changed(self, exchange: Exchange, state: ConsistencyState | None) -> None:
         channel = exchange.connection.upstream
         if not exchange.connection.closed and channel is not None:
             self._take_state(exchange, channel, state)
-            self.gate.record(exchange, leader_changed=True)
+            self.gate.requirements.record(exchange, self.turn.seq, leader_changed=True)
 
     def _take_state(self, exchange: Exchange, channel: Channel, state: ConsistencyState | None) -> None:
         """Takes the ConsistencyState of a response, before the response is recorded in the session."""
@@ -290,14 +299,16 @@ class Sidecar:
             if rejection is Rejection.FOREIGN:
                 self.cluster.doubt_cluster_id()
             channel.position = UNKNOWN_OFFSET
-            self._changes.invalidate(channel.node_id, probe_closed=False)
+            self._invalidate(channel.node_id, probe_closed=False)
         self.gate.rejected(exchange, rejection)
 
     def _upstream_opened(self, event: UpstreamOpened) -> None:
         connection = event.connection
         if connection.closed:
             return
-        channel = self._channels.connected(connection.node_id, event.channel_id, UNKNOWN_OFFSET, event.resolved_address)
+        channel = self.gate.channels.connected(
+            connection.node_id, event.channel_id, UNKNOWN_OFFSET, event.resolved_address
+        )
         if channel is None:
             self.turn.add(CloseClient(connection, "broker_left"))
             return
@@ -319,3 +330,95 @@ class Sidecar:
         else:
             self.turn.add(Deliver(connection))
             self.turn.add(CloseClient(connection, cause))
+
+    # The cluster
+
+    def _brokers_described(self, event: ClusterDescribed | BrokersSeen) -> None:
+        """Discovery, or a Metadata response, lists the brokers."""
+        gate, cluster = self.gate, self.cluster
+        channels = list(cluster.channels.values())
+        if isinstance(event, ClusterDescribed):
+            is_another_cluster = cluster.described(event)
+        else:
+            is_another_cluster = False
+            cluster.seen(event.brokers)
+        gone = [action.node_id for action in self.turn.actions if isinstance(action, Unwatch)]
+        for node_id in gone:
+            gate.broker_gone(node_id)
+            if node_id not in cluster.addresses and not is_bootstrap(node_id):
+                is_fenced = node_id in cluster.fenced
+                why = "was fenced by the controllers" if is_fenced else "is no longer listed by the cluster"
+                self.turn.add(LogMessage("warning", f"broker {node_id} {why}"))
+        if gone:
+            gate.review()
+        for channel in channels:
+            if channel.node_id in gone:
+                gate.channel_lost(channel)
+        if is_another_cluster:
+            gate.reset_bounds()
+
+    def _position_received(self, event: PositionReceived) -> None:
+        if event.node_id not in self.cluster.view.brokers:
+            return
+        if self.cluster.is_another_log(event):
+            self.turn.add(LogMessage("warning", f"{Verdict.REGRESSED.value}: all sessions start again"))
+            self.gate.reset_bounds()
+        before = self.cluster.view
+        broker = self.cluster.probed(event)
+        if broker is not None and not before.brokers[event.node_id].up:
+            where = f" at metadata offset {broker.visible}" if broker.positions else ""
+            self.turn.add(LogMessage("info", f"broker {event.node_id} is up{where}"))
+        self._position_changed(before, event.node_id)
+
+    def _position_changed(self, before: View, node_id: NodeId) -> None:
+        self._broker_changed(before, node_id)
+        # Where DescribeQuorum is refused, the head is the highest position.
+        if self.cluster.view.head is not before.head:
+            self.gate.head_confirmed()
+
+    def _invalidate(self, node_id: NodeId, *, probe_closed: bool) -> None:
+        """Discards the positions of a broker that may have restarted."""
+        before = self.cluster.view
+        self.cluster.invalidate(node_id, probe_closed=probe_closed)
+        self._broker_changed(before, node_id)
+
+    def _broker_changed(self, before: View, node_id: NodeId) -> None:
+        """Tells the gate what was learned of a broker since that view, if anything."""
+        was, now = before.brokers.get(node_id), self.cluster.view.brokers.get(node_id)
+        if was is None or now is None or was is now:
+            return
+        self.gate.broker_changed(was, now)
+        awaited, _ = self._wanted_probes
+        moved = (was.visible, was.effective, was.incarnation) != (now.visible, now.effective, now.incarnation)
+        if moved or was.up != now.up or node_id in awaited:
+            self.gate.review()
+
+    def _head_received(self, event: HeadReceived) -> None:
+        before = self.cluster.view
+        verdict = self.cluster.head_received(event)
+        above_head = [
+            n for n, broker in self.cluster.view.brokers.items() if broker.positions != before.brokers[n].positions
+        ]
+        for node_id in above_head:
+            self._broker_changed(before, node_id)
+        if verdict is Verdict.REGRESSED or above_head:
+            self.gate.reset_bounds()
+        if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED):
+            self.gate.head_confirmed()
+
+    def _reset_overdue_probes(self) -> None:
+        """Closes all connections to brokers that do not respond to a probe, except for those of clients."""
+        for node_id in self.cluster.overdue():
+            self.turn.add(ResetProbe(node_id))
+            closed = self.cluster.remove_channels(node_id)
+            self._invalidate(node_id, probe_closed=True)
+            for channel in closed:
+                self.gate.channel_lost(channel)
+
+    def _want_probes(self) -> None:
+        node_ids, head = self._wanted_probes = self.gate.wanted_probes()
+        if self.cluster.promises_nothing:
+            self.cluster.want(frozenset(), head=False)
+        else:
+            brokers = self.cluster.view.brokers
+            self.cluster.want(frozenset(n for n in node_ids if n in brokers and brokers[n].positions), head=head)

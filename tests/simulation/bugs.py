@@ -27,7 +27,6 @@ from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing import decide as routing
-from tidegate.sidecar.core.routing.candidates import CandidateFinder
 from tidegate.sidecar.core.routing.channels import Channels
 from tidegate.sidecar.core.routing.decide import Candidates
 from tidegate.sidecar.core.routing.gate import Gate
@@ -246,11 +245,10 @@ def _newer_connection(patch: Patch) -> None:
 def _at_arrival(patch: Patch) -> None:
     def request(self: Gate, connection: ClientConnection, request: Request, correlation_id: int) -> None:
         session, turn = self.requirements.join(connection), self._turn
-        self.wanted_probes_changed |= self._sessions.awaits_head
         exchange = connection.enqueue(request, correlation_id, turn.seq, turn.now_ms)
         if exchange.kind is RequestKind.READ:
             exchange.bound = required(self.settings.level, session.bound, turn.seq)
-        self.advance(connection)
+        self._advance(connection)
 
     patch.setattr(Gate, "request", request)
 
@@ -431,13 +429,13 @@ def _trusted_still(patch: Patch) -> None:
     "routed_reads_use_the_principal_of_their_client",
 )
 def _as_anybody(patch: Patch) -> None:
-    find = CandidateFinder.find
+    find = Channels.candidates
 
-    def find_any(self: CandidateFinder, exchange: Exchange, bound: Bound, follows: Channel | None) -> Candidates:
+    def find_any(self: Channels, exchange: Exchange, bound: Bound, follows: Channel | None) -> Candidates:
         found = find(self, exchange, bound, follows)
         return replace(found, channels=list(self._cluster.channels.values())) if found.channels else found
 
-    patch.setattr(CandidateFinder, "find", find_any)
+    patch.setattr(Channels, "candidates", find_any)
 
 
 @bug(
@@ -449,4 +447,4 @@ def _as_anybody(patch: Patch) -> None:
     first_seed=737,
 )
 def _still_routed(patch: Patch) -> None:
-    patch.setattr(Channels, "identity_gone", lambda self, identity, connections: None)
+    patch.setattr(Gate, "identity_gone", lambda self, identity, connections: None)

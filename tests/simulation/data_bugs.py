@@ -9,8 +9,8 @@ from tidegate.sidecar.core.cluster.leadership import Leadership
 from tidegate.sidecar.core.exchanges import head_of_line
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.deadlines import Deadlines
 from tidegate.sidecar.core.routing.fallback import Fallback
+from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.stalls import Stalls
 from tidegate.sidecar.core.sessions.bounds import Bound
 
@@ -60,17 +60,17 @@ def _ended(patch: pytest.MonkeyPatch) -> None:
 
 @bug("own", "each read ahead of a response gets the full stall limit", Kind.LAG, "produce_and_fetch_wait_briefly")
 def _one_after_the_other(patch: pytest.MonkeyPatch) -> None:
-    end_stall = Deadlines._end_stall
+    end_stall = Gate._end_stall
 
-    def begin_anew(self: Deadlines, connection: ClientConnection) -> None:
+    def begin_anew(self: Gate, connection: ClientConnection) -> None:
         end_stall(self, connection)
-        stalls, now_ms = self._gate.stalls, self._turn.now_ms
+        stalls, now_ms = self.stalls, self._turn.now_ms
         if stalls.is_over(connection, now_ms):
             stalls.end(connection)
             if head_of_line.is_blocked_by_read(connection):
                 stalls.begin(connection, now_ms)
 
-    patch.setattr(Deadlines, "_end_stall", begin_anew)
+    patch.setattr(Gate, "_end_stall", begin_anew)
 
 
 @bug(

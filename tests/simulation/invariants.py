@@ -7,6 +7,7 @@ others with the event or action that they concern. More are in `freshness_invari
 
 from collections import Counter
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from tests.simulation.barrier_invariants import held_writes_end_in_time
@@ -182,7 +183,7 @@ def loads_are_correct(driver: "Driver", _event: Event) -> None:
             truth[upstream.load] += len(client.upstream_in_flight)
         for channel in client.routed_reads.values():
             truth[channel.load] += 1
-    for exchange in driver.core.gate.position_waits._waiting:
+    for exchange in chain(*driver.core.gate.position_waits._waiting.values()):
         if exchange.channel is not None and exchange.channel is not exchange.connection.upstream:
             truth[exchange.channel.load] += 1
     for client in driver.clients.values():

@@ -1,6 +1,6 @@
 """The state of the cluster: brokers, their metadata positions, the head, and the probes that keep them current.
 
-Owns the current `View`. Knows nothing of clients or sessions: `sidecar.core.routing.cluster_changes` calls `want` with
+Owns the current `View`. Knows nothing of clients or sessions: `sidecar.core.sidecar` calls `want` with
 what they wait for. The rules are elsewhere: `positions` reads the response to one probe, `evidence` compares several,
 `head_tracker` requests the head, `probing` has the schedule, and `offer` says what all that amounts to.
 """
@@ -157,11 +157,14 @@ class Cluster:
                 obstacle.pop(node_id, None)
             for known in (brokers, self.addresses, self.loads, self.probed_ms, self._highest_offsets):
                 known.pop(node_id, None)
-            for key in [key for key in self.channels if key[0] == node_id]:
-                del self.channels[key]
+            self.remove_channels(node_id)
             self._turn.add(Unwatch(node_id))
         self.view = replace(self.view, brokers=MappingProxyType(brokers))
         self._update_offer()
+
+    def remove_channels(self, node_id: NodeId | None = None, identity: Identity | None = None) -> list[Channel]:
+        """Removes and returns the channels to a broker, or those of an identity."""
+        return [self.channels.pop(key) for key in list(self.channels) if node_id == key[0] or identity == key[1]]
 
     # Positions
 
@@ -173,16 +176,14 @@ class Cluster:
             self._position_probes.opened(node_id, round_trip_ms)
             self._put(replace(self.view.brokers[node_id], resolved_address=resolved_address))
 
-    def login_refused(self, event: LoginRefused) -> Broker | None:
+    def login_refused(self, event: LoginRefused) -> None:
         """A broker serves clients, but cannot be probed."""
         if event.node_id not in self.addresses:
-            return None
+            return
         self._position_probes.closed(event.node_id)
         self.head_tracker.lost(event.node_id)
         self.refused_logins[event.node_id] = event.reason
-        broker = replace(positions.without_position(self.view.brokers[event.node_id]), throttled=False)
-        self._put(broker)
-        return broker
+        self._put(replace(positions.without_position(self.view.brokers[event.node_id]), throttled=False))
 
     def probe_delayed(self, event: ProbeDelayed) -> None:
         """A broker that mutes the probe connection is not down."""
@@ -301,19 +302,14 @@ class Cluster:
         if broker is not None:
             self._put(replace(broker, lists_no_brokers=True))
 
-    def invalidate(self, node_id: NodeId, *, probe_closed: bool) -> Broker | None:
+    def invalidate(self, node_id: NodeId, *, probe_closed: bool) -> None:
         """Discards the positions of a broker that may have restarted."""
         if probe_closed:
             self._position_probes.closed(node_id)
             self.head_tracker.lost(node_id)
             self.refused_logins.pop(node_id, None)
-        broker = self.view.brokers.get(node_id)
-        if broker is None:
-            return None
-        broker = positions.incarnation_ended(broker)
-        broker = replace(broker, up=False) if probe_closed else broker
-        self._put(broker)
-        return broker
+        if (broker := self.view.brokers.get(node_id)) is not None:
+            self._put(replace(positions.incarnation_ended(broker), up=broker.up and not probe_closed))
 
     # Head
 

@@ -223,6 +223,11 @@ class Exchange:
         self.state = state
 
     @property
+    def is_pinned(self) -> bool:
+        """Whether only the client's own broker may respond, because of the data, the identity, or a timeout."""
+        return self.request.pinned or self.connection.identity is None or self.pinned
+
+    @property
     def is_read_only(self) -> bool:
         """Whether it is sent with topic creation turned off, to see first if a topic is missing."""
         return self.request.topics_end > 0 and not self.creates

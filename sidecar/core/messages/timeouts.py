@@ -8,7 +8,7 @@ close, some client takes it for a result. After a close, a client retries or rai
 Two clients are exceptions: franz-go retries only if its connection is reset, whatever the API, and kafkajs only if
 Metadata returns LEADER_NOT_AVAILABLE.
 
-Knows nothing of time, connections and routing: `sidecar.core.routing.deadlines` decides when a read has timed out.
+Knows nothing of time, connections and routing: `sidecar.core.routing.gate` decides when a read has timed out.
 """
 
 from collections.abc import Mapping

@@ -1,38 +1,58 @@
-"""The sidecar's own connections for routed reads: what happens to the reads when one opens, hangs or closes.
+"""The sidecar's own connections for routed reads: when one is opened, which a read may use, and what is in flight.
 
-`sidecar.core.routing.channel_opening` says when to open one, `candidates` which one a read may use.
+A channel is shared by many clients, and its broker responds to one read after the other. So a single read may take long
+in normal operation; only a channel without any response means that the broker hangs. `sidecar.core.routing.gate`
+reroutes the reads of a channel that hangs or closes.
 """
 
-from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
 
-from tidegate.sidecar.core.cluster.actions import CloseChannel
+from tidegate.sidecar.core.cluster.actions import CloseChannel, OpenChannel
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Offset
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel
-from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.gate import Gate
-from tidegate.sidecar.core.sessions.bounds import GONE
+from tidegate.sidecar.core.routing.decide import Candidates
+from tidegate.sidecar.core.sessions.bounds import GONE, Bound
+
+REOPEN_MS: Final = 50
+"""Delay before a channel that could not be opened is tried again."""
+
+
+@dataclass(eq=False, slots=True)
+class _InFlight:
+    silent_since_ms: float
+    reads: dict[Exchange, None] = field(default_factory=dict)
 
 
 class Channels:
-    """Keeps `Cluster.channels`, and reroutes the reads of those that are gone."""
+    """Keeps `Cluster.channels`, and the routed reads in flight on them."""
 
-    def __init__(self, gate: Gate, cluster: Cluster, turn: Turn) -> None:
-        self._gate = gate
+    def __init__(self, cluster: Cluster, turn: Turn) -> None:
         self._cluster = cluster
         self._turn = turn
+        self._not_before_ms: dict[tuple[NodeId, Identity], float] = {}
+        # The channel that has been silent for longest comes first.
+        self._in_flight: dict[Channel, _InFlight] = {}
+
+    # Opening and closing
+
+    def open(self, node_id: NodeId, identity: Identity) -> None:
+        """Orders a channel, unless it is being opened or has just failed."""
+        if self._not_before_ms.get((node_id, identity), self._turn.now_ms) <= self._turn.now_ms:
+            self._not_before_ms[node_id, identity] = float("inf")
+            self._turn.add(OpenChannel(node_id, identity))
 
     def opened(self, event: ChannelOpened) -> None:
-        """A channel opened: held reads may use it."""
-        channel = self.connected(
-            event.node_id, event.channel_id, event.position, event.resolved_address, event.identity
-        )
+        """A channel is open; once it closes, it may be opened again at once."""
+        node_id, identity = event.node_id, event.identity
+        channel = self.connected(node_id, event.channel_id, event.position, event.resolved_address, identity)
         if channel is not None:
-            self._cluster.channels[event.node_id, event.identity] = channel
-            self._gate.opening.opened(event.node_id, event.identity)
-            self._gate.review()
+            self._cluster.channels[node_id, identity] = channel
+            self._not_before_ms.pop((node_id, identity), None)
 
     def connected(
         self, node_id: NodeId, channel_id: int, position: Offset, resolved_address: str, identity: Identity = OWN
@@ -52,44 +72,82 @@ class Channels:
             resolved_address=resolved_address,
         )
 
-    def closed(self, event: ChannelClosed) -> None:
-        """A channel closed, or could not be opened."""
-        key = event.node_id, event.identity
-        if event.channel_id is None:
-            self._gate.opening.failed(*key)
-        channel = self._cluster.channels.get(key)
-        if channel is not None and channel.channel_id == event.channel_id:
-            del self._cluster.channels[key]
-            self.lost(channel)
+    def closed(self, event: ChannelClosed) -> Channel | None:
+        """Removes and returns a channel that closed; None if it could not be opened, or was removed before."""
+        key, known = (event.node_id, event.identity), self._cluster.channels
+        # If its broker or identity is gone, it is not tried again.
+        if event.channel_id is None and key in self._not_before_ms:
+            self._not_before_ms[key] = self._turn.now_ms + REOPEN_MS
+        return known.pop(key) if key in known and known[key].channel_id == event.channel_id else None
 
-    def drop(self, channel: Channel) -> None:
-        """Closes a channel that is muted or hangs."""
+    def close(self, channel: Channel) -> None:
+        """Closes a channel, unless it was removed before."""
         key = channel.node_id, channel.identity
         if self._cluster.channels.get(key) is channel:
             del self._cluster.channels[key]
             self._turn.add(CloseChannel(*key))
-        self.lost(channel)
 
-    def lost(self, channel: Channel) -> None:
-        """Reroutes the reads in flight on a closed channel."""
-        lost = self._gate.routed_reads.on(channel)
-        for exchange in lost:
-            self._gate.recall(exchange)
-        for connection in dict.fromkeys(exchange.connection for exchange in lost):
-            self._gate.resume(connection)
+    def forget(self, node_id: NodeId | None = None, identity: Identity | None = None) -> None:
+        """Removes what is known of a broker, or of an identity, that is gone."""
+        for key in [key for key in self._not_before_ms if node_id == key[0] or identity == key[1]]:
+            del self._not_before_ms[key]
 
-    def identity_gone(self, identity: Identity, connections: Iterable[ClientConnection]) -> None:
-        """Reroutes the reads of this identity to their clients' own brokers.
+    # Reads
+
+    def candidates(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Candidates:
+        """Returns the connections that a read may be sent on, given the order and the identity of its client.
 
         Args:
-            connections: all clients.
+            follows: the only channel that the order of the connection allows; None: any.
         """
-        known = self._cluster.channels
-        channels = [known.pop(key) for key in list(known) if key[1] == identity]
-        self._gate.opening.forget(identity=identity)
-        for connection in connections:
-            if connection.identity == identity:
-                connection.identity = None
-        for channel in channels:
-            self.lost(channel)
-        self._gate.review()
+        connection, identity = exchange.connection, exchange.connection.identity
+        upstream = connection.upstream
+        channels: list[Channel] = []
+        openable: list[NodeId] = []
+        if follows is not None:
+            fits = follows is not upstream and follows.identity == identity and not exchange.is_pinned
+            channels = [follows] if fits else []
+            upstream = upstream if follows is upstream else None
+        elif identity is not None and not exchange.is_pinned:
+            own = upstream.node_id if upstream is not None else None
+            known = self._cluster.channels
+            channels = [channel for (n, who), channel in known.items() if who == identity and n != own]
+            openable = [n for n in self._cluster.loads if (n, identity) not in known and n != own]
+        return Candidates(
+            request=exchange.request, bound=bound, upstream=upstream, channels=channels, openable=openable
+        )
+
+    def add_read(self, exchange: Exchange, channel: Channel) -> None:
+        """Adds a read that was sent."""
+        self._in_flight.setdefault(channel, _InFlight(self._turn.now_ms)).reads[exchange] = None
+
+    def remove_read(self, exchange: Exchange) -> None:
+        """Removes a read that has its response, or does not wait for one any more."""
+        if self.is_routed(exchange) and exchange.channel is not None:
+            reads = self._in_flight[exchange.channel].reads
+            del reads[exchange]
+            if not reads:
+                del self._in_flight[exchange.channel]
+
+    def response_received(self, channel: Channel) -> None:
+        """A response arrived on this channel; ignored for upstream connections."""
+        if (in_flight := self._in_flight.pop(channel, None)) is not None:
+            in_flight.silent_since_ms = self._turn.now_ms
+            self._in_flight[channel] = in_flight
+
+    def is_routed(self, exchange: Exchange) -> bool:
+        """Returns whether a read is in flight to another broker than the client's own."""
+        return exchange.channel in self._in_flight and exchange in self._in_flight[exchange.channel].reads
+
+    def reads_on(self, channel: Channel) -> list[Exchange]:
+        """Returns the reads in flight on a channel, the oldest first."""
+        return list(self._in_flight[channel].reads) if channel in self._in_flight else []
+
+    def silent(self, since_ms: float) -> list[Channel]:
+        """Returns the channels with reads in flight but no response since ``since_ms``."""
+        return [channel for channel, in_flight in self._in_flight.items() if in_flight.silent_since_ms <= since_ms]
+
+    @property
+    def silent_since_ms(self) -> float:
+        """Since when the channel that has been silent for longest is silent; infinite if no read is in flight."""
+        return next((in_flight.silent_since_ms for in_flight in self._in_flight.values()), float("inf"))

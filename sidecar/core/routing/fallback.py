@@ -13,7 +13,7 @@ from tidegate.sidecar.core.cluster.ids import NEVER, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.candidates import CandidateFinder
+from tidegate.sidecar.core.routing.channels import Channels
 from tidegate.sidecar.core.routing.holds import HeldRead
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
@@ -32,11 +32,11 @@ class Fallback:
     """
 
     def __init__(
-        self, settings: GateSettings, cluster: Cluster, candidates: CandidateFinder, requirements: Requirements
+        self, settings: GateSettings, cluster: Cluster, channels: Channels, requirements: Requirements
     ) -> None:
         self.settings = settings
         self._cluster = cluster
-        self._candidates = candidates
+        self._channels = channels
         self._requirements = requirements
 
     def unproven(
@@ -70,7 +70,7 @@ class Fallback:
                 return None
         elif _is_behind(bound, broker, NEVER):
             return None
-        found = self._candidates.find(exchange, bound, follows)
+        found = self._channels.candidates(exchange, bound, follows)
         if any(_can_prove(brokers[n]) for n in (*found.openable, *(channel.node_id for channel in found.channels))):
             return None
         if _can_prove(broker):
@@ -102,7 +102,7 @@ class Fallback:
 
     def freshest(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the connection to the broker with the highest position, if the order allows any."""
-        candidates = self._candidates.find(exchange, bound, follows)
+        candidates = self._channels.candidates(exchange, bound, follows)
         brokers = self._cluster.view.brokers
 
         def rank(channel: Channel) -> tuple[bool, Offset, bool]:

@@ -1,12 +1,25 @@
 """The gate: sends each gated request to a broker that has caught up with its session, or holds it until there is one.
 
 Combines the order of each connection (`ClientConnection`), the bounds of sessions (`requirements`), the state of the
-cluster (`Cluster`), and the choice of a broker (`candidates`, `decide`). Every hold has a deadline. Every method runs
-in one turn of the core, and adds its actions to it. What happens at a deadline, when a channel is lost, and when the
-cluster changes is decided above, in `deadlines`, `channels` and `cluster_changes`.
+cluster (`Cluster`), and the choice of a broker (`channels`, `decide`). Every method runs in one turn of the core, and
+adds its actions to it. This is what may wait:
+
+    holds            a read, for a broker that has caught up with its session
+    position_waits   the response to a read, for the next probe of its broker; only where there is no head
+    leader_waits     a Metadata response, for the leaders of its new topics
+    write_barrier    the response to a write, for all brokers
+    token_requests   a request for the token of a session, for the head
+
+The gate passes on to them what is learned of the cluster, and collects the probes that they wait for.
+
+Three things end the wait of a read without a proof: its deadline (``wait_timeout_ms``), the limit for the produce and
+fetch responses behind it (`stalls`), and a broker that hangs with routed reads in flight (`channels`). Then the read is
+sent to a broker that may be behind (`fallback`), or ends with an error.
 """
 
-from tidegate.sidecar.core.cluster.ids import Identity, Seq
+from collections.abc import Iterable
+
+from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges import head_of_line
@@ -17,37 +30,31 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.recent_reads import DecidedRead, RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
-from tidegate.sidecar.core.routing.candidates import CandidateFinder, is_pinned
-from tidegate.sidecar.core.routing.channel_opening import ChannelOpening
+from tidegate.sidecar.core.routing.channels import Channels
 from tidegate.sidecar.core.routing.decide import Forward, decide
-from tidegate.sidecar.core.routing.fallback import Fallback
-from tidegate.sidecar.core.routing.holds import HeldRead, Holds, reason
+from tidegate.sidecar.core.routing.fallback import STALLED, Fallback
+from tidegate.sidecar.core.routing.holds import HeldRead, Holds, explain, reason
 from tidegate.sidecar.core.routing.leader_waits import LeaderWaits
 from tidegate.sidecar.core.routing.position_waits import PositionWaits
 from tidegate.sidecar.core.routing.prevented_reads import PreventedReads
 from tidegate.sidecar.core.routing.requirements import Requirements
-from tidegate.sidecar.core.routing.routed_reads import RoutedReads
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.stalls import Stalls
 from tidegate.sidecar.core.routing.token_requests import TokenRequests
 from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
 from tidegate.sidecar.core.sessions.apis import BROKER_STATE, Kind, SessionEffect
-from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
 
 
 class Gate:
-    """Sends and holds gated requests.
-
-    Attributes:
-        wanted_probes_changed: whether other probes may be needed than before (`cluster_changes`).
-    """
+    """Sends and holds gated requests."""
 
     def __init__(self, settings: GateSettings, cluster: Cluster, sessions: Sessions, turn: Turn) -> None:
         self.settings = settings
         self.holds = Holds(requests_max=settings.held_requests_max, bytes_max=settings.held_bytes_max)
         self.stalls = Stalls(settings.stall_limit_ms)
-        self.routed_reads = RoutedReads()
+        self.channels = Channels(cluster, turn)
         self.position_waits = PositionWaits(cluster)
         self.barrier = WriteBarrier(settings, cluster, turn)
         self.leader_waits = LeaderWaits(settings, cluster, self.barrier, turn)
@@ -58,14 +65,11 @@ class Gate:
         self._cluster = cluster
         self._sessions = sessions
         self._turn = turn
-        self._candidates = CandidateFinder(cluster)
-        self.fallback = Fallback(settings, cluster, self._candidates, self.requirements)
-        self.opening = ChannelOpening(turn)
-        self.wanted_probes_changed = True
+        self._fallback = Fallback(settings, cluster, self.channels, self.requirements)
 
     def reconfigure(self, settings: GateSettings) -> None:
         """Changes the settings. Held reads keep their bound and their deadline."""
-        self.settings = self.fallback.settings = self.leader_waits.settings = settings
+        self.settings = self._fallback.settings = self.leader_waits.settings = settings
         self.barrier.reconfigure(settings)
         self.requirements.level = settings.level
         self.stalls.limit(settings.stall_limit_ms)
@@ -83,9 +87,8 @@ class Gate:
         connection.has_broker_state |= request.api_key in BROKER_STATE
         if not connection.awaits_login:
             self.requirements.join(connection)
-        self.wanted_probes_changed |= self._sessions.awaits_head
         exchange = connection.enqueue(request, correlation_id, self._turn.seq, self._turn.now_ms)
-        self.advance(connection)
+        self._advance(connection)
         if exchange.kind is Kind.WRITE and exchange.channel is None:
             # Until the write has been sent, no more requests are read from the client.
             self.response_blocked(connection)
@@ -93,44 +96,31 @@ class Gate:
     def response(self, exchange: Exchange, payload: bytes, *, leader_changed: bool) -> None:
         """Takes the response of a broker, and records it before any client of its session reads again."""
         if exchange.overtaken:
-            self.record(exchange, leader_changed=False)
+            self.requirements.record(exchange, self._turn.seq, leader_changed=False)
             self._put_back(exchange)
             self.resume(exchange.connection)
-        elif self.position_waits.must_wait(exchange):
-            self.position_waits.add(exchange, payload, self._turn.seq)
-            self.wanted_probes_changed = True
-        else:
-            self.accept(exchange, payload, leader_changed=leader_changed)
+        elif not self.position_waits.hold(exchange, payload, self._turn.seq):
+            self._accept(exchange, payload, self._turn.seq, leader_changed=leader_changed)
 
-    def accept(
-        self, exchange: Exchange, payload: bytes, *, leader_changed: bool = False, received: Seq | None = None
-    ) -> None:
-        """Records a response that is valid, and delivers it or holds it back."""
+    def _accept(self, exchange: Exchange, payload: bytes, received: Seq, *, leader_changed: bool = False) -> None:
+        """Records a valid response, which arrived with the event ``received``, and delivers it or holds it back."""
         connection = exchange.connection
         self._settle(exchange)
         if exchange.kind is Kind.WRITE:
             connection.write_completed(self._turn.now_ms)
-        self.record(exchange, leader_changed=leader_changed, received=received)
-        if connection.session is not None and _is_change(exchange.request, payload):
-            connection.session.bound.change_since = self._turn.seq
-        if self.barrier.must_hold(exchange):
-            self.barrier.add(exchange, payload)
-            self.wanted_probes_changed = True
-            self.resume(connection)
-        elif self.leader_waits.hold(exchange, payload):
-            self.wanted_probes_changed = True
+        self.requirements.record(exchange, received, leader_changed=leader_changed)
+        # SASL authentication is ordered like a write, but is none.
+        if exchange.kind is Kind.WRITE and exchange.request.session_effect is not SessionEffect.NONE:
+            outcome = write_outcome(exchange.request, payload)
+            if outcome is WriteOutcome.CHANGED and connection.session is not None:
+                connection.session.bound.change_since = self._turn.seq
+            is_held = self.barrier.hold(exchange, payload, outcome)
+        else:
+            is_held = self.leader_waits.hold(exchange, payload)
+        if is_held:
             self.resume(connection)
         else:
             self.deliver(exchange, payload)
-
-    def record(self, exchange: Exchange, *, leader_changed: bool, received: Seq | None = None) -> None:
-        """Adds to the session what a response has shown.
-
-        Args:
-            received: the event with which it arrived; None: this one.
-        """
-        self.requirements.record(exchange, received or self._turn.seq, leader_changed=leader_changed)
-        self.wanted_probes_changed |= self._sessions.awaits_head
 
     def deliver(self, exchange: Exchange, payload: bytes) -> None:
         """Delivers a response to the client, once all earlier ones are delivered."""
@@ -143,7 +133,7 @@ class Gate:
 
         For the order of requests it stays a read: brokers respond without waiting for the new topics.
         """
-        self.record(exchange, leader_changed=False)
+        self.requirements.record(exchange, self._turn.seq, leader_changed=False)
         exchange.creates = True
         self._put_back(exchange)
         self.resume(exchange.connection)
@@ -169,10 +159,9 @@ class Gate:
 
     def client_closed(self, connection: ClientConnection) -> None:
         """Removes all state of a closed connection."""
-        self.wanted_probes_changed |= connection.in_flight > 0 or self._sessions.awaits_head
-        for exchange in self.routed_reads.of(connection):
-            self.routed_reads.remove(exchange)
-        self.position_waits.remove_all(connection)
+        for exchange in connection.exchanges:
+            self.channels.remove_read(exchange)
+            self.position_waits.remove(exchange)
         for exchange in self.leader_waits.of(connection):
             self.leader_waits.release(exchange, "client_left")
         self.barrier.client_closed(connection)
@@ -182,7 +171,7 @@ class Gate:
             self._sessions.client_left(connection.session)
         front = connection.front
         if front in self.held:
-            self.release(front, "client_left")
+            self._release(front, "client_left")
 
     def upstream_lost(self, connection: ClientConnection, cause: str) -> None:
         """Closes a client connection because its broker has closed the upstream one.
@@ -190,18 +179,18 @@ class Gate:
         Before that, responses that have arrived are delivered, and the reads ahead of them are rerouted.
         """
         for exchange in connection.upstream_reads:
-            self.recall(exchange)
+            self._recall(exchange)
         connection.upstream_lost(cause)
         self.resume(connection)
 
-    def advance(self, connection: ClientConnection) -> None:
+    def _advance(self, connection: ClientConnection) -> None:
         """Sends the queued requests in order, up to the first that has to wait, and holds that if it is a read."""
         while not connection.closed and (next_one := connection.eligible()) is not None:
             exchange, follows = next_one
             if exchange.kind is Kind.WRITE:
                 if connection.upstream is None:
                     return
-                self.send(exchange, connection.upstream, "write", None)
+                self._send(exchange, connection.upstream, "write", None)
             elif not self._send_read(exchange, follows):
                 return
 
@@ -213,19 +202,18 @@ class Gate:
             # The read ahead of it has its response, which may have shown more than was required so far.
             exchange.bound = None
         bound = self.requirements.capture(exchange)
-        if self.fallback.withholds_reads:
+        if self._fallback.withholds_reads:
             self._hold(exchange, bound, follows, is_visible=False)
             return False
-        decision = decide(self._candidates.find(exchange, bound, follows), cluster.view, cluster.loads, self._turn.seq)
+        candidates = self.channels.candidates(exchange, bound, follows)
+        decision = decide(candidates, cluster.view, cluster.loads, self._turn.seq)
         own, is_sent = cluster.view.brokers.get(connection.node_id), isinstance(decision, Forward)
-        self.wanted_probes_changed |= self.prevented.decided(exchange, bound, own, is_sent=is_sent)
+        self.prevented.decided(exchange, bound, own, is_sent=is_sent)
         if decision.open_channel is not None and connection.identity is not None:
-            self.opening.open(decision.open_channel, connection.identity)
+            self.channels.open(decision.open_channel, connection.identity)
         if not isinstance(decision, Forward):
-            if (upstream := self.fallback.unprovable(exchange, bound, follows)) is not None:
-                held_why = self.release(exchange, OnTimeout.STALE.value) if held is not None else None
-                exchange.stamp = None
-                self.send(exchange, upstream, "unproven", bound, held_why)
+            if (upstream := self._fallback.unprovable(exchange, bound, follows)) is not None:
+                self._send_unproven(exchange, upstream, bound, OnTimeout.STALE.value)
                 return True
             self._hold(exchange, bound, follows, is_visible=decision.is_visible)
             return False
@@ -233,15 +221,15 @@ class Gate:
             # A broker that keeps refusing the read, although it has caught up, must not delay it forever.
             self._hold(exchange, bound, follows, is_visible=False)
             return False
-        held_why = self.release(exchange, "proven") if held is not None else None
+        held_why = self._release(exchange, "proven") if held is not None else None
         channel = decision.channel
-        exchange.stamp = self._candidates.stamp(exchange, bound, channel)
-        self.send(exchange, channel, "forward" if channel is connection.upstream else "route", bound, held_why)
+        exchange.stamp = self.requirements.stamp(exchange, bound, channel)
+        self._send(exchange, channel, "forward" if channel is connection.upstream else "route", bound, held_why)
         return True
 
     def resume(self, connection: ClientConnection) -> None:
         """Continues a connection after a response, a requeued read, or a new upstream connection."""
-        self.advance(connection)
+        self._advance(connection)
         self.barrier.response_waits(connection)
         if connection.end_cause and not (
             head_of_line.has_delayed_responses(connection) or self.barrier.holds(connection)
@@ -252,51 +240,195 @@ class Gate:
         elif not head_of_line.is_blocked(connection):
             self.stalls.end(connection)
 
-    # The cluster
+    # Channels for routed reads
 
     def identity_changed(self, connection: ClientConnection, identity: Identity | None) -> None:
         """A client has authenticated, or begun to: its reads may go to other brokers, or only to its own."""
         connection.identity = identity
-        self.wanted_probes_changed = True
-        self.advance(connection)
+        self._advance(connection)
 
-    def position_known(self, broker: Broker) -> None:
-        """Delivers the responses that have waited for this broker's position; if it restarted, reroutes the reads."""
+    def identity_gone(self, identity: Identity, connections: Iterable[ClientConnection]) -> None:
+        """Reroutes the reads of those among the connections that have this identity to their own brokers."""
+        self.channels.forget(identity=identity)
+        for connection in connections:
+            if connection.identity == identity:
+                connection.identity = None
+        for channel in self._cluster.remove_channels(identity=identity):
+            self.channel_lost(channel)
+        self.review()
+
+    def drop_channel(self, channel: Channel) -> None:
+        """Closes a channel that is muted or hangs."""
+        self.channels.close(channel)
+        self.channel_lost(channel)
+
+    def channel_lost(self, channel: Channel) -> None:
+        """Reroutes the reads in flight on a closed channel."""
+        lost = self.channels.reads_on(channel)
+        for exchange in lost:
+            self._recall(exchange)
+        for connection in dict.fromkeys(exchange.connection for exchange in lost):
+            self.resume(connection)
+
+    # The cluster
+
+    def broker_changed(self, before: Broker, broker: Broker) -> None:
+        """Resolves promises with a broker's new position, or turns them into promises on the head if it restarted."""
+        self._sessions.broker_changed(before, broker)
+        self.holds.update_bounds(lambda bound: bound.broker_changed(before, broker))
+        self.prevented.broker_changed(broker)
+        self.barrier.broker_changed(broker)
+        self.do_without_head()
         for exchange, waiting in self.position_waits.resolved_by(broker):
             if waiting is None or exchange.overtaken:
                 self._put_back(exchange)
                 self.resume(exchange.connection)
             else:
-                self.accept(exchange, waiting.payload, received=waiting.seq)
+                self._accept(exchange, waiting.payload, waiting.seq)
                 self._sessions.broker_changed(broker, broker)
+
+    def broker_gone(self, node_id: NodeId) -> None:
+        """A broker left or changed its address: promises on it become promises on the head."""
+        self.channels.forget(node_id)
+        self.prevented.forget(node_id)
+        self._sessions.broker_gone(node_id)
+        self.holds.update_bounds(lambda bound: bound.give_up_broker(node_id, GONE))
+        self.barrier.broker_gone(node_id)
+        self.do_without_head()
+
+    def head_confirmed(self) -> None:
+        """Resolves promises with a new head."""
+        if (head := self._cluster.view.head) is not None:
+            self._sessions.head_confirmed(head)
+            self.holds.update_bounds(lambda bound: bound.resolve_head(head))
+            self.barrier.resolve_head(head)
+        self.review()
+
+    def do_without_head(self) -> None:
+        """While the head is unavailable, only reads of sessions that have written keep waiting for it."""
+        if self._cluster.head_tracker.unavailable:
+            offset = self._cluster.highest_position
+            self.holds.update_bounds(lambda bound: bound.do_without_head(offset))
+
+    def reset_bounds(self) -> None:
+        """Discards all offsets in sessions and in what waits, because they belong to another log."""
+        self._sessions.reset(self._turn.seq)
+        for exchange in self.held:
+            exchange.bound = None
+        self.barrier.reset_bounds()
+        self.token_requests.reset()
+        self.review()
 
     def review(self) -> None:
         """Sends all held reads that may be sent now."""
-        self.wanted_probes_changed = True
         for held in list(self.held.values()):
             if held.exchange in self.held:
-                self.advance(held.exchange.connection)
+                self._advance(held.exchange.connection)
 
-    def release_writes(self) -> None:
-        """Delivers the responses to writes that need not wait any longer; called after every event."""
-        for connection in self.barrier.release_due():
-            self.wanted_probes_changed = True
-            self.resume(connection)
-
-    def release_new_topics(self) -> None:
-        """Delivers the Metadata responses whose leaders are ready; called after every event."""
-        if self.leader_waits.is_waiting:
-            self.wanted_probes_changed = True
-            for connection in self.leader_waits.release_due():
+    def release_responses(self) -> None:
+        """Delivers the responses that need not wait any longer."""
+        for waits in (self.barrier, self.leader_waits):
+            for connection in waits.release_due():
                 self.resume(connection)
+        self.token_requests.answer()
 
-    def answer_token_requests(self) -> None:
-        """Responds to the requests for tokens that need not wait any longer; called after every event."""
-        self.wanted_probes_changed |= self.token_requests.answer()
+    def wanted_probes(self) -> tuple[set[NodeId], bool]:
+        """Returns the brokers whose positions anything waits for, and whether anything waits for the head.
+
+        Asked after every event, so it must not cost more with the number of requests that wait.
+        """
+        holds, barrier = self.holds, self.barrier
+        node_ids = holds.to_probe(self._cluster.view)
+        node_ids.update(
+            barrier.to_probe, self.position_waits.to_probe, self.leader_waits.to_probe, self.prevented.to_probe
+        )
+        head = self._sessions.awaits_head or holds.awaits_head or barrier.awaits_head or self.token_requests.awaits_head
+        return node_ids, head
+
+    # Deadlines
+
+    def wakeup_ms(self) -> float:
+        """Returns when the next deadline passes."""
+        silent_ms = self.channels.silent_since_ms + self.settings.wait_timeout_ms
+        waits = self.holds, self.stalls, self.barrier, self.leader_waits, self.token_requests
+        return min(silent_ms, *[each.wakeup_ms() for each in waits])
+
+    def expire(self) -> None:
+        """Handles all deadlines: of held reads, of stalls, and of channels without a response."""
+        now_ms = self._turn.now_ms
+        since_ms = now_ms - self.settings.wait_timeout_ms
+        for channel in self.channels.silent(since_ms):
+            for exchange in self.channels.reads_on(channel):
+                exchange.pinned = exchange.sent_ms <= since_ms
+            self.drop_channel(channel)
+        for connection in self.stalls.due(now_ms):
+            self._end_stall(connection)
+        for held in self.holds.due(now_ms):
+            self._give_up(held)
+
+    def _end_stall(self, connection: ClientConnection) -> None:
+        """Sends the read that delays produce or fetch to a broker that may be behind.
+
+        Another broker than the client's own is used after half of the limit, to leave the other half for its response.
+        """
+        exchange = head_of_line.blocking_read(connection)
+        if exchange is None:
+            if not head_of_line.is_blocked(connection):
+                self.stalls.end(connection)
+            return
+        is_over = self.stalls.is_over(connection, self._turn.now_ms)
+        if (held := self.held.get(exchange)) is not None:
+            channel = self._fallback.unproven(exchange, held.bound, held.follows, stall_is_over=is_over)
+            if channel is connection.upstream and not is_over and not held.is_visible:
+                return
+            exchange.stalled = True
+            if channel is not None:
+                self._send_unproven(exchange, channel, held.bound, STALLED)
+                self._advance(connection)
+            elif connection.end_cause:
+                self._give_up(held)
+            return
+        if not is_over:
+            return
+        if (waiting := self.position_waits.remove(exchange)) is not None:
+            self._accept(exchange, waiting.payload, waiting.seq)
+            return
+        exchange.stalled = True
+        upstream = self._fallback.own(exchange)
+        if self.channels.is_routed(exchange) and upstream is not None:
+            # Another broker has not responded. Later reads that followed there might show less than this one.
+            for routed in filter(self.channels.is_routed, connection.exchanges):
+                self._recall(routed)
+                routed.pinned = True
+            self._send(exchange, upstream, "unproven", self.requirements.capture(exchange))
+            self._advance(connection)
+
+    def _give_up(self, held: HeldRead) -> None:
+        exchange, connection = held.exchange, held.exchange.connection
+        channel, outcome = self._fallback.after_timeout(held)
+        if channel is not None:
+            self._send_unproven(exchange, channel, held.bound, outcome)
+            self._advance(connection)
+            return
+        has_to_deliver = connection.end_cause or head_of_line.has_delayed_acknowledgements(connection)
+        closes = self.settings.on_timeout is OnTimeout.CLOSE and not has_to_deliver
+        outcome = (OnTimeout.CLOSE if closes else OnTimeout.ERROR).value
+        held_why = self._release(exchange, outcome)
+        brokers, now_ms = self._cluster.view.brokers, self._turn.now_ms
+        self.recent.decided(exchange, DecidedRead(exchange, held.bound, brokers, now_ms, outcome, None, held_why))
+        connection.drop_front(exchange)
+        if closes:
+            self.barrier.release_all(connection)
+            self._turn.add(CloseClient(connection, "wait_timeout", exchange))
+        elif self._fallback.withholds_reads:
+            _, reasons = self._cluster.guarantee()
+            self._turn.add(Refuse(exchange, f"level linearizable cannot be served: {'; '.join(reasons)}"))
+        else:
+            self._turn.add(Refuse(exchange, explain(held, now_ms)))
 
     # Steps
 
-    def send(
+    def _send(
         self,
         exchange: Exchange,
         channel: Channel,
@@ -320,36 +452,41 @@ class Gate:
         exchange.record_process(channel, self._cluster.view.brokers.get(channel.node_id), turn.seq)
         connection.sent(exchange, channel, turn.now_ms)
         if channel is not connection.upstream:
-            self.routed_reads.add(exchange, channel, turn.now_ms)
-            turn.wake_by(self.routed_reads.silent_since_ms + self.settings.wait_timeout_ms)
+            self.channels.add_read(exchange, channel)
+            turn.wake_by(self.channels.silent_since_ms + self.settings.wait_timeout_ms)
         turn.add(Decided(exchange, decision))
         turn.add(Send(exchange, channel, exchange.is_read_only))
 
+    def _send_unproven(self, exchange: Exchange, channel: Channel, bound: Bound, outcome: str) -> None:
+        held_why = self._release(exchange, outcome) if exchange in self.held else None
+        exchange.stamp = None
+        self._send(exchange, channel, "unproven", bound, held_why)
+
     def _settle(self, exchange: Exchange) -> None:
-        self.routed_reads.remove(exchange)
+        self.channels.remove_read(exchange)
         exchange.connection.settle(exchange)
 
     def _hold(self, exchange: Exchange, bound: Bound, follows: Channel | None, *, is_visible: bool) -> None:
         connection, turn = exchange.connection, self._turn
         held = self.held.get(exchange)
         if held is not None:
-            held.follows, held.bound, held.is_visible = follows, bound, is_visible
+            self.holds.update(held, bound, follows, is_visible=is_visible)
             self._expire_early(held)
             self._check_stall(held)
             return
         has_room = self.holds.has_room(exchange)
         if exchange.stalled or not has_room:
             is_over = self.stalls.is_over(connection, turn.now_ms)
-            channel = self.fallback.unproven(exchange, bound, follows, stall_is_over=is_over)
-            if channel is not None and self.fallback.spares_data(exchange):
-                self.send(exchange, channel, "unproven", bound)
+            channel = self._fallback.unproven(exchange, bound, follows, stall_is_over=is_over)
+            if channel is not None and self._fallback.spares_data(exchange):
+                self._send(exchange, channel, "unproven", bound)
                 return
         if not has_room:
             if connection.end_cause:
                 # Responses wait behind this read, and their broker cannot send them again.
                 connection.drop_front(exchange)
                 turn.add(Refuse(exchange, "limits.held_requests or limits.held_bytes is reached"))
-            elif connection.upstream is not None or not self.fallback.spares_data(exchange):
+            elif connection.upstream is not None or not self._fallback.spares_data(exchange):
                 self.barrier.release_all(connection)
                 turn.add(CloseClient(connection, "too_many_held"))
             # Else the read is sent once that connection is open; if it fails to open, the client's is closed.
@@ -358,14 +495,14 @@ class Gate:
             exchange=exchange,
             bound=bound,
             follows=follows,
-            why=reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id), pinned=is_pinned(exchange)),
+            why=reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id)),
             since_ms=turn.now_ms,
             deadline_ms=self._deadline_ms(exchange),
             is_visible=is_visible,
         )
         self._expire_early(held)
         self.holds.add(held)
-        self.wanted_probes_changed = True
+        turn.wake_by(held.deadline_ms)
         self._check_stall(held)
         turn.add(Decided(exchange, "hold"))
 
@@ -385,8 +522,8 @@ class Gate:
         The client's own broker refuses such a token, if it implements KIP-1243 and the connection to it is open.
         """
         exchange, connection = held.exchange, held.exchange.connection
-        broker_is_gone = bool(connection.end_cause) and is_pinned(exchange)
-        needs_upstream = self.requirements.broker_checks_state(exchange) or self.fallback.spares_data(exchange)
+        broker_is_gone = bool(connection.end_cause) and exchange.is_pinned
+        needs_upstream = self.requirements.broker_checks_state(exchange) or self._fallback.spares_data(exchange)
         can_refuse = connection.upstream is not None or not needs_upstream
         if broker_is_gone or (held.bound.unreachable and can_refuse):
             held.deadline_ms = min(held.deadline_ms, self._turn.now_ms)
@@ -400,7 +537,7 @@ class Gate:
         connection = exchange.connection
         front = connection.front
         if front in self.held and front.arrived > exchange.arrived:
-            self._remove_held(front)
+            self.holds.remove(front)
         self.position_waits.remove(exchange)
         self._settle(exchange)
         for later in self.leader_waits.of(connection):
@@ -409,22 +546,13 @@ class Gate:
                 connection.add_response(later, self.leader_waits.release(later, "given_up"))
         connection.requeue(exchange, self._turn.now_ms)
 
-    def recall(self, exchange: Exchange) -> None:
+    def _recall(self, exchange: Exchange) -> None:
         """Puts a read back into the queue whose response is not expected any more."""
         self._turn.add(Unanswered(exchange, self._turn.now_ms - exchange.sent_ms))
         self._put_back(exchange)
 
-    def _remove_held(self, exchange: Exchange) -> HeldRead:
-        self.wanted_probes_changed = True
-        return self.holds.remove(exchange)
-
-    def release(self, exchange: Exchange, outcome: str) -> WaitReason:
+    def _release(self, exchange: Exchange, outcome: str) -> WaitReason:
         """Ends a hold; returns what the read waited for in the end."""
-        held = self._remove_held(exchange)
+        held = self.holds.remove(exchange)
         self._turn.add(Released(exchange, held.why.value, outcome, self._turn.now_ms - held.since_ms))
         return WaitReason.NOT_EFFECTIVE if held.is_visible else held.why
-
-
-def _is_change(request: Request, response: bytes) -> bool:
-    is_write = request.kind is Kind.WRITE and request.session_effect is not SessionEffect.NONE
-    return is_write and write_outcome(request, response) is WriteOutcome.CHANGED

@@ -1,14 +1,33 @@
 """Held reads: gated reads that wait for a broker, each with a deadline and a reason.
 
-`sidecar.core.routing.gate` decides which reads are held, `deadlines` what happens at the deadline.
+`sidecar.core.routing.gate` decides which reads are held, and what happens at the deadline. Thousands may be held, and
+every event asks which probes they wait for; so that is counted as they come, change and go.
 """
 
+from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Final, NamedTuple
 
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
+from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+
+PROBE_FANOUT: Final = 3
+"""How many brokers are probed for a read that any broker may answer: those with the highest positions."""
+
+
+class _Needs(NamedTuple):
+    """The probes that a read waits for; most held reads have the same.
+
+    Attributes:
+        own: the client's broker, if any broker may answer and only has to catch up; else None.
+    """
+
+    head: bool
+    brokers: frozenset[NodeId]
+    own: NodeId | None = None
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
@@ -29,6 +48,17 @@ class HeldRead:
     deadline_ms: float
     is_visible: bool = False
 
+    def needs(self) -> _Needs:
+        """Returns the probes that resolve its promises, and show when a broker that may answer has caught up."""
+        promised, own = frozenset(self.bound.to_probe), self.exchange.connection.node_id
+        if self.bound.head_promised:
+            return _Needs(head=True, brokers=promised)
+        if self.exchange.is_pinned:
+            return _Needs(head=False, brokers=promised | {own})
+        if self.follows is not None:
+            return _Needs(head=False, brokers=promised | {self.follows.node_id})
+        return _Needs(head=False, brokers=promised, own=own)
+
 
 class Holds:
     """All held reads, the oldest first.
@@ -44,6 +74,8 @@ class Holds:
     def __init__(self, *, requests_max: int, bytes_max: int) -> None:
         self.reads: dict[Exchange, HeldRead] = {}
         self.bytes = 0
+        self._needs: dict[HeldRead, _Needs] = {}
+        self._counts: Counter[_Needs] = Counter()
         self._requests_max = requests_max
         self._bytes_max = bytes_max
 
@@ -60,40 +92,60 @@ class Holds:
         """Adds a read; requires `has_room`."""
         self.reads[held.exchange] = held
         self.bytes += len(held.exchange.request.payload)
+        self._count(held)
 
     def remove(self, exchange: Exchange) -> HeldRead:
         """Removes a read; if it is held again, it captures a new bound."""
         held = self.reads.pop(exchange)
         self.bytes -= len(exchange.request.payload)
+        self._discount(held)
         exchange.bound = None
         return held
 
-    # The bounds of all held reads change with what is learned of the cluster.
+    def update(self, held: HeldRead, bound: Bound, follows: Channel | None, *, is_visible: bool) -> None:
+        """A read was decided upon again, and stays held."""
+        held.bound, held.follows, held.is_visible = bound, follows, is_visible
+        self._count(held)
 
-    def resolve_head(self, head: Head) -> None:
-        """See `Bound.resolve_head`."""
+    def update_bounds(self, update: Callable[[Bound], None]) -> None:
+        """Applies what was learned of the cluster to the bounds of all reads."""
         for held in self.reads.values():
-            held.bound.resolve_head(head)
+            update(held.bound)
+            self._count(held)
 
-    def resolve_broker(self, broker: Broker) -> None:
-        """See `Bound.resolve_broker`."""
-        for held in self.reads.values():
-            held.bound.resolve_broker(broker)
+    # Probes
 
-    def give_up_broker(self, node_id: NodeId, incarnation: int, shown: Offset = UNKNOWN_OFFSET) -> None:
-        """See `Bound.give_up_broker`."""
-        for held in self.reads.values():
-            held.bound.give_up_broker(node_id, incarnation, shown)
+    def _count(self, held: HeldRead) -> None:
+        if (needs := held.needs()) != self._needs.get(held):
+            self._discount(held)
+            self._needs[held] = needs
+            self._counts[needs] += 1
 
-    def do_without_head(self, offset: Offset) -> None:
-        """See `Bound.do_without_head`."""
-        for held in self.reads.values():
-            held.bound.do_without_head(offset)
+    def _discount(self, held: HeldRead) -> None:
+        if (needs := self._needs.pop(held, None)) is not None:
+            self._counts[needs] -= 1
+            if not self._counts[needs]:
+                del self._counts[needs]
 
-    def reset_bounds(self) -> None:
-        """Makes all reads capture new bounds."""
-        for held in self.reads.values():
-            held.exchange.bound = None
+    @property
+    def awaits_head(self) -> bool:
+        """Whether a read waits for the head."""
+        return bool(self.reads) and any(needs.head for needs in self._counts)
+
+    def to_probe(self, view: View) -> set[NodeId]:
+        """Returns the brokers whose positions reads wait for."""
+        node_ids: set[NodeId] = set()
+        if not self.reads:
+            return node_ids
+        ranks = {node_id: -broker.visible for node_id, broker in view.brokers.items() if broker.up}
+        highest = sorted(ranks, key=lambda node_id: (ranks[node_id], node_id))[:PROBE_FANOUT]
+        for _, brokers, own in self._counts:
+            node_ids |= brokers
+            if own is not None:
+                # Of brokers at the same position, the client's own comes first.
+                is_tied = own in ranks and own not in highest and ranks[own] == ranks[highest[-1]]
+                node_ids.update([*highest[:-1], own] if is_tied else highest)
+        return node_ids
 
     # Deadlines
 
@@ -106,18 +158,13 @@ class Holds:
         return min((held.deadline_ms for held in self.reads.values()), default=float("inf"))
 
 
-def reason(exchange: Exchange, bound: Bound, broker: Broker | None, *, pinned: bool) -> WaitReason:
-    """Returns what a read waits for.
-
-    Args:
-        broker: the client's own.
-        pinned: only that one may respond.
-    """
+def reason(exchange: Exchange, bound: Bound, broker: Broker | None) -> WaitReason:
+    """Returns what a read waits for; ``broker`` is the client's own."""
     if bound.client_token_since:
         return WaitReason.CLIENT_STATE
     if bound.head_promised:
         return bound.head_why
-    if exchange.connection.upstream is None and pinned:
+    if exchange.connection.upstream is None and exchange.is_pinned:
         return WaitReason.CONNECTING
     if bound.to_probe:
         return WaitReason.EARLIER_READ

@@ -84,12 +84,14 @@ class LeaderWaits:
         settings: the current settings.
         known: the topics for which nothing waits.
         responses: by exchange.
+        to_probe: the brokers whose positions they wait for.
     """
 
     def __init__(self, settings: GateSettings, cluster: Cluster, barrier: WriteBarrier, turn: Turn) -> None:
         self.settings = settings
         self.known = KnownTopics()
         self.responses: dict[Exchange, HeldResponse] = {}
+        self.to_probe: set[NodeId] = set()
         self._waits: dict[int, _Wait] = {}
         self._bytes = 0
         self._barrier = barrier
@@ -119,6 +121,8 @@ class LeaderWaits:
         deadline_ms = min(wait.deadline_ms, exchange.eligible_ms + settings.wait_timeout_ms)
         self.responses[exchange] = HeldResponse(payload, wait, now_ms, deadline_ms)
         self._bytes += len(payload)
+        # Its leaders may be ready already, or have to be asked.
+        self._turn.wake_by(now_ms)
         return True
 
     def _begin(self, exchange: Exchange, new: NewTopics) -> _Wait:
@@ -189,9 +193,7 @@ class LeaderWaits:
     def _may_ask(self, broker: Broker, leader: _Leader, wait: _Wait) -> bool:
         return leader.can_be_asked and broker.has_logs and (not leader.led.appeared or self._shows(broker, wait))
 
-    @property
-    def to_probe(self) -> set[NodeId]:
-        """The brokers whose positions responses wait for."""
+    def _awaited(self) -> set[NodeId]:
         wanted: set[NodeId] = set()
         for wait in self._waits.values():
             wanted.update((wait.source,) if wait.offset == UNKNOWN_OFFSET else wait.leaders)
@@ -200,13 +202,11 @@ class LeaderWaits:
 
     # Releasing
 
-    @property
-    def is_waiting(self) -> bool:
-        """Whether any leader is waited for. That goes on without responses, so the next need not begin anew."""
-        return bool(self._waits)
-
     def release_due(self) -> list[ClientConnection]:
         """Delivers the responses that need not wait any longer; returns their connections."""
+        # A wait goes on without responses, so the next need not begin anew.
+        if not self._waits:
+            return []
         now_ms = self._turn.now_ms
         due = {
             exchange: "stalled" if exchange.stalled else "given_up"
@@ -218,6 +218,7 @@ class LeaderWaits:
             if not wait.leaders or wait.deadline_ms <= now_ms:
                 self._end(wait)
                 due |= dict.fromkeys(wait.exchanges, "given_up" if wait.leaders else "proven")
+        self.to_probe = self._awaited()
         for exchange, outcome in due.items():
             exchange.connection.add_response(exchange, self.release(exchange, outcome))
         connections = list(dict.fromkeys(exchange.connection for exchange in due))

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.sessions.apis import Kind
 
@@ -25,14 +24,14 @@ class WaitingResponse:
 
 
 class PositionWaits:
-    """The responses that wait for a probe."""
+    """The responses that wait for a probe, by broker."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._waiting: dict[Exchange, WaitingResponse] = {}
+        self._waiting: dict[NodeId, dict[Exchange, WaitingResponse]] = {}
 
-    def must_wait(self, exchange: Exchange) -> bool:
-        """Returns whether a new response must wait."""
+    def hold(self, exchange: Exchange, payload: bytes, seq: Seq) -> bool:
+        """Holds a response that has just arrived; returns False if it need not wait."""
         if exchange.kind is not Kind.READ or exchange.channel is None or exchange.token != UNKNOWN_OFFSET:
             return False
         if not self._cluster.head_is_refused:
@@ -40,34 +39,26 @@ class PositionWaits:
         broker = self._cluster.view.brokers.get(exchange.channel.node_id)
         if broker is None or broker.throttled or self._cluster.promises_nothing:
             return False
-        return broker.up and broker.positions and broker.incarnation == exchange.incarnation
-
-    def add(self, exchange: Exchange, payload: bytes, seq: Seq) -> None:
-        """Adds a response."""
-        self._waiting[exchange] = WaitingResponse(payload, seq)
+        if not (broker.up and broker.positions and broker.incarnation == exchange.incarnation):
+            return False
+        self._waiting.setdefault(broker.node_id, {})[exchange] = WaitingResponse(payload, seq)
+        return True
 
     def resolved_by(self, broker: Broker) -> list[tuple[Exchange, WaitingResponse | None]]:
         """Removes and returns the responses that this broker's state resolves; None: the read must be sent again."""
         resolved: list[tuple[Exchange, WaitingResponse | None]] = []
-        for exchange, waiting in list(self._waiting.items()):
-            if exchange.channel is None or exchange.channel.node_id != broker.node_id:
-                continue
+        for exchange, waiting in list(self._waiting.get(broker.node_id, {}).items()):
             lost = broker.incarnation != exchange.incarnation
             if lost or broker.probe_sent > waiting.seq:
-                del self._waiting[exchange]
+                self.remove(exchange)
                 resolved.append((exchange, None if lost else waiting))
         return resolved
 
     def remove(self, exchange: Exchange) -> WaitingResponse | None:
         """Removes and returns the response to this read, or None."""
-        return self._waiting.pop(exchange, None)
-
-    def remove_all(self, connection: ClientConnection) -> None:
-        """Removes the responses of a closed connection."""
-        for exchange in [exchange for exchange in self._waiting if exchange.connection is connection]:
-            del self._waiting[exchange]
+        return self._waiting.get(exchange.channel.node_id, {}).pop(exchange, None) if exchange.channel else None
 
     @property
     def to_probe(self) -> set[NodeId]:
         """The brokers that the responses wait for."""
-        return {exchange.channel.node_id for exchange in self._waiting if exchange.channel is not None}
+        return {node_id for node_id, responses in self._waiting.items() if responses}

@@ -32,22 +32,21 @@ class PreventedReads:
         self._unconfirmed: dict[NodeId, deque[_Read]] = {}
         self._turn = turn
 
-    def decided(self, exchange: Exchange, bound: Bound, own: Broker | None, *, is_sent: bool) -> bool:
-        """A read is held, or is sent to a broker that has caught up; returns whether a probe is wanted for it."""
+    def decided(self, exchange: Exchange, bound: Bound, own: Broker | None, *, is_sent: bool) -> None:
+        """A read is held, or is sent to a broker that has caught up."""
         if own is None or exchange.counted:
-            return False
+            return
         is_behind = own.up and own.positions and own.visible < bound.change
         exchange.prevented |= is_behind and own.probe_sent > exchange.arrived
         if not is_sent or not (exchange.prevented or is_behind):
-            return False
+            return
         exchange.counted = True
         api_key = exchange.request.api_key
         if exchange.prevented:
             self._turn.add(Prevented(api_key))
-            return False
+            return
         reads = self._unconfirmed.setdefault(own.node_id, deque(maxlen=_UNCONFIRMED_MAX))
         reads.append(_Read(api_key, exchange.arrived, bound.change))
-        return True
 
     def broker_changed(self, broker: Broker) -> None:
         """Judges the reads that arrived before the latest probe of their broker was sent."""

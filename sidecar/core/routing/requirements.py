@@ -4,9 +4,12 @@ A response is recorded before any client of its session can read again; a read c
 eligible (docs/design/consistency.md, "Promises").
 """
 
+from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
@@ -62,6 +65,16 @@ class Requirements:
             bound.client_token_since = exchange.arrived if bound.unreachable else NEVER
         elif state.consistency_token >= 0:
             bound.require_client_token(state.consistency_token, exchange.arrived, cluster.view.head)
+
+    def stamp(self, exchange: Exchange, bound: Bound, channel: Channel) -> ConsistencyState | None:
+        """Returns the ConsistencyState for the header of a read on ``channel``; None: none."""
+        if self._cluster.cluster_id_doubted or exchange.rejection is Rejection.FOREIGN:
+            return None
+        request, broker = exchange.request, self._cluster.view.brokers.get(channel.node_id)
+        if self._cluster.is_foreign(request.state):
+            # The broker has to see the client's own state, and refuse it.
+            return None
+        return stamp_of(request.api_key, request.api_version, bound, broker, self._cluster.cluster_id)
 
     def broker_checks_state(self, exchange: Exchange) -> bool:
         """Returns whether the client's own broker refuses a ConsistencyState that it cannot satisfy."""

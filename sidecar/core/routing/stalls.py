@@ -2,7 +2,7 @@
 
 Responses are delivered in the order of requests, so a held read delays the produce and fetch responses behind it. One
 limit covers all reads of a connection: it begins when the first response has to wait, and ends when none does.
-`sidecar.core.routing.deadlines` decides what happens to the reads at the limit.
+`sidecar.core.routing.gate` decides what happens to the reads at the limit.
 """
 
 from dataclasses import dataclass

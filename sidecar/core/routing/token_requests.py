@@ -48,8 +48,8 @@ class TokenRequests:
         for request, (_, deadline_ms) in self._pending.items():
             self._pending[request] = self._bound(request), deadline_ms
 
-    def answer(self) -> bool:
-        """Responds to the requests that need not wait any longer, after every event; returns whether there were any."""
+    def answer(self) -> None:
+        """Responds to the requests that need not wait any longer."""
         done = [(request, result) for request in self._pending if (result := self._result(request)) is not None]
         for request, result in done:
             del self._pending[request]
@@ -58,7 +58,6 @@ class TokenRequests:
                 # If it was evicted, the next one of that name starts with the head, which includes this.
                 session.bound.at_least(request.merged)
             self._turn.add(TokenAnswered(request, result))
-        return bool(done)
 
     @property
     def _has_no_positions(self) -> bool:

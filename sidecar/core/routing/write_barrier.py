@@ -39,12 +39,12 @@ from tidegate.sidecar.core.exchanges.events import WriteFound
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import blocking_exchanges
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
+from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.write_searches import Search, WriteSearches
 from tidegate.sidecar.core.routing.write_series import WriteSeries
-from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
+from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 GIVEN_UP: Final = "given_up"
@@ -141,23 +141,16 @@ class WriteBarrier:
             if settings.write_barrier is not Barrier.EFFECTIVE:
                 write.bound.effective, write.bound.head_effective = UNKNOWN_OFFSET, NEVER
 
-    def must_hold(self, exchange: Exchange) -> bool:
-        """Returns whether a new response goes to `add`; SASL authentication is ordered like a write, but is none."""
-        return (
-            exchange.kind is Kind.WRITE
-            and exchange.request.session_effect is not SessionEffect.NONE
-            and self.settings.write_barrier is not Barrier.NONE
-        )
-
-    def add(self, exchange: Exchange, payload: bytes) -> None:
-        """Holds a response that has just arrived, unless its write has changed nothing."""
+    def hold(self, exchange: Exchange, payload: bytes, outcome: WriteOutcome) -> bool:
+        """Holds the response to a metadata write; returns False if it has to be delivered instead."""
         settings, now_ms = self.settings, self._turn.now_ms
-        # Also a response that is not held waits for those ahead of it.
+        if settings.write_barrier is Barrier.NONE:
+            return False
+        # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
         self._watch_timeout(exchange)
-        if write_outcome(exchange.request, payload) is WriteOutcome.NOTHING:
-            exchange.connection.add_response(exchange, payload)
-            self._turn.add(Deliver(exchange.connection))
-            return
+        self._turn.wake_by(now_ms)
+        if outcome is WriteOutcome.NOTHING:
+            return False
         write = self.writes[exchange] = self._not_shown[exchange] = HeldWrite(
             exchange=exchange,
             payload=payload,
@@ -172,6 +165,7 @@ class WriteBarrier:
         if len(self.writes) > settings.held_requests_max or self._bytes > settings.held_bytes_max:
             self._release(write, Cause.STALLED)
             self._turn.add(Deliver(exchange.connection))
+        return True
 
     def _watch_timeout(self, exchange: Exchange) -> None:
         timeout_ms, now_ms = exchange.request.timeout_ms, self._turn.now_ms
@@ -417,6 +411,8 @@ class WriteBarrier:
         held_ms = self._turn.now_ms - write.since_ms
         self._turn.add(Released(write.exchange, WaitReason.WRITE_BARRIER.value, outcome, held_ms, write.late_ms))
         self._series.released(write.exchange, write.since_ms)
+        # Only the first writes are looked at, and these are others now.
+        self._turn.wake_by(self._turn.now_ms)
 
     # Connections
 

@@ -238,6 +238,11 @@ class Bound:
         elif self.client_token_since < head.probe_sent and head.leader_epoch >= 0:
             self.unreachable = True
 
+    def broker_changed(self, before: Broker, broker: Broker) -> None:
+        """Takes a broker's new position, which may be that of another incarnation."""
+        self.give_up_broker(broker.node_id, broker.incarnation, before.visible)
+        self.resolve_broker(broker)
+
     def resolve_broker(self, broker: Broker) -> None:
         """Resolves the earlier promises on this incarnation of ``broker`` with its position."""
         promise = self.brokers.get(broker.node_id)

@@ -135,8 +135,7 @@ class Sessions:
         """Resolves the promises on ``broker``; those on a former incarnation become promises on the head."""
         waiting = self._awaiting_broker.get(broker.node_id, set())
         for session in list(waiting):
-            session.bound.give_up_broker(broker.node_id, broker.incarnation, before.visible)
-            session.bound.resolve_broker(broker)
+            session.bound.broker_changed(before, broker)
             if session.bound.head_promised:
                 self._awaiting_head.add(session)
             if broker.node_id not in session.bound.brokers and broker.node_id not in session.bound.effective_brokers:

@@ -64,7 +64,7 @@ from tidegate.sidecar.core.exchanges.events import (
     UpstreamOpened,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.routing.channel_opening import REOPEN_MS
+from tidegate.sidecar.core.routing.channels import REOPEN_MS
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions import apis
 from tidegate.sidecar.core.sessions.levels import Level
@@ -212,7 +212,7 @@ class Conversation:
 
     def no_channels(self) -> None:
         """None of the requested channels can be opened, and they may be tried again."""
-        for node_id, identity in list(self.core.gate.opening._not_before_ms):
+        for node_id, identity in list(self.core.gate.channels._not_before_ms):
             self(ChannelClosed(node_id, None, identity))
         self.wait(REOPEN_MS)
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import CLUSTER, PACE, Conversation, address, quorum
 from tests.unit.sidecar.core.routing.test_gate import at_rest
 from tidegate.codec.api_keys import ApiKey
@@ -395,3 +396,33 @@ def test_a_mixed_response_promises_visible_and_effective_offsets() -> None:
     assert talk.request(other, METADATA)[:1] != ["send Metadata upstream"], "broker 1 had shown 13"
     bound = talk.core.gate.held[talk.last[-1]].bound
     assert bound.brokers.keys() == bound.effective_brokers.keys() == {1}
+
+
+def test_other_brokers_are_probed_as_soon_as_a_held_read_may_go_there():
+    talk = Conversation()
+    at_rest(talk, 1, 2)
+    client = talk.client(1)
+    talk.shows(1, 10)
+    assert talk.request(client, METADATA) == ["send Metadata upstream"]
+    talk.request(talk.client(1), CREATE)
+    talk.respond(talk.last[1])
+    talk.head(quorum(11))
+    talk.shows(2, 10)
+    talk.request(client, METADATA)
+    talk.wait(3)
+    assert set(talk.probes) == {1}, "it may only follow the first read"
+    talk.respond(talk.last[0])
+    assert set(talk.probes) == {1, 2}
+
+
+def test_to_hold_a_read_costs_no_more_because_many_are_held():
+    def steps(held):
+        talk = Conversation()
+        talk.up(1, 2, at=10)
+        for _ in range(held):
+            talk.request(talk.client(1), METADATA)
+        assert len(talk.core.gate.held) == held
+        client = talk.client(1)
+        return steps_of(lambda: talk.request(client, METADATA))
+
+    assert steps(200) <= steps(10) + 100

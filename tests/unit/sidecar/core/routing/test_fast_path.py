@@ -166,7 +166,7 @@ class Run:
         """All that the orders to come depend on."""
         yield [self._fields(exchange) for exchange in self.talk.last]
         yield [(s.name, s.clients, s.last_seen_ms, self._bound(s.bound)) for s in self.talk.core.sessions]
-        yield self.talk.core.sessions.awaits_head, self.talk.core.gate.wanted_probes_changed
+        yield self.talk.core.sessions.awaits_head, self.talk.core._wanted_probes
         yield [(client.in_flight, client.waiting_bytes, client.can_follow_upstream()) for client in self.clients]
         yield {node_id: load.in_flight for node_id, load in self.talk.core.cluster.loads.items()}
         yield self.talk.core.turn.seq, self.talk.core.cluster.view

@@ -69,7 +69,7 @@ def test_nothing_is_remembered_of_an_identity_that_is_gone() -> None:
     talk.close(client)
     talk(IdentityGone(ALICE))
     talk(ChannelClosed(NodeId(2), None, ALICE))
-    assert (NodeId(2), ALICE) not in talk.core.gate.opening._not_before_ms
+    assert (NodeId(2), ALICE) not in talk.core.gate.channels._not_before_ms
 
 
 def test_a_read_never_follows_on_another_identitys_channel() -> None:
