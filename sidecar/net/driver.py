@@ -411,5 +411,7 @@ class Driver:
         for node_id in node_ids:
             self.counters.given_up[node_id, action.cause] += 1
         names = f"broker{'s' * (len(node_ids) > 1)} {', '.join(map(str, node_ids))}"
+        if any(map(is_bootstrap, node_ids)):
+            names = "the brokers, which are not known yet"
         text = f"the response to {api_name(action.exchange.request.api_key)} did not wait for {names}"
         self.log_throttle.log(log, logging.WARNING, f"{text}: {_WHY_GIVEN_UP[action.cause]}")

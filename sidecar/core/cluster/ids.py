@@ -12,6 +12,11 @@ def is_bootstrap(node_id: NodeId) -> bool:
     return node_id < 0
 
 
+def broker_name(node_id: NodeId) -> str:
+    """Returns what a log line calls it: the id of a bootstrap server is made up, and would mislead."""
+    return "a bootstrap server" if is_bootstrap(node_id) else f"broker {node_id}"
+
+
 def without_stand_ins(node_ids: Sequence[NodeId]) -> list[NodeId]:
     """Returns the ids to name in a report: those of bootstrap servers only if there are no others."""
     return [node_id for node_id in node_ids if not is_bootstrap(node_id)] or list(node_ids)

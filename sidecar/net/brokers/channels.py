@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
-from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity
+from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, broker_name
 from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -85,8 +85,8 @@ class Channels:
                 self._tried.add(identity)
                 channel = await self._link.connect(login, lost, priority)
         except BrokerUnavailable as error:
-            driver.log_throttle.log(log, logging.DEBUG, f"broker {self._node_id}: {error}")
-            refusal = f"broker {self._node_id}: {error}" if error.cause == "login" else ""
+            driver.log_throttle.log(log, logging.DEBUG, f"{broker_name(self._node_id)}: {error}")
+            refusal = f"{broker_name(self._node_id)}: {error}" if error.cause == "login" else ""
         finally:
             # In any case: reads may be waiting for this channel.
             if channel is None and not self._link.is_closed:

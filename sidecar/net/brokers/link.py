@@ -31,7 +31,7 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeOpened,
 )
 from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
-from tidegate.sidecar.core.cluster.ids import Seq
+from tidegate.sidecar.core.cluster.ids import Seq, broker_name
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry, state_in
 from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
@@ -103,7 +103,7 @@ class Link:
         self.fault: BrokerUnavailable | None = None
         self.is_closed = False
         self._server = HostPort(address.host, address.port)
-        self._name = f"broker {address.node_id} at {self._server}"
+        self._name = f"{broker_name(address.node_id)} at {self._server}"
         self._owner = owner
         self._connector = connector
         self._resolved: HostPort | None = None
@@ -173,7 +173,7 @@ class Link:
                 raise BrokerUnavailable("connect", f"{why}; correct the broker's advertised.listeners")
         except BrokerUnavailable as error:
             if error.cause == "connect" and (throttle := self._owner.log_throttle) is not None:
-                throttle.log(log, logging.WARNING, f"broker {self.node_id} is not used: {error}")
+                throttle.log(log, logging.WARNING, f"{broker_name(self.node_id)} is not used: {error}")
             raise
         return sorted(addresses, key=lambda address: address != self._resolved)
 

@@ -83,3 +83,16 @@ async def test_the_first_rejection_is_not_repeated_at_once(tmp_path, monkeypatch
     async with FakeCluster(1, sasl=FakeSasl()) as cluster, running(with_wrong_password(cluster, tmp_path, "client")):
         await until(lambda: delays_s)
     assert delays_s[0] >= 0.8
+
+
+async def test_the_log_has_no_made_up_id_of_a_bootstrap_server(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(link, "REFUSED_CHECK_S", 0.01)
+    async with (
+        FakeCluster(1, sasl=FakeSasl()) as cluster,
+        running(with_wrong_password(cluster, tmp_path, "client")) as sidecar,
+    ):
+        await sidecar.ready()
+        line = f"a bootstrap server at {cluster.brokers[1].address} is down"
+        await cluster.brokers[1].stop()
+        await until(lambda: line in caplog.text)
+    assert "broker -" not in caplog.text
