@@ -8,7 +8,8 @@ Kafka's message definitions.
 import enum
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, Final, Literal, Self, final
+from functools import cache
+from typing import Any, Final, Literal, final
 
 from tidegate.codec.api_keys import ApiKey
 
@@ -25,8 +26,9 @@ class Versions:
     last: int
 
     @classmethod
-    def parse(cls, text: str) -> Self:
-        """Parse Kafka's notation.
+    @cache
+    def parse(cls, text: str) -> "Versions":
+        """Parse Kafka's notation; a thousand fields share a few dozen ranges.
 
         Raises:
             ValueError: The text is not a range of versions, or the range is empty.

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from pydantic import BaseModel
 
 from tidegate.config import retired
-from tidegate.config.document import Document, Plain, read_document
 from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import file_error, read_bytes, read_text, text_of
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Section, SidecarConfig
@@ -24,6 +23,7 @@ from tidegate.config.validation import validate
 if TYPE_CHECKING:
     # A sidecar does without it, and starts sooner.
     from tidegate.config.backend import BackendConfig
+    from tidegate.config.document import Document, Plain
 
 log = logging.getLogger("tidegate.config")
 
@@ -82,7 +82,7 @@ def parse_sidecar(text: str, name: str, environment: Mapping[str, str] | None = 
     Raises:
         ConfigError: with all faults of the text, sorted by line.
     """
-    return _parse(SidecarConfig, read_document(text, name, os.environ if environment is None else environment))
+    return _parse(SidecarConfig, _document(text, name, environment))
 
 
 def load_backend(path: str | Path) -> BackendConfig:
@@ -94,7 +94,7 @@ def parse_backend(text: str, name: str, environment: Mapping[str, str] | None = 
     """Parse the configuration of a backend; as `parse_sidecar`."""
     from tidegate.config.backend import BackendConfig
 
-    return _parse(BackendConfig, read_document(text, name, os.environ if environment is None else environment))
+    return _parse(BackendConfig, _document(text, name, environment))
 
 
 def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
@@ -107,7 +107,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     content = read_bytes(path)
     if (keys := _from_properties(path, content)) is not None:
         return Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
-    document = read_document(text_of(path, content), str(path), os.environ)
+    document = _document(text_of(path, content), str(path))
     if _fits_better(BackendConfig, SidecarConfig, document):
         return _parse(BackendConfig, document)
     return _parse(SidecarConfig, document)
@@ -129,7 +129,7 @@ def read_command_config(path: str | Path) -> dict[str, Any]:
     """
     content = read_bytes(path)
     if (keys := _from_properties(path, content)) is None:
-        cluster = _command_cluster(read_document(text_of(path, content), str(path), os.environ))
+        cluster = _command_cluster(_document(text_of(path, content), str(path)))
         keys = {key: value for key, value in cluster if key in ("bootstrap_servers", "allowed_hosts", "security")}
     return {**keys, "command_config": Path(path)}
 
@@ -148,7 +148,7 @@ def _with_command_config(document: Document) -> Any:
     at = ("cluster", "command_config")
     match document.value:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
-            if validate(ClusterSecurity, cast(Plain, cluster.pop("security", None)))[0] != ClusterSecurity():
+            if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
             if (keys := _from_properties(path, read_bytes(path))) is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
@@ -232,6 +232,13 @@ def from_arguments(
 def _option_fault(path: KeyPath, reason: str) -> Fault:
     name = next((option for at, option in _OPTIONS.items() if path[: len(at)] == at), "arguments")
     return Fault(name=name, reason=reason)
+
+
+def _document(text: str, name: str, environment: Mapping[str, str] | None = None) -> Document:
+    # Imported here: a sidecar that has only arguments or properties saves the megabyte of a parser of YAML.
+    from tidegate.config.document import read_document
+
+    return read_document(text, name, os.environ if environment is None else environment)
 
 
 def _parse(model: type[Model], document: Document) -> Model:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from difflib import get_close_matches
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -80,6 +79,9 @@ def _reason(model: type[BaseModel], path: KeyPath, kind: str, context: dict[str,
 
 def _unknown(model: type[BaseModel], path: KeyPath) -> str:
     """Return the reason for an unknown key, and what may have been meant: the same name elsewhere, or a similar one."""
+    # Imported here: a sidecar with a valid configuration does without it.
+    from difflib import get_close_matches
+
     name, section = str(path[-1]), key_at(model, path[:-1])
     assert section is not None, "only sections have keys"
     if f"{name}_file" in section.entry_names and name in SECRETS:

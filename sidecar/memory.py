@@ -4,35 +4,30 @@ By default glibc returns freed memory at the end of the heap to the system at on
 page fault per 4 kB, which takes longer than the rest of its processing. Other C libraries are left unchanged.
 """
 
-import ctypes
 import gc
-from typing import Final
+import sys
+from typing import Final, clear_overloads
 
 KEPT_BYTES: Final = 32 * 1024 * 1024
-"""The maximum retained at the end of the heap: a few copies of a Metadata response with ten thousand topics."""
-
-_M_TRIM_THRESHOLD: Final = -1
-_M_MMAP_THRESHOLD: Final = -3
-_MMAP_THRESHOLD_BYTES: Final = 32 * 1024 * 1024
-"""Smaller blocks come from the heap. This is glibc's maximum; setting it also disables the dynamic threshold."""
+"""What is retained at the end of the heap: a few copies of a Metadata response with ten thousand topics."""
 
 
-def retain_freed_memory() -> bool:
-    """Sets both thresholds; returns False if the C library does not support them."""
-    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
-    if mallopt is None:
-        return False
-    limits = ((_M_TRIM_THRESHOLD, KEPT_BYTES), (_M_MMAP_THRESHOLD, _MMAP_THRESHOLD_BYTES))
-    return all(mallopt(option, bytes_) == 1 for option, bytes_ in limits)
+def retain_freed_memory() -> None:
+    """Lets glibc retain `KEPT_BYTES`; up to twice as much after a response of more than half that size.
+
+    Once a large block was freed, smaller ones come from the heap, and twice its size is retained there (mallopt(3),
+    "dynamic mmap threshold"). This one is never touched, so it takes no memory; ctypes, to call mallopt, would.
+    """
+    bytes(KEPT_BYTES // 2)
 
 
 def release_startup_memory() -> None:
-    """Returns freed memory to the system, and exempts the remaining objects from garbage collection.
+    """Frees what imports have left behind, and exempts the remaining objects from garbage collection.
 
     To be called once, when the process is ready.
     """
+    # The listing of each folder that was searched; a later import reads those that it needs again.
+    sys.path_importer_cache.clear()
+    clear_overloads()
     gc.collect()
     gc.freeze()
-    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if malloc_trim is not None:
-        malloc_trim(0)

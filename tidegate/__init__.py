@@ -20,12 +20,35 @@ In the repository, the first four are folders at the top level, and links here. 
 together, and where to find each rule.
 """
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from tidegate.builds import prefer_binaries
-from tidegate.context import ConsistencyContext
-from tidegate.factory import Factory
-from tidegate.store import ConsistencyContextStore
-from tidegate.waiting import wait, wait_async
 
 __all__ = ["ConsistencyContext", "ConsistencyContextStore", "Factory", "wait", "wait_async"]
+
+if TYPE_CHECKING:
+    from tidegate.context import ConsistencyContext
+    from tidegate.factory import Factory
+    from tidegate.store import ConsistencyContextStore
+    from tidegate.waiting import wait, wait_async
+else:
+    _MODULES = {
+        "ConsistencyContext": "context",
+        "ConsistencyContextStore": "store",
+        "Factory": "factory",
+        "wait": "waiting",
+        "wait_async": "waiting",
+    }
+
+    def __getattr__(name: str) -> object:
+        """Imports the library when it is used: every sidecar and command runs this file too."""
+        if name not in _MODULES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
+
+    def __dir__() -> list[str]:
+        return [*globals(), *__all__]
+
 
 prefer_binaries()

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import subprocess
 import sys
 from importlib.metadata import version
 from pathlib import Path
 
+import aiohttp
 import pytest
+from kio.schema.metadata.v12 import MetadataResponse
 
+from tests.support.fake_broker import FakeCluster
+from tests.support.kafka.ports import HOST, free_ports
+from tests.support.raw_client import RawConnection
+from tests.support.waiting import PATIENCE_S
+from tests.unit.sidecar.running import ALL_TOPICS
 from tidegate.builds import running_build
 
 ROOT = Path(__file__).parents[3]
@@ -76,7 +84,7 @@ def imported(statement: str) -> set[str]:
 
 
 def test_package_imports_the_standard_library_only() -> None:
-    loaded = imported("import tidegate, tidegate.cli")
+    loaded = imported("import tidegate.cli\nfrom tidegate import *")
     assert "tidegate.factory" in loaded
     names = {name.partition(".")[0] for name in loaded}
     assert names - sys.stdlib_module_names == {"tidegate"}
@@ -109,10 +117,48 @@ def test_help_imports_no_command() -> None:
     assert not loaded & {*OURS, "pydantic", "yaml", "aiohttp", "uvloop", "construct", "prometheus_client", "asyncio"}
 
 
-def test_sidecar_imports_no_web_framework() -> None:
-    loaded = imported("import tidegate.cli.run, tidegate.sidecar.process")
+SERVING = """
+import sys
+from tidegate.cli.group import tidegate
+from tidegate.sidecar import process
+
+def ready(*_):
+    global at_start
+    at_start = {*sys.modules}
+    print(flush=True)
+
+process.print_line = ready
+tidegate(sys.argv[1:], standalone_mode=False)
+print(*at_start)
+print(*{*sys.modules} - at_start)
+"""
+
+
+async def test_sidecar_imports_only_what_it_needs_and_nothing_while_it_serves() -> None:
+    listen, admin, node = free_ports(3)
+    async with FakeCluster(1) as cluster:
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-c", SERVING, "run", f"--bootstrap={cluster.brokers[1].address}"),
+            *(f"--listen={HOST}:{listen}", f"--admin={HOST}:{admin}", f"--node-ports={node}-{node}"),
+            stdout=subprocess.PIPE,
+        )
+        try:
+            await asyncio.wait_for(process.stdout.readline(), PATIENCE_S)
+            async with await RawConnection.open((HOST, listen)) as client:
+                assert (await client.ask(ALL_TOPICS, MetadataResponse)).brokers
+            async with aiohttp.ClientSession() as session, session.get(f"http://{HOST}:{admin}/metrics") as response:
+                assert "tidegate_ready 1" in await response.text()
+        finally:
+            process.terminate()
+            output, _ = await process.communicate()
+    loaded, later = (set(line.split()) for line in output.decode().splitlines())
+    assert not later
     assert "uvloop" in loaded
     assert not loaded & {
+        "ctypes",
+        "difflib",
+        "yaml",
+        "tidegate.factory",
         "aiohttp",
         "rpds",
         "tidegate.backend",
@@ -120,7 +166,6 @@ def test_sidecar_imports_no_web_framework() -> None:
         "cryptography",
         "javaproperties",
         "botocore",
-        "http.client",
         "tidegate.config.key_stores",
         "tidegate.sidecar.net.credentials.token_renewal",
         "construct",

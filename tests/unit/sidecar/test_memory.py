@@ -20,7 +20,7 @@ def churn():
         chunks = [bytes(262_144) for _ in range(4)]
         del chunks
 
-assert retain_freed_memory()
+retain_freed_memory()
 churn()
 before = faults()
 churn()
