@@ -106,7 +106,7 @@ def _old_answer(patch: Patch) -> None:
     head_received = Cluster.head_received
 
     def accept(self: Cluster, event: HeadReceived) -> Verdict | None:
-        sent, _ = self.head_tracker._probes._in_flight.get(event.via, (event.sent, 0.0))
+        sent, _ = self.head_tracker._in_flight.get(event.via, (event.sent, 0.0))
         return head_received(self, replace(event, sent=sent))
 
     patch.setattr(Cluster, "head_received", accept)

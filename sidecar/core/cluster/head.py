@@ -15,6 +15,9 @@ from tidegate.sidecar.core.cluster.view import Broker, Head
 
 LEASE_MS: Final = 1000
 """Half of ``controller.quorum.fetch.timeout.ms`` (2000 by default)."""
+HEDGE_MS: Final = 200
+"""If a DescribeQuorum response takes longer, another broker is tried as well: a stopped controller makes every
+forwarded request hang."""
 
 METADATA_LOG: Final[Mapping[str, Any]] = {
     "topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]

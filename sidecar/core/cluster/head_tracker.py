@@ -1,18 +1,29 @@
-"""What the brokers respond to DescribeQuorum: whether they do, and whether the head in a response counts.
+"""DescribeQuorum requests: when to send one to which broker, who refuses them, and whether a response counts.
 
-`Cluster` keeps the head itself, beside the positions of the brokers. `probing` has the schedule of the requests, `head`
-and `leadership` the rules for a response.
+They go to one broker at a time, and to another one if that takes too long. None times out. While the controllers are
+away, brokers keep what they have to forward, and respond once one is back: repeated requests of many sidecars would
+delay that for everybody.
+
+`Cluster` keeps the head itself, beside the positions of the brokers; `head` and `leadership` have the rules for a
+response.
 """
 
 from collections.abc import Collection
 
 from tidegate.sidecar.core.cluster.actions import ClusterTurn, ProbeHead
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
-from tidegate.sidecar.core.cluster.head import Verdict
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
+from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 from tidegate.sidecar.core.cluster.leadership import Leadership
-from tidegate.sidecar.core.cluster.probing import FAULT_RETRY_MS, REFUSED_RETRY_MS, HeadProbes, Pace
+from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.cluster.view import Head
+
+RETRY_MS = 20
+"""Delay after a DescribeQuorum response that did not count."""
+REFUSED_RETRY_MS = 30_000
+"""Delay before a broker that refused DescribeQuorum is tried again: the principal may have been authorized since."""
+FAULT_RETRY_MS = 5000
+"""The same after a refusal that may be a passing fault."""
 
 
 class HeadTracker:
@@ -31,8 +42,17 @@ class HeadTracker:
         self.unavailable = False
         self.problem: str | None = None
         self._turn = turn
-        self._timeout_ms = pace.timeout_ms
-        self._probes = HeadProbes(pace)
+        self._pace = pace
+        self._in_flight: dict[NodeId, tuple[Seq, float]] = {}
+        # When each broker that has refused may be asked again.
+        self._refused: dict[NodeId, float] = {}
+        self._not_before_ms = float("-inf")
+        self._last_sent_ms = float("-inf")
+        self._attempts = pace.start
+        self._preferred: NodeId | None = None
+        self._wanted = False
+        self._last_was_refused = False
+        self._round_trip_ms = 0.0
         self._leadership = Leadership()
         self._unanswered_ms: float | None = None
         self._refused_by_all = False
@@ -40,11 +60,11 @@ class HeadTracker:
     def received(self, event: HeadReceived, known: Head | None) -> Verdict | None:
         """Returns whether the head in a response replaces the known one; None if its request was lost before."""
         now_ms = self._turn.now_ms
-        sent_ms = self._probes.answered(event.via, event.sent)
+        sent_ms = self._answered(event.via, event.sent)
         if sent_ms is None:
             return None
         sent_ms += event.connect_ms
-        self._probes.served(now_ms - sent_ms)
+        self._last_was_refused, self._round_trip_ms = False, now_ms - sent_ms
         self._allow(event.via)
         self._refused_by_all = False
         verdict = self._leadership.evaluate(
@@ -55,27 +75,29 @@ class HeadTracker:
             self.unavailable = False
         else:
             self.problem = verdict.value
-            self._probes.back_off(now_ms)
+            self._back_off(now_ms)
         return verdict
 
     def failed(self, event: HeadFailed) -> bool:
         """Takes an error; returns whether this broker refused the request."""
         now_ms = self._turn.now_ms
-        if self._probes.answered(event.via, event.sent) is None:
+        if self._answered(event.via, event.sent) is None:
             return False
-        self._probes.back_off(now_ms)
+        self._back_off(now_ms)
+        self._last_was_refused = event.refused
         if event.refused:
-            self._probes.refuse(event.via, now_ms + (FAULT_RETRY_MS if event.is_fault else REFUSED_RETRY_MS))
+            # Others may not refuse: each applies the ACLs that it has read so far.
+            self._refused[event.via] = now_ms + (FAULT_RETRY_MS if event.is_fault else REFUSED_RETRY_MS)
             self.refusals[event.via] = event.reason
             self.faulty = self.faulty | {event.via} if event.is_fault else self.faulty - {event.via}
         else:
-            self._probes.served()
+            self._round_trip_ms = 0.0
             self.problem = f"DescribeQuorum through broker {event.via} failed: {event.reason or 'no response'}"
         return event.refused
 
     def are_refused(self, brokers: Collection[NodeId]) -> bool:
         """Returns whether all these brokers have refused DescribeQuorum."""
-        return self._probes.are_refused(brokers)
+        return all(node_id in self._refused for node_id in brokers)
 
     def refused_by_all(self) -> bool:
         """No live broker is left to ask; returns whether that is new."""
@@ -87,14 +109,17 @@ class HeadTracker:
         """Returns whether `unavailable` begins now."""
         if self.unavailable or self._unanswered_ms is None:
             return False
-        self.unavailable = self._turn.now_ms >= self._unanswered_ms + self._timeout_ms
+        self.unavailable = self._turn.now_ms >= self._unanswered_ms + self._pace.timeout_ms
         if self.unavailable and self.problem is None:
-            self.problem = f"no broker has responded to DescribeQuorum within {self._timeout_ms} ms"
+            self.problem = f"no broker has responded to DescribeQuorum within {self._pace.timeout_ms} ms"
         return self.unavailable
 
     def lost(self, node_id: NodeId) -> None:
-        """The connection to this broker closed."""
-        self._probes.lost(node_id)
+        """The connection to this broker closed; a request in flight is lost."""
+        self._in_flight.pop(node_id, None)
+        if node_id in self._refused:
+            # Another process may have read other ACLs.
+            self._refused[node_id] = float("-inf")
         if node_id in self.faulty:
             # Perhaps it was shutting down.
             self._allow(node_id)
@@ -105,29 +130,63 @@ class HeadTracker:
         self.refusals.pop(node_id, None)
 
     def prefer(self, node_id: NodeId) -> None:
-        """Sends the next request to this broker, which forwarded a write."""
-        self._probes.prefer(node_id)
+        """Sends the next request to this broker: it forwarded a write, so it knows the leader that committed it."""
+        self._preferred = node_id
 
     def want(self, wanted: bool) -> None:
         """Requests the head as often as allowed, until the next call with False."""
-        self._probes.want(wanted)
+        self._wanted = wanted
 
     def probe(self, live: Collection[NodeId]) -> None:
         """Sends the requests that are due."""
-        turn = self._turn
-        while (via := self._probes.due(turn.now_ms, turn.seq, live)) is not None:
+        now_ms, seq = self._turn.now_ms, self._turn.seq
+        while self._due_ms(live) <= now_ms:
+            free = sorted(n for n in live if n not in self._in_flight and self._refused.get(n, now_ms) <= now_ms)
+            via = self._preferred if self._preferred in free else free[self._attempts % len(free)]
+            self._preferred = None
+            self._in_flight[via] = (seq, now_ms)
+            self._last_sent_ms = now_ms
             if self._unanswered_ms is None:
-                self._unanswered_ms = turn.now_ms
-            turn.add(ProbeHead(via, turn.seq))
+                self._unanswered_ms = now_ms
+            self._turn.add(ProbeHead(via, seq))
 
     def wakeup_ms(self, live: Collection[NodeId]) -> float:
         """Returns when `probe` next has something to send, or `unavailable` may begin."""
-        wakeup = self._probes.wakeup_ms(live)
+        wakeup = self._due_ms(live)
         if self._unanswered_ms is not None and not self.unavailable:
-            wakeup = min(wakeup, self._unanswered_ms + self._timeout_ms)
+            wakeup = min(wakeup, self._unanswered_ms + self._pace.timeout_ms)
         return wakeup
 
+    def _due_ms(self, live: Collection[NodeId]) -> float:
+        """Returns when the next request is due; never if no broker is left to try."""
+        pace = self._pace
+        interval: float
+        if self._last_was_refused and any(n not in self._refused and n not in self._in_flight for n in live):
+            # Probably all refuse, and reads wait until that is known.
+            interval = RETRY_MS
+        elif self._in_flight:
+            interval = HEDGE_MS if self._wanted else pace.timeout_ms
+        elif self._wanted:
+            interval = pace.min_interval_ms
+        else:
+            # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
+            interval = max(pace.idle_interval_ms - max(0.0, self._round_trip_ms - HEDGE_MS), pace.idle_interval_ms / 2)
+        retries_ms = [self._refused.get(n, float("-inf")) for n in live if n not in self._in_flight]
+        return max(self._last_sent_ms + interval, self._not_before_ms, min(retries_ms, default=float("inf")))
+
+    def _answered(self, via: NodeId, sent: Seq) -> float | None:
+        """Takes a response or an error; returns when the request was sent, or None if it was lost before."""
+        if self._in_flight.get(via, (NEVER, 0.0))[0] != sent:
+            return None
+        return self._in_flight.pop(via)[1]
+
+    def _back_off(self, now_ms: float) -> None:
+        """The last response did not count: the next request goes to another broker, after `RETRY_MS`."""
+        self._not_before_ms = now_ms + RETRY_MS
+        self._preferred = None
+        self._attempts += 1
+
     def _allow(self, node_id: NodeId) -> None:
-        self._probes.allow(node_id)
+        self._refused.pop(node_id, None)
         self.refusals.pop(node_id, None)
         self.faulty.discard(node_id)

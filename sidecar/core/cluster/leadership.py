@@ -14,9 +14,8 @@
 from typing import Final
 
 from tidegate.sidecar.core.cluster import head as heads
-from tidegate.sidecar.core.cluster.head import LEASE_MS, QuorumDescription, Verdict
+from tidegate.sidecar.core.cluster.head import HEDGE_MS, LEASE_MS, QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, Seq
-from tidegate.sidecar.core.cluster.probing import HEDGE_MS
 from tidegate.sidecar.core.cluster.view import Head
 
 SILENCE_MS: Final = 1400.0

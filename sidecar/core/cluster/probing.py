@@ -1,24 +1,14 @@
-"""The schedule of probes: when to request the position of which broker, and which broker to send DescribeQuorum to.
+"""The schedule of probes: when to request the position of which broker.
 
 While a read waits, the next probe follows the last response, at least ``min_interval_ms`` after the last probe;
 otherwise there is one every ``idle_interval_ms``. One probe serves all reads that wait, so the cost does not grow with
 the request rate, and hardly with the number of brokers. Responses to reads that carry the position count as probes.
 """
 
-from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 
-HEDGE_MS = 200
-"""If a DescribeQuorum response takes longer, another broker is tried as well: a stopped controller makes every
-forwarded request hang."""
-RETRY_MS = 20
-"""Delay after a DescribeQuorum response that did not count."""
-REFUSED_RETRY_MS = 30_000
-"""Delay before a broker that refused DescribeQuorum is tried again: the principal may have been authorized since."""
-FAULT_RETRY_MS = 5000
-"""The same after a refusal that may be a passing fault."""
 SLOW_TIMEOUT_MS = 10_000
 """The timeout of probes to a broker that is slower than the configured one; opening a connection may take as long."""
 
@@ -171,104 +161,3 @@ class PositionProbes:
             waited_ms = 0.0 if probe.awaited_since_ms is None else probe.sent_ms - probe.awaited_since_ms
             interval_ms = max(self._wanted_interval_ms, min(waited_ms * WAITED_PART, LATE_INTERVAL_MS))
         return max(probe.sent_ms + interval_ms, probe.muted_until_ms)
-
-
-class HeadProbes:
-    """DescribeQuorum requests, to one broker at a time, and to another one if that takes too long.
-
-    None times out. While the controllers are away, brokers keep what they have to forward, and respond once one is
-    back: repeated requests of many sidecars would delay that for everybody.
-    """
-
-    def __init__(self, pace: Pace) -> None:
-        self._pace = pace
-        self._in_flight: dict[NodeId, tuple[Seq, float]] = {}
-        self._refused: dict[NodeId, float] = {}
-        self._not_before_ms = float("-inf")
-        self._last_sent_ms = float("-inf")
-        self._attempts = pace.start
-        self._preferred: NodeId | None = None
-        self._wanted = False
-        self._last_was_refused = False
-        self._round_trip_ms = 0.0
-
-    def want(self, wanted: bool) -> None:
-        """Requests the head as often as allowed, until the next call with False."""
-        self._wanted = wanted
-
-    def prefer(self, node_id: NodeId) -> None:
-        """Sends the next request to this broker: it forwarded a write, so it knows the leader that committed it."""
-        self._preferred = node_id
-
-    def answered(self, via: NodeId, sent: Seq) -> float | None:
-        """Takes a response or an error; returns when the request was sent, or None if it was lost before."""
-        if self._in_flight.get(via, (NEVER, 0.0))[0] != sent:
-            return None
-        return self._in_flight.pop(via)[1]
-
-    def back_off(self, now_ms: float) -> None:
-        """The last response did not count: the next request goes to another broker, after `RETRY_MS`."""
-        self._not_before_ms = now_ms + RETRY_MS
-        self._preferred = None
-        self._attempts += 1
-
-    def refuse(self, via: NodeId, retry_ms: float) -> None:
-        """This broker refused DescribeQuorum. Others may not: each applies the ACLs that it has read so far."""
-        self._refused[via] = retry_ms
-        self._last_was_refused = True
-
-    def allow(self, via: NodeId) -> None:
-        """This broker no longer counts as one that refuses."""
-        self._refused.pop(via, None)
-
-    def served(self, round_trip_ms: float = 0.0) -> None:
-        """A broker took the request, and responded after this time."""
-        self._last_was_refused, self._round_trip_ms = False, round_trip_ms
-
-    def are_refused(self, through: Iterable[NodeId]) -> bool:
-        """Returns whether all these brokers have refused DescribeQuorum."""
-        return all(node_id in self._refused for node_id in through)
-
-    def lost(self, node_id: NodeId) -> None:
-        """The connection to this broker closed; a request in flight is lost."""
-        self._in_flight.pop(node_id, None)
-        if node_id in self._refused:
-            # Another process may have read other ACLs.
-            self._refused[node_id] = float("-inf")
-
-    def due(self, now_ms: float, seq: Seq, through: Collection[NodeId]) -> NodeId | None:
-        """Returns the broker to send DescribeQuorum to now; None if it is too early, or no broker is left to try."""
-        if self._due_ms(through) > now_ms:
-            return None
-        free = sorted(
-            node_id
-            for node_id in through
-            if node_id not in self._in_flight and self._refused.get(node_id, now_ms) <= now_ms
-        )
-        if not free:
-            return None
-        via = self._preferred if self._preferred in free else free[self._attempts % len(free)]
-        self._preferred = None
-        self._in_flight[via] = (seq, now_ms)
-        self._last_sent_ms = now_ms
-        return via
-
-    def wakeup_ms(self, through: Collection[NodeId]) -> float:
-        """Returns when `due`, given the same brokers, next returns one."""
-        free = [self._refused.get(node_id, float("-inf")) for node_id in through if node_id not in self._in_flight]
-        return max(self._due_ms(through), min(free)) if free else float("inf")
-
-    def _due_ms(self, through: Collection[NodeId]) -> float:
-        pace = self._pace
-        interval: float
-        if self._last_was_refused and any(n not in self._refused and n not in self._in_flight for n in through):
-            # Probably all refuse, and reads wait until that is known.
-            interval = RETRY_MS
-        elif self._in_flight:
-            interval = HEDGE_MS if self._wanted else pace.timeout_ms
-        elif self._wanted:
-            interval = pace.min_interval_ms
-        else:
-            # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
-            interval = max(pace.idle_interval_ms - max(0.0, self._round_trip_ms - HEDGE_MS), pace.idle_interval_ms / 2)
-        return max(self._last_sent_ms + interval, self._not_before_ms)

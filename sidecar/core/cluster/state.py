@@ -2,7 +2,7 @@
 
 Owns the current `View`. Knows nothing of clients or sessions: `sidecar.core.sidecar` calls `want` with
 what they wait for. The rules are elsewhere: `positions` reads the response to one probe, `evidence` compares several,
-`head_tracker` requests the head, `probing` has the schedule, and `offer` says what all that amounts to.
+`probing` has their schedule, `head_tracker` requests the head, and `offer` says what all that amounts to.
 """
 
 from dataclasses import replace

@@ -5,8 +5,13 @@ from itertools import pairwise
 
 import pytest
 
+from tests.unit.sidecar.core.conversation import quorum
+from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
+from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
+from tidegate.sidecar.core.cluster.head_tracker import RETRY_MS, HeadTracker
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
-from tidegate.sidecar.core.cluster.probing import HEDGE_MS, RETRY_MS, HeadProbes, Pace, PositionProbes
+from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
+from tidegate.sidecar.core.exchanges.turn import Turn
 
 PACE = Pace(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=500)
 ONE, TWO = NodeId(1), NodeId(2)
@@ -97,12 +102,29 @@ def test_a_broker_that_does_not_respond_is_overdue() -> None:
     assert probes.wakeup_ms() == float("inf")
 
 
+class HeadProbes:
+    def __init__(self, pace):
+        self.turn = Turn()
+        self.tracker = HeadTracker(self.turn, pace)
+
+    def due(self, now_ms, seq, live):
+        """The broker that is asked at this time, if any."""
+        self.turn.begin(now_ms)
+        self.turn.seq = seq
+        self.tracker.probe(live)
+        (via,) = [action.via for action in self.turn.actions] or [None]
+        return via
+
+    def answered(self, via, sent):
+        return self.tracker.received(HeadReceived(via, sent, quorum(10)), None)
+
+
 def test_describe_quorum_goes_through_one_broker_at_a_time() -> None:
     probes = HeadProbes(PACE)
     assert probes.due(0, Seq(1), []) is None
     assert probes.due(0, Seq(1), [TWO, ONE]) == ONE
     assert probes.due(0, Seq(2), [ONE, TWO]) is None
-    assert probes.answered(ONE, Seq(1)) == 0
+    assert probes.answered(ONE, Seq(1)) is Verdict.CONFIRMED
     assert probes.answered(ONE, Seq(1)) is None
     assert probes.due(999, Seq(3), [ONE, TWO]) is None
     assert probes.due(1000, Seq(4), [ONE, TWO]) == ONE
@@ -117,29 +139,31 @@ def test_a_slow_describe_quorum_is_repeated_through_another_broker() -> None:
     probes = HeadProbes(PACE)
     probes.due(0, Seq(1), [ONE, TWO])
     assert probes.due(HEDGE_MS, Seq(2), [ONE, TWO]) is None, "nobody waits"
-    probes.want(True)
-    assert probes.wakeup_ms([ONE, TWO]) == HEDGE_MS
+    probes.tracker.want(True)
+    assert probes.tracker.wakeup_ms([ONE, TWO]) == HEDGE_MS
     assert probes.due(HEDGE_MS - 1, Seq(2), [ONE, TWO]) is None
     assert probes.due(HEDGE_MS, Seq(3), [ONE, TWO]) == TWO
     assert probes.due(2 * HEDGE_MS, Seq(4), [ONE, TWO]) is None, "nobody is left to ask"
-    assert probes.wakeup_ms([ONE, TWO]) == float("inf")
-    assert probes.answered(ONE, Seq(1)) == 0, "however late"
+    probes.turn.begin(PACE.timeout_ms)
+    assert probes.tracker.became_unavailable()
+    assert probes.tracker.wakeup_ms([ONE, TWO]) == float("inf")
+    assert probes.answered(ONE, Seq(1)) is Verdict.CONFIRMED, "however late"
 
 
 def test_after_an_unusable_response_another_broker_is_asked_later() -> None:
     probes = HeadProbes(PACE)
-    probes.want(True)
+    probes.tracker.want(True)
     probes.due(0, Seq(1), [ONE, TWO])
-    probes.answered(ONE, Seq(1))
-    probes.back_off(10)
+    probes.turn.begin(10)
+    probes.tracker.failed(HeadFailed(ONE, Seq(1), refused=False))
     assert probes.due(10 + RETRY_MS - 1, Seq(2), [ONE, TWO]) is None
     assert probes.due(10 + RETRY_MS, Seq(3), [ONE, TWO]) == TWO
 
 
 def test_the_broker_that_relayed_a_write_is_asked_first() -> None:
     probes = HeadProbes(PACE)
-    probes.want(True)
-    probes.prefer(TWO)
+    probes.tracker.want(True)
+    probes.tracker.prefer(TWO)
     assert probes.due(0, Seq(1), [ONE, TWO]) == TWO
     probes.answered(TWO, Seq(1))
     assert probes.due(2, Seq(2), [ONE, TWO]) == ONE
@@ -148,6 +172,6 @@ def test_the_broker_that_relayed_a_write_is_asked_first() -> None:
 def test_a_lost_connection_ends_its_probe() -> None:
     probes = HeadProbes(PACE)
     probes.due(0, Seq(1), [ONE])
-    probes.lost(ONE)
+    probes.tracker.lost(ONE)
     assert not probes.answered(ONE, Seq(1))
     assert probes.due(1000, Seq(2), [ONE]) == ONE

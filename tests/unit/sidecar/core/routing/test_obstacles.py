@@ -7,8 +7,9 @@ from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
 from tidegate.sidecar.core.cluster import obstacles, offer
 from tidegate.sidecar.core.cluster.events import HeadFailed, LoginRefused, ProbeDelayed, ProbeOpened
 from tidegate.sidecar.core.cluster.evidence import STANDSTILL_MS
+from tidegate.sidecar.core.cluster.head_tracker import RETRY_MS
 from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
-from tidegate.sidecar.core.cluster.probing import RETRY_MS, SLOW_TIMEOUT_MS
+from tidegate.sidecar.core.cluster.probing import SLOW_TIMEOUT_MS
 from tidegate.sidecar.core.cluster.state import LINGER_MS, Guarantee
 from tidegate.sidecar.core.sessions.levels import Level
 
