@@ -263,8 +263,8 @@ class Sidecar:
             self.gate.create_topics(exchange)
         else:
             self.gate.response(exchange, event.payload, leader_changed=event.leader_changed)
-        # It may have reported the position of its broker.
-        self._position_changed(view, channel.node_id)
+        if self.cluster.view is not view:
+            self._position_changed(view, channel.node_id)
 
     def _leader_changed(self, exchange: Exchange, state: ConsistencyState | None) -> None:
         channel = exchange.connection.upstream

@@ -24,6 +24,7 @@ All rules are in one file, because each depends on the others. It knows nothing 
 
 import sys
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN, Identity, NodeId, Offset, Seq
@@ -61,6 +62,7 @@ class _NoRelay:
         raise IndexError
 
 
+@dataclass(eq=False, repr=False, slots=True)
 class ClientConnection:
     """The state of one client connection.
 
@@ -85,55 +87,30 @@ class ClientConnection:
         writes_queued: the number of writes that have not been sent.
     """
 
-    __slots__ = (
-        "_queue",
-        "_reads_sent",
-        "_writes_sent",
-        "awaits_login",
-        "carries_data",
-        "closed",
-        "connection_id",
-        "end_cause",
-        "exchanges",
-        "has_broker_state",
-        "identity",
-        "in_flight_max",
-        "left_with_broker",
-        "node_id",
-        "relayed",
-        "session",
-        "session_name",
-        "upstream",
-        "upstream_in_flight",
-        "waiting_bytes",
-        "waiting_bytes_max",
-        "waiting_request_bytes",
-        "writes_queued",
-    )
-
-    def __init__(self, connection_id: int, node_id: NodeId, identity: Identity | None = OWN) -> None:
-        self.connection_id = connection_id
-        self.node_id = node_id
-        self.identity = identity
-        self.awaits_login = False
-        self.in_flight_max = self.waiting_bytes_max = sys.maxsize
-        self.upstream: Channel | None = None
-        self.session: Session | None = None
-        self.session_name = "service"
-        self.closed = False
-        self.end_cause = ""
-        self.carries_data = False
-        self.has_broker_state = False
-        self.waiting_bytes = self.waiting_request_bytes = 0
-        self.left_with_broker: Exchange | None = None
-        # Lists: they are short, and an empty deque takes twelve times the memory.
-        self.exchanges: list[Exchange] = []
-        self.upstream_in_flight: list[Exchange] = []
-        self.relayed: Relayed = _NoRelay()
-        self._queue: list[Exchange] = []
-        self._reads_sent: list[Exchange] = []
-        self._writes_sent = 0
-        self.writes_queued = 0
+    connection_id: int
+    node_id: NodeId
+    identity: Identity | None = OWN
+    awaits_login: bool = False
+    in_flight_max: int = sys.maxsize
+    waiting_bytes_max: int = sys.maxsize
+    upstream: Channel | None = None
+    session: Session | None = None
+    session_name: str = "service"
+    closed: bool = False
+    end_cause: str = ""
+    carries_data: bool = False
+    has_broker_state: bool = False
+    waiting_bytes: int = 0
+    waiting_request_bytes: int = 0
+    left_with_broker: Exchange | None = None
+    relayed: Relayed = field(default_factory=_NoRelay)
+    writes_queued: int = 0
+    _writes_sent: int = 0
+    # Lists: they are short, and an empty deque takes twelve times the memory.
+    exchanges: list[Exchange] = field(default_factory=list)
+    upstream_in_flight: list[Exchange] = field(default_factory=list)
+    _queue: list[Exchange] = field(default_factory=list)
+    _reads_sent: list[Exchange] = field(default_factory=list)
 
     # Requests
 

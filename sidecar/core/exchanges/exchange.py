@@ -3,6 +3,7 @@
 `ClientConnection` keeps exchanges in order, and `sidecar.core.routing.gate` sends them; there are no decisions here.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum, auto
 from typing import TYPE_CHECKING, Final
 
@@ -16,9 +17,11 @@ from tidegate.sidecar.core.sessions.bounds import GONE, Bound, position_covers
 
 if TYPE_CHECKING:
     from tidegate.sidecar.core.exchanges.connection import ClientConnection
-    from tidegate.sidecar.core.exchanges.recent_reads import DecidedRead
+    from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 
 
+# No repr: the payload may have a password.
+@dataclass(eq=False, repr=False, slots=True, kw_only=True)
 class Request:
     """The relevant facts of a request; shared by requests that differ only in the correlation id.
 
@@ -38,56 +41,21 @@ class Request:
         validate_only: a write that is only checked.
     """
 
-    __slots__ = (
-        "api_key",
-        "api_version",
-        "client_id",
-        "effective",
-        "is_data",
-        "kind",
-        "mixed",
-        "payload",
-        "pinned",
-        "response_is_opaque",
-        "session_effect",
-        "state",
-        "timeout_ms",
-        "topics_end",
-        "validate_only",
-    )
-
-    def __init__(
-        self,
-        *,
-        api_key: int,
-        api_version: int,
-        kind: Kind,
-        session_effect: SessionEffect,
-        pinned: bool = False,
-        effective: bool = False,
-        mixed: bool = False,
-        topics_end: int = 0,
-        response_is_opaque: bool = False,
-        is_data: bool = False,
-        payload: bytes = b"",
-        state: ConsistencyState | None = None,
-        client_id: str = "",
-    ) -> None:
-        self.api_key = api_key
-        self.api_version = api_version
-        self.kind = kind
-        self.session_effect = session_effect
-        self.pinned = pinned
-        self.effective = effective
-        self.mixed = mixed
-        self.topics_end = topics_end
-        self.response_is_opaque = response_is_opaque
-        self.is_data = is_data
-        self.payload = payload
-        self.state = state
-        self.client_id = client_id
-        self.timeout_ms = 0
-        self.validate_only = False
+    api_key: int
+    api_version: int
+    kind: Kind
+    session_effect: SessionEffect
+    pinned: bool = False
+    effective: bool = False
+    mixed: bool = False
+    topics_end: int = 0
+    response_is_opaque: bool = False
+    is_data: bool = False
+    payload: bytes = b""
+    state: ConsistencyState | None = None
+    client_id: str = ""
+    timeout_ms: int = 0
+    validate_only: bool = False
 
 
 class State(IntEnum):
@@ -214,7 +182,7 @@ class Exchange:
         self.token: Offset = UNKNOWN_OFFSET
         self.new_topics: NewTopics | None = None
         self.rejection: Rejection | None = None
-        self.recent: DecidedRead | None = None
+        self.recent: RecentRead | None = None
         self.creates = self.stalled = self.pinned = self.overtaken = False
 
     def enter(self, state: State) -> None:

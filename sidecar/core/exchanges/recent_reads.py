@@ -53,77 +53,6 @@ class RecentRead:
     answered_ms: float | None = None
 
 
-class DecidedRead:
-    """What a decision was based on, as it is; `RecentReads.latest` makes a `RecentRead` of it.
-
-    Its bound does not change any more, and a view of the brokers never does. The attributes are those of `RecentRead`.
-    """
-
-    __slots__ = (
-        "answered_ms",
-        "api",
-        "bound",
-        "brokers",
-        "decided_ms",
-        "decision",
-        "eligible_ms",
-        "held_why",
-        "node_id",
-        "position",
-    )
-
-    def __init__(
-        self,
-        exchange: Exchange,
-        bound: Bound,
-        brokers: Mapping[NodeId, Broker],
-        decided_ms: float,
-        decision: str,
-        channel: Channel | None,
-        held_why: WaitReason | None,
-    ) -> None:
-        request = exchange.request
-        # The request itself would keep its payload in memory.
-        self.api = request.api_key, request.api_version, request.client_id
-        self.eligible_ms = exchange.eligible_ms
-        self.bound = bound
-        self.brokers = brokers
-        self.decided_ms = decided_ms
-        self.decision = decision
-        self.node_id = None if channel is None else channel.node_id
-        self.position = UNKNOWN_OFFSET if channel is None else channel.position
-        self.held_why = held_why
-        self.answered_ms: float | None = None
-
-    def explained(self) -> RecentRead:
-        """Returns the read with what it required."""
-        bound = self.bound
-        api_key, api_version, client_id = self.api
-        why = bound.head_why if bound.head_promised else bound.why
-        offset = UNKNOWN_OFFSET if bound.head_promised else max(bound.visible, bound.effective)
-        return RecentRead(
-            api_key=api_key,
-            api_version=api_version,
-            client_id=client_id,
-            decided_ms=self.decided_ms,
-            waited_ms=self.decided_ms - self.eligible_ms,
-            held_why=self.held_why,
-            offset=offset,
-            why=why if bound.head_promised or offset != UNKNOWN_OFFSET else None,
-            write=bound.write if why is WaitReason.OWN_WRITE else None,
-            brokers=self._brokers(),
-            decision=self.decision,
-            node_id=self.node_id,
-            answered_ms=self.answered_ms,
-        )
-
-    def _brokers(self) -> Mapping[NodeId, Broker]:
-        """Returns the view, with what the chosen broker had told on the connection itself, which may be newer."""
-        if self.node_id is None or (chosen := self.brokers.get(self.node_id)) is None:
-            return self.brokers
-        return {**self.brokers, self.node_id: replace(chosen, visible=max(chosen.visible, self.position))}
-
-
 _Direct = tuple[float, float, int, int, str, Offset, WaitReason, AcknowledgedWrite | None, Broker]
 """Sent and answered at, API key and version, client id, what the session required and why, and the broker."""
 
@@ -132,13 +61,41 @@ class RecentReads:
     """The last gated reads."""
 
     def __init__(self) -> None:
-        self._decided: deque[DecidedRead] = deque(maxlen=DECIDED_MAX)
+        self._decided: deque[RecentRead] = deque(maxlen=DECIDED_MAX)
         self._direct: deque[_Direct] = deque(maxlen=DIRECT_MAX)
 
-    def decided(self, exchange: Exchange, decision: DecidedRead) -> None:
-        """Adds a read that was sent, or failed."""
-        exchange.recent = decision
-        self._decided.append(decision)
+    def decided(
+        self,
+        exchange: Exchange,
+        bound: Bound,
+        brokers: Mapping[NodeId, Broker],
+        now_ms: float,
+        decision: str,
+        channel: Channel | None,
+        held_why: WaitReason | None,
+    ) -> None:
+        """Adds a read that was sent on ``channel``, or failed."""
+        if channel is not None and (chosen := brokers.get(channel.node_id)) and chosen.visible < channel.position:
+            # What the broker has told on the connection itself is newer.
+            brokers = {**brokers, channel.node_id: replace(chosen, visible=channel.position)}
+        request, is_promised = exchange.request, bound.head_promised
+        why = bound.head_why if is_promised else bound.why
+        offset = UNKNOWN_OFFSET if is_promised else max(bound.visible, bound.effective)
+        exchange.recent = RecentRead(
+            api_key=request.api_key,
+            api_version=request.api_version,
+            client_id=request.client_id,
+            decided_ms=now_ms,
+            waited_ms=now_ms - exchange.eligible_ms,
+            held_why=held_why,
+            offset=offset,
+            why=why if is_promised or offset != UNKNOWN_OFFSET else None,
+            write=bound.write if why is WaitReason.OWN_WRITE else None,
+            brokers=brokers,
+            decision=decision,
+            node_id=None if channel is None else channel.node_id,
+        )
+        self._decided.append(exchange.recent)
 
     def answered(self, exchange: Exchange, session: Bound, broker: Broker, now_ms: float) -> None:
         """Adds a read that took the fast path, or records the response to any other.
@@ -186,5 +143,4 @@ class RecentReads:
             )
             for sent_ms, answered_ms, api_key, api_version, client_id, offset, why, write, broker in self._direct
         ]
-        decided = [decision.explained() for decision in self._decided]
-        return sorted((*decided, *direct), key=lambda read: -read.decided_ms)
+        return sorted((*self._decided, *direct), key=lambda read: -read.decided_ms)

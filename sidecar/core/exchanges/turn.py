@@ -43,5 +43,5 @@ class Turn:
         return self.seq - 1  # type: ignore[return-value]  # the same
 
     def wake_by(self, at_ms: float) -> None:
-        """Makes sure that there is a `Tick` at this time or earlier."""
+        """Makes sure that there is a `Tick` at this time or earlier; with `now_ms`, that this turn checks all waits."""
         self.wakeup_ms = min(self.wakeup_ms, at_ms)

@@ -27,7 +27,7 @@ from tidegate.sidecar.core.exchanges.actions import CloseClient, Decided, Delive
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.exchanges.recent_reads import DecidedRead, RecentReads
+from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
 from tidegate.sidecar.core.routing.channels import Channels
@@ -52,7 +52,7 @@ class Gate:
 
     def __init__(self, settings: GateSettings, cluster: Cluster, sessions: Sessions, turn: Turn) -> None:
         self.settings = settings
-        self.holds = Holds(requests_max=settings.held_requests_max, bytes_max=settings.held_bytes_max)
+        self.holds = Holds()
         self.stalls = Stalls(settings.stall_limit_ms)
         self.channels = Channels(cluster, turn)
         self.position_waits = PositionWaits(cluster)
@@ -73,7 +73,6 @@ class Gate:
         self.barrier.reconfigure(settings)
         self.requirements.level = settings.level
         self.stalls.limit(settings.stall_limit_ms)
-        self.holds.limit(requests_max=settings.held_requests_max, bytes_max=settings.held_bytes_max)
 
     @property
     def held(self) -> dict[Exchange, HeldRead]:
@@ -415,7 +414,7 @@ class Gate:
         outcome = (OnTimeout.CLOSE if closes else OnTimeout.ERROR).value
         held_why = self._release(exchange, outcome)
         brokers, now_ms = self._cluster.view.brokers, self._turn.now_ms
-        self.recent.decided(exchange, DecidedRead(exchange, held.bound, brokers, now_ms, outcome, None, held_why))
+        self.recent.decided(exchange, held.bound, brokers, now_ms, outcome, None, held_why)
         connection.drop_front(exchange)
         if closes:
             self.barrier.release_all(connection)
@@ -445,8 +444,7 @@ class Gate:
         """
         turn, connection = self._turn, exchange.connection
         if bound is not None:
-            read = DecidedRead(exchange, bound, self._cluster.view.brokers, turn.now_ms, decision, channel, held_why)
-            self.recent.decided(exchange, read)
+            self.recent.decided(exchange, bound, self._cluster.view.brokers, turn.now_ms, decision, channel, held_why)
         # It delays produce or fetch: there is no time to check first whether topics are missing.
         exchange.creates |= exchange.stalled
         exchange.record_process(channel, self._cluster.view.brokers.get(channel.node_id), turn.seq)
@@ -474,7 +472,7 @@ class Gate:
             self._expire_early(held)
             self._check_stall(held)
             return
-        has_room = self.holds.has_room(exchange)
+        has_room = self.holds.has_room(exchange, self.settings)
         if exchange.stalled or not has_room:
             is_over = self.stalls.is_over(connection, turn.now_ms)
             channel = self._fallback.unproven(exchange, bound, follows, stall_is_over=is_over)

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 PROBE_FANOUT: Final = 3
@@ -63,30 +64,21 @@ class HeldRead:
 class Holds:
     """All held reads, the oldest first.
 
-    Args:
-        requests_max, bytes_max: the limits of their number and total size.
-
     Attributes:
         reads: by exchange.
         bytes: the total size of their requests.
     """
 
-    def __init__(self, *, requests_max: int, bytes_max: int) -> None:
+    def __init__(self) -> None:
         self.reads: dict[Exchange, HeldRead] = {}
         self.bytes = 0
         self._needs: dict[HeldRead, _Needs] = {}
         self._counts: Counter[_Needs] = Counter()
-        self._requests_max = requests_max
-        self._bytes_max = bytes_max
 
-    def limit(self, *, requests_max: int, bytes_max: int) -> None:
-        """Changes the limits; reads that are held already stay."""
-        self._requests_max, self._bytes_max = requests_max, bytes_max
-
-    def has_room(self, exchange: Exchange) -> bool:
+    def has_room(self, exchange: Exchange, settings: GateSettings) -> bool:
         """Returns whether the limits allow another read."""
-        fits = self.bytes + len(exchange.request.payload) <= self._bytes_max
-        return fits and len(self.reads) < self._requests_max
+        fits = self.bytes + len(exchange.request.payload) <= settings.held_bytes_max
+        return fits and len(self.reads) < settings.held_requests_max
 
     def add(self, held: HeldRead) -> None:
         """Adds a read; requires `has_room`."""

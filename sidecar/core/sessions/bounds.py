@@ -7,7 +7,7 @@ sent after it resolves it for all reads that wait.
 Pure values; knows nothing of when probes are sent.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
 
@@ -76,6 +76,7 @@ class AfterEffective(AfterBroker):
     offset: Offset = UNKNOWN_OFFSET
 
 
+@dataclass(eq=False, slots=True)
 class Bound:
     """What is required of a broker: offsets and promises. That of a session only grows; a read `capture`s a copy.
 
@@ -98,42 +99,22 @@ class Bound:
         change_since: when a later one was acknowledged whose head is not known yet; else `NEVER`.
     """
 
-    __slots__ = (
-        "brokers",
-        "change",
-        "change_since",
-        "client_token",
-        "client_token_since",
-        "effective",
-        "effective_brokers",
-        "head",
-        "head_best_effort",
-        "head_effective",
-        "head_why",
-        "lost",
-        "unreachable",
-        "visible",
-        "why",
-        "write",
-    )
-
-    def __init__(self) -> None:
-        self.visible: Offset = UNKNOWN_OFFSET
-        self.effective: Offset = UNKNOWN_OFFSET
-        self.head: Seq = NEVER
-        self.head_best_effort: Seq = NEVER
-        self.lost: Offset = UNKNOWN_OFFSET
-        self.head_why = WaitReason.NEW_SESSION
-        self.head_effective: Seq = NEVER
-        self.brokers: dict[NodeId, AfterBroker] = {}
-        self.effective_brokers: dict[NodeId, AfterEffective] = {}
-        self.client_token: Offset = UNKNOWN_OFFSET
-        self.client_token_since: Seq = NEVER
-        self.unreachable = False
-        self.why = WaitReason.EARLIER_READ
-        self.write: AcknowledgedWrite | None = None
-        self.change: Offset = UNKNOWN_OFFSET
-        self.change_since: Seq = NEVER
+    visible: Offset = UNKNOWN_OFFSET
+    effective: Offset = UNKNOWN_OFFSET
+    head: Seq = NEVER
+    head_best_effort: Seq = NEVER
+    lost: Offset = UNKNOWN_OFFSET
+    head_why: WaitReason = WaitReason.NEW_SESSION
+    head_effective: Seq = NEVER
+    brokers: dict[NodeId, AfterBroker] = field(default_factory=dict)
+    effective_brokers: dict[NodeId, AfterEffective] = field(default_factory=dict)
+    client_token: Offset = UNKNOWN_OFFSET
+    client_token_since: Seq = NEVER
+    unreachable: bool = False
+    why: WaitReason = WaitReason.EARLIER_READ
+    write: AcknowledgedWrite | None = None
+    change: Offset = UNKNOWN_OFFSET
+    change_since: Seq = NEVER
 
     def capture(self) -> "Bound":
         """Returns a copy for one read, which does not rise with the session."""
