@@ -32,7 +32,7 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeOpened,
 )
 from tidegate.sidecar.core.cluster.head import Verdict
-from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, is_bootstrap
+from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, broker_name, is_bootstrap
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel, View
@@ -367,7 +367,7 @@ class Sidecar:
         broker = self.cluster.probed(event)
         if broker is not None and not before.brokers[event.node_id].up:
             where = f" at metadata offset {broker.visible}" if broker.positions else ""
-            self.turn.add(LogMessage("info", f"broker {event.node_id} is up{where}"))
+            self.turn.add(LogMessage("info", f"{broker_name(event.node_id)} is up{where}"))
         self._position_changed(before, event.node_id)
 
     def _position_changed(self, before: View, node_id: NodeId) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from tidegate.sidecar.core.cluster.actions import ClusterTurn, ProbeHead
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
-from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq, broker_name
 from tidegate.sidecar.core.cluster.leadership import Leadership
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.cluster.view import Head
@@ -92,7 +92,7 @@ class HeadTracker:
             self.faulty = self.faulty | {event.via} if event.is_fault else self.faulty - {event.via}
         else:
             self._round_trip_ms = 0.0
-            self.problem = f"DescribeQuorum through broker {event.via} failed: {event.reason or 'no response'}"
+            self.problem = f"DescribeQuorum through {broker_name(event.via)} failed: {event.reason or 'no response'}"
         return event.refused
 
     def are_refused(self, brokers: Collection[NodeId]) -> bool:
