@@ -14,12 +14,9 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
-from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import logs
 from tidegate.sidecar.core.exchanges.events import Tick
-from tidegate.sidecar.core.messages.addresses import NodePorts
-from tidegate.sidecar.core.sessions.session import Scope
 from tidegate.sidecar.core_settings import core_of, gate_settings
 from tidegate.sidecar.net.admin import reports
 from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
@@ -29,13 +26,12 @@ from tidegate.sidecar.net.audit.audit_log import AuditLog
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS as CONNECT_TIMEOUT_MS
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.discovery import Discovery
 from tidegate.sidecar.net.brokers.links import Links
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.clients import drain
 from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.state_file import StateFile
-from tidegate.sidecar.net.driver import Driver, DriverSettings
+from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.readiness_log import ReadinessLog
 from tidegate.sidecar.reloading import CHECK_INTERVAL_S, Reloader, SecurityFiles, admin_token, audit_file, listener_tls
 
@@ -86,22 +82,14 @@ class App:
             frame_bytes_max=config.limits.frame_bytes,
         )
         self._access = connector.access
-        driver = self.driver = Driver(
-            core_of(config, start=random.randrange(1 << 16)),
-            DriverSettings(
-                limits=config.limits,
-                scope=Scope(config.consistency.scope),
-                connect_timeout_ms=config.cluster.probe.timeout_ms,
-                expose_state=config.consistency.expose_state,
-            ),
-        )
+        driver = self.driver = Driver(core_of(config, start=random.randrange(1 << 16)), config)
         driver.responses = Responses(driver)
-        driver.links = links = Links(driver, connector)
-        self._listeners = [self._listener(listener) for listener in config.listeners]
+        driver.links = links = Links(driver, connector, config.cluster.bootstrap_servers)
+        self._listeners = [
+            Listener(driver, each, self._state, self._access, listener_tls(each)) for each in config.listeners
+        ]
         driver.listeners = list(self._listeners)
-        self._ports = {listener.name: listener.ports for listener in self._listeners}
-        self._state.ports = self._ports
-        driver.discovery = self.discovery = Discovery(links, config.cluster.bootstrap_servers, connector.timeout_ms)
+        self.discovery = links.discovery
         hosts = frozenset({socket.gethostname(), *(listener.advertised.host for listener in config.listeners)})
         self._admin = Admin(config.admin.bind, self._sources(documents), admin_token(config), hosts)
         self._reloader = Reloader(self, source, driver.counters.reloads)
@@ -194,35 +182,13 @@ class App:
 
     # Start
 
-    def _listener(self, listener: ListenerConfig) -> Listener:
-        ports = NodePorts(
-            listener.node_ports.first,
-            listener.node_ports.last,
-            advertised_host=listener.advertised.host,
-            advertised_first=listener.advertised_node_ports.first if listener.advertised_node_ports else None,
-            remembered=self._state.remembered.get(listener.name),
-        )
-        bind = listener.bind
-        return Listener(
-            self.driver,
-            listener.name,
-            bind.host,
-            bind.port,
-            ports,
-            self._state.changed,
-            access=self._access,
-            lends_identity=listener.identity == "sidecar",
-            context=listener_tls(listener),
-            allowed_clients=listener.security.allowed_clients,
-        )
-
     def _sources(self, documents: Mapping[str, Callable[[], Any]]) -> Sources:
         driver, core = self.driver, self.driver.core
         return Sources(
             metrics=self._metrics,
             readiness=self.readiness,
             documents={
-                "/brokers": lambda: reports.broker_rows(core, self._ports, driver.now_ms()),
+                "/brokers": lambda: reports.broker_rows(core, self._state.ports, driver.now_ms()),
                 "/head": lambda: reports.head_row(core.cluster, driver.now_ms()),
                 "/sessions": lambda: reports.session_rows(core, driver.now_ms()),
                 "/held": lambda: reports.held_rows(core, driver.now_ms()),
@@ -235,11 +201,10 @@ class App:
 
     def _metrics(self) -> bytes:
         # Imported for the first scrape: it would take a tenth of the start, for which a program may wait.
-        from tidegate.sidecar.net.admin.metrics import Metrics, SidecarCollector
+        from tidegate.sidecar.net.admin.metrics import SidecarCollector
 
         driver = self.driver
-        collector = SidecarCollector(driver.core, driver.counters, now_ms=driver.now_ms, facts=self._facts)
-        return Metrics(collector).text()
+        return SidecarCollector(driver.core, driver.counters, driver.now_ms(), self._facts()).text()
 
     def _facts(self) -> reports.Facts:
         contexts = (self._access.context, *(listener.acceptor.context for listener in self._listeners))
@@ -305,7 +270,7 @@ class App:
             await asyncio.sleep(READINESS_INTERVAL_S)
 
     def _ready_line(self) -> str:
-        listeners = [(listener.advertised, self._ports[listener.name]) for listener in self.config.listeners]
+        listeners = [(listener.advertised, self._state.ports[listener.name]) for listener in self.config.listeners]
         return reports.ready_line(listeners, self.driver.core.cluster.addresses, self.config.admin.bind)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -8,13 +8,13 @@ import logging
 import time
 from collections import deque
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
 from typing import Final, assert_never
 
+from tidegate.codec import CodecError
 from tidegate.codec.headers import stamp_request
 from tidegate.codec.tagless_clients import TaglessClients
-from tidegate.config.sidecar import Limits
+from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
     LogMessage,
@@ -26,8 +26,8 @@ from tidegate.sidecar.core.cluster.actions import (
     Unwatch,
     Watch,
 )
-from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap, without_stand_ins
+from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
     AskLeader,
@@ -55,7 +55,11 @@ from tidegate.sidecar.core.exchanges.events import (
     Tick,
     TokenRequested,
 )
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.head_of_line import has_delayed_acknowledgements
 from tidegate.sidecar.core.messages.requests import payload_to_send
+from tidegate.sidecar.core.messages.responses import refusal
+from tidegate.sidecar.core.messages.timeouts import ClusterFacts
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.core.sidecar import Sidecar
@@ -67,16 +71,8 @@ from tidegate.sidecar.net.backoff import Backoff
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS, Identities
 from tidegate.sidecar.net.disconnects import Disconnects
-from tidegate.sidecar.net.interfaces import (
-    BrokerDiscovery,
-    BrokerLinks,
-    ClientHandle,
-    ClientListener,
-    ResponseHandler,
-    UpstreamOwner,
-)
+from tidegate.sidecar.net.interfaces import BrokerLinks, ClientHandle, ClientListener, ResponseHandler, UpstreamOwner
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks
-from tidegate.sidecar.net.refusals import refusal_for
 
 log: Final = logging.getLogger("tidegate.sidecar")
 
@@ -91,16 +87,6 @@ _WHY_GIVEN_UP: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DriverSettings:
-    """The settings of the driver."""
-
-    limits: Limits
-    scope: Scope
-    connect_timeout_ms: int
-    expose_state: bool
-
-
 class Driver:
     """Handles events one at a time, and runs the core's timer.
 
@@ -112,19 +98,19 @@ class Driver:
         backoff: delays closes caused by a broker, by node id; None if no broker was available.
         log_throttle: limits repeated log lines.
         audit: the audit log; None if it is off.
-        listeners, links, discovery, responses: execute the actions; set by `sidecar.app`.
+        listeners, links, responses: execute the actions; set by `sidecar.app`.
         own_addresses: the IP addresses and ports that the listeners are bound to.
         expose_state: whether clients receive the ConsistencyState of responses, unless they are `tagless_clients`.
     """
 
-    def __init__(self, core: Sidecar, settings: DriverSettings) -> None:
+    def __init__(self, core: Sidecar, config: SidecarConfig) -> None:
         self.core = core
         # The event loop's clock; uvloop's own `time()` has a resolution of 1 ms.
         self.clock_s = time.monotonic
-        self.limits = settings.limits
-        self.scope = settings.scope
-        self.connect_timeout_ms = settings.connect_timeout_ms
-        self.expose_state = settings.expose_state
+        self.limits = config.limits
+        self.scope = Scope(config.consistency.scope)
+        self.connect_timeout_ms = config.cluster.probe.timeout_ms
+        self.expose_state = config.consistency.expose_state
         self.tagless_clients = TaglessClients()
         self.counters = Counters()
         self.timings = Timings(self.counters)
@@ -134,7 +120,6 @@ class Driver:
         self.listeners: list[ClientListener] = []
         self.own_addresses: set[tuple[str, int]] = set()
         self.links: BrokerLinks
-        self.discovery: BrokerDiscovery
         self.responses: ResponseHandler
         self._loop = asyncio.get_running_loop()
         self.identities = Identities(self, self._loop.call_later)
@@ -306,32 +291,18 @@ class Driver:
             case ReopenUpstream(connection):
                 if (client := self._clients.get(connection)) is not None:
                     client.reopen_upstream()
-            case Watch(address):
-                self._watch(address)
-            case Unwatch(node_id):
-                self._unwatch(node_id)
-            case OpenChannel(node_id, identity):
-                self.links.open_channel(node_id, identity)
-            case CloseChannel(node_id, identity):
-                self.links.close_channel(node_id, identity)
-            case ResetProbe(node_id):
-                self.links.reset_probe(node_id)
-            case Probe(node_id, sent):
-                self.links.probe(node_id, sent)
-            case ProbeHead(via, sent):
-                self.links.probe_head(via, sent)
-            case ProveEffect(exchange):
-                self.links.prove_effect(exchange)
-            case AskLeader():
-                self.links.ask_leader(action)
-            case SearchWrite(exchange):
-                self.links.search_write(exchange)
+            case Watch():
+                self._watch(action)
+            case Unwatch():
+                self._unwatch(action)
+            case Probe() | ProbeHead() | ResetProbe() | Rediscover() | OpenChannel() | CloseChannel():
+                self.links.execute(action)
+            case ProveEffect() | SearchWrite() | AskLeader():
+                self.links.execute(action)
             case TokenAnswered(request, result):
                 answer = self._token_requests.pop(request)
                 if not answer.cancelled():
                     answer.set_result(result)
-            case Rediscover():
-                self.discovery.refresh()
             case Released():
                 self.timings.released(action)
             case GaveUp():
@@ -366,7 +337,7 @@ class Driver:
         client = self._clients.get(exchange.connection)
         if client is None:
             return
-        payload = refusal_for(exchange, client, self.core.cluster, action.reason)
+        payload = _refusal_for(exchange, client, self.core.cluster, action.reason)
         name = api_name(exchange.request.api_key)
         text = f"client {client.peer}: {name} request failed: {action.reason}"
         if payload is None:
@@ -382,17 +353,17 @@ class Driver:
             self.timings.response_received(exchange, now_ms)
             self.handle(ResponseBuilt(exchange, payload))
 
-    def _watch(self, address: Address) -> None:
-        if not is_bootstrap(address.node_id):
+    def _watch(self, action: Watch) -> None:
+        if not is_bootstrap(action.address.node_id):
             for listener in self.listeners:
-                listener.serve(address.node_id)
-        self.links.watch(address)
+                listener.serve(action.address.node_id)
+        self.links.execute(action)
 
-    def _unwatch(self, node_id: NodeId) -> None:
+    def _unwatch(self, action: Unwatch) -> None:
         self.responses.ports_changed()
-        self.links.unwatch(node_id)
+        self.links.execute(action)
         for client in list(self._clients.values()):
-            if client.connection.node_id == node_id:
+            if client.connection.node_id == action.node_id:
                 client.deliver()
                 client.close("broker_left")
 
@@ -415,3 +386,18 @@ class Driver:
             names = "the brokers, which are not known yet"
         text = f"the response to {api_name(action.exchange.request.api_key)} did not wait for {names}"
         self.log_throttle.log(log, logging.WARNING, f"{text}: {_WHY_GIVEN_UP[action.cause]}")
+
+
+def _refusal_for(exchange: Exchange, client: ClientHandle, cluster: Cluster, reason: str) -> bytes | None:
+    """Returns the response to a read that timed out; None if only closing the connection tells this client so."""
+    brokers = []
+    for address in sorted(cluster.addresses.values(), key=lambda a: a.node_id):
+        at = client.listener.ports.advertised(address.node_id)
+        if at is not None:
+            brokers.append((address.node_id, *at, address.rack))
+    facts = ClusterFacts(cluster_id=cluster.cluster_id, controller_id=cluster.controller_id, brokers=tuple(brokers))
+    spares = has_delayed_acknowledgements(exchange.connection)
+    try:
+        return refusal(exchange, facts, reason, client.software, spares_acknowledgements=spares)
+    except CodecError:
+        return None

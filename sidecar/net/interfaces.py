@@ -7,10 +7,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel
-from tidegate.sidecar.core.exchanges.actions import AskLeader
+from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.addresses import NodePorts
@@ -87,51 +86,17 @@ class ClientHandle(UpstreamOwner, Protocol):
         """Closes the connection once all requests that the client has begun to send have their responses."""
 
 
-class BrokerDiscovery(Protocol):
-    """Keeps the list of brokers up to date."""
-
-    def refresh(self) -> None:
-        """Requests the list of brokers now instead of at the next interval."""
-
-
 class BrokerLinks(Protocol):
     """The sidecar's own connections to brokers."""
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker; raises OSError or BrokerUnavailable."""
 
-    def watch(self, address: Address) -> None:
-        """Opens the link to a broker."""
-
-    def unwatch(self, node_id: NodeId) -> None:
-        """Closes the link to a broker."""
-
-    def probe(self, node_id: NodeId, sent: Seq) -> None:
-        """Requests a broker's metadata position."""
-
-    def reset_probe(self, node_id: NodeId) -> None:
-        """Closes the connections to a broker that does not respond to probes."""
-
-    def probe_head(self, node_id: NodeId, sent: Seq) -> None:
-        """Requests the head of the metadata log through a broker."""
-
-    def open_channel(self, node_id: NodeId, identity: Identity) -> None:
-        """Opens the connection to a broker for an identity's routed reads."""
-
-    def close_channel(self, node_id: NodeId, identity: Identity) -> None:
-        """Closes an identity's channel to a broker without reporting it to the core."""
+    def execute(self, action: Action) -> None:
+        """Executes an action on these connections; what comes of it is reported later."""
 
     def close_channels(self, identity: Identity) -> None:
         """Closes an identity's channels to all brokers without reporting it to the core."""
-
-    def search_write(self, exchange: Exchange) -> None:
-        """Reports `WriteFound` for each broker that shows the object of a write."""
-
-    def prove_effect(self, exchange: Exchange) -> None:
-        """Reports `events.EffectProven` once brokers act upon a held write."""
-
-    def ask_leader(self, action: AskLeader) -> None:
-        """Reports `LeaderAnswered`."""
 
     def relay(self, node_id: NodeId, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
         """Sends a routed read on the open channel."""

@@ -16,7 +16,7 @@ from tests.support.kafka.ports import free_ports
 from tests.support.sidecar import NO_BARRIER, PATIENT
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
-from tidegate.sidecar.core.cluster.ids import NodeId, Seq
+from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
 
 NODE_PORTS = 4
 START_TIMEOUT_S = 60.0
@@ -42,19 +42,14 @@ class ServingSidecar:
         self.nodes: dict[int, Address] = {}
         self.probes = 0
         self.heads = 0
-        links = app.driver.links
-        probe, probe_head = links.probe, links.probe_head
+        execute = app.driver.links.execute
 
-        def counted_probe(node_id: NodeId, sent: Seq) -> None:
-            self.probes += 1
-            probe(node_id, sent)
+        def counted(action) -> None:
+            self.probes += isinstance(action, Probe)
+            self.heads += isinstance(action, ProbeHead)
+            execute(action)
 
-        def counted_head(node_id: NodeId, sent: Seq) -> None:
-            self.heads += 1
-            probe_head(node_id, sent)
-
-        links.probe = counted_probe  # type: ignore[method-assign]  # counts what passes
-        links.probe_head = counted_head  # type: ignore[method-assign]  # counts what passes
+        app.driver.links.execute = counted
 
 
 @contextlib.asynccontextmanager

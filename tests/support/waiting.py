@@ -33,6 +33,6 @@ def end_at_first_pause(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         pauses.append(pause_s)
         raise TimeoutError
 
-    stand_in = SimpleNamespace(timeout=asyncio.timeout, sleep=end)
+    stand_in = SimpleNamespace(timeout=asyncio.timeout, gather=asyncio.gather, sleep=end)
     monkeypatch.setattr("tidegate.sidecar.net.brokers.waiter.asyncio", stand_in)
     return pauses

@@ -6,9 +6,10 @@ begin at 0: Prometheus sees no increase in the first value of a series.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from importlib.metadata import version
-from typing import Final
+from itertools import product
+from typing import Any, Final
 
 from prometheus_client import CollectorRegistry, GCCollector, PlatformCollector, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -43,34 +44,30 @@ from tidegate.sidecar.net.admin.counters import (
 _LES: Final = (*map(floatToGoString, BUCKETS), "+Inf")
 _WHYS: Final = frozenset(why.value for why in WaitReason)
 _GIVEN_UP: Final = frozenset(cause.value for cause in Cause)
-Values = Mapping[tuple[str, ...], float]
+_BUILD: Final = {"version": version("tidegate"), "build": running_build()}
 
 
 class SidecarCollector(Collector):
-    """Collects the metrics of one sidecar.
+    """The metrics of one sidecar at one scrape; ``now_ms`` is of the core's clock."""
 
-    Args:
-        now_ms: the core's clock.
-        facts: called for every scrape.
-    """
-
-    def __init__(
-        self,
-        core: Sidecar,
-        counters: Counters,
-        *,
-        now_ms: Callable[[], float],
-        facts: Callable[[], reports.Facts],
-    ) -> None:
+    def __init__(self, core: Sidecar, counters: Counters, now_ms: float, facts: reports.Facts) -> None:
         self._core = core
         self._counters = counters
         self._now_ms = now_ms
         self._facts = facts
 
+    def text(self) -> bytes:
+        """Returns them and those of the process, in Prometheus's text format 0.0.4."""
+        registry = CollectorRegistry()
+        registry.register(self)
+        ProcessCollector(registry=registry)
+        PlatformCollector(registry=registry)
+        GCCollector(registry=registry)
+        return generate_latest(registry)
+
     def collect(self) -> Iterator[Metric]:
         """Returns all metrics with their current values."""
-        build = {"version": version("tidegate"), "build": running_build()}
-        yield InfoMetricFamily("tidegate_build", "The running version, and whether it is compiled.", build)
+        yield InfoMetricFamily("tidegate_build", "The running version, and whether it is compiled.", _BUILD)
         yield from self._brokers()
         yield from self._head()
         yield from self._connections()
@@ -78,7 +75,7 @@ class SidecarCollector(Collector):
         yield from self._times()
 
     def _brokers(self) -> Iterator[Metric]:
-        core, now_ms = self._core, self._now_ms()
+        core, now_ms = self._core, self._now_ms
         cluster = core.cluster
         brokers = {
             str(node_id): broker
@@ -136,11 +133,11 @@ class SidecarCollector(Collector):
         yield _gauge(
             "head_age_seconds",
             "Time since the head was last confirmed.",
-            [(self._now_ms() - cluster.head_ms) / 1000 for _ in known],
+            [(self._now_ms - cluster.head_ms) / 1000 for _ in known],
         )
 
     def _connections(self) -> Iterator[Metric]:
-        counters, facts = self._counters, self._facts()
+        counters, facts = self._counters, self._facts
         yield _gauge("ready", "Whether the sidecar is ready, as at /readyz.", [int(facts.readiness.ready)])
         guarantee = Guarantee[facts.readiness.guarantee.upper()]
         yield _gauge("guarantee", "The current guarantee: 1 full, 0.5 degraded, 0 none.", [guarantee.value])
@@ -166,70 +163,55 @@ class SidecarCollector(Collector):
     def _counts(self) -> Iterator[Metric]:
         counters = self._counters
         nodes = sorted(self._core.cluster.view.brokers)
-        gated = [api_name(key) for key in sorted(GATED_READS)]
+        gated = sorted(GATED_READS)
         yield _counter(
             "requests",
             "Requests by API and decision; a held one is counted again when it is sent.",
-            ("api", "decision"),
-            _summed(
-                (
-                    *(((name, "unproven"), 0) for name in gated),
-                    *(((api_name(key), how), n.value) for (key, how), n in counters.relayed_requests.items()),
-                    *(
-                        ((api_name(key), _closed(decision, DECISIONS)), n)
-                        for (key, decision), n in counters.requests.items()
-                    ),
-                )
-            ),
+            {"api": api_name, "decision": _one_of(DECISIONS)},
+            {key: count.value for key, count in counters.relayed_requests.items()},
+            counters.requests,
+            zeros=product(gated, ["unproven"]),
         )
         yield _counter(
             "holds",
             "Held requests, by what they waited for and by outcome.",
-            ("api", "why", "outcome"),
-            _summed(
-                ((api_name(key), _closed(why, _WHYS), _closed(outcome, OUTCOMES)), n)
-                for (key, why, outcome), n in counters.holds.items()
-            ),
+            {"api": api_name, "why": _one_of(_WHYS), "outcome": _one_of(OUTCOMES)},
+            counters.holds,
         )
         yield _counter(
             "stale_reads_prevented",
             "Reads that were kept from their own broker while it lacked a change that the session had made.",
-            ("api",),
-            _summed((*(((name,), 0) for name in gated), *(((api_name(k),), n) for k, n in counters.prevented.items()))),
+            {"api": api_name},
+            counters.prevented,
+            zeros=gated,
         )
         yield _counter(
             "write_barrier_given_up",
             "Responses to metadata writes that did not wait for the broker to catch up.",
-            ("node_id", "cause"),
-            _summed(
-                (
-                    *(((str(node), cause), 0) for node in nodes for cause in sorted(_GIVEN_UP)),
-                    *(((str(node), _closed(cause, _GIVEN_UP)), n) for (node, cause), n in counters.given_up.items()),
-                )
-            ),
+            {"node_id": str, "cause": _one_of(_GIVEN_UP)},
+            counters.given_up,
+            zeros=product(nodes, sorted(_GIVEN_UP)),
         )
         yield _counter(
             "probe_failures",
             "Failed probes and probe connections.",
-            ("node_id", "cause"),
-            _summed(((str(node), _closed(cause, CAUSES)), n) for (node, cause), n in counters.probe_failures.items()),
+            {"node_id": str, "cause": _one_of(CAUSES)},
+            counters.probe_failures,
         )
-        yield _counter("connections_opened", "Opened connections, by side.", ("side",), _by_side(counters.opened))
+        yield _counter(
+            "connections_opened", "Opened connections, by side.", {"side": str}, counters.opened, zeros=SIDES
+        )
         yield _counter(
             "connections_closed",
             "Closed connections, by side and cause.",
-            ("side", "cause"),
-            _summed(
-                (
-                    *((("client", cause), 0) for cause in ("too_many_connections", "too_many_held")),
-                    *(((side, _closed(cause, CAUSES)), n) for (side, cause), n in counters.closed.items()),
-                )
-            ),
+            {"side": str, "cause": _one_of(CAUSES)},
+            counters.closed,
+            zeros=[("client", "too_many_connections"), ("client", "too_many_held")],
         )
         yield _counter(
             "bytes",
             "Bytes received and sent, by side.",
-            ("side", "direction"),
+            {"side": str, "direction": str},
             {
                 ("client", "in"): counters.client_bytes_in,
                 ("client", "out"): counters.client_bytes_out,
@@ -240,16 +222,17 @@ class SidecarCollector(Collector):
         yield _counter(
             "reloads",
             "Reloads of configuration and files, by outcome.",
-            ("outcome",),
-            {(outcome,): counters.reloads[outcome] for outcome in sorted(RELOADS)},
+            {"outcome": str},
+            counters.reloads,
+            zeros=sorted(RELOADS),
         )
         yield _counter(
             "audit_events_lost",
             "Events that may be missing in the audit log.",
-            (),
+            {},
             {(): counters.audit_events_lost},
         )
-        yield _counter("internal_errors", "Unexpected exceptions.", (), {(): counters.internal_errors})
+        yield _counter("internal_errors", "Unexpected exceptions.", {}, {(): counters.internal_errors})
 
     def _times(self) -> Iterator[Metric]:
         counters = self._counters
@@ -287,31 +270,8 @@ class SidecarCollector(Collector):
         )
 
 
-class Metrics:
-    """The metrics of one sidecar and of its process."""
-
-    def __init__(self, collector: SidecarCollector) -> None:
-        self._registry = CollectorRegistry()
-        self._registry.register(collector)
-        ProcessCollector(registry=self._registry)
-        PlatformCollector(registry=self._registry)
-        GCCollector(registry=self._registry)
-
-    def text(self) -> bytes:
-        """Returns all metrics in Prometheus's text format 0.0.4."""
-        return generate_latest(self._registry)
-
-
-def _closed(value: str, closed_set: frozenset[str]) -> str:
-    return value if value in closed_set else "other"
-
-
-def _summed(values: Iterable[tuple[tuple[str, ...], float]]) -> Values:
-    """Returns the sums by labels: several API keys may share a name."""
-    total: defaultdict[tuple[str, ...], float] = defaultdict(float)
-    for labels, value in values:
-        total[labels] += value
-    return total
+def _one_of(closed_set: Container[str]) -> Callable[[str], str]:
+    return lambda value: value if value in closed_set else "other"
 
 
 def _by_api(*parts: Mapping[int, Histogram]) -> Mapping[tuple[str, ...], Histogram]:
@@ -328,10 +288,6 @@ def _zeros_like(histograms: Mapping[int, Histogram]) -> Mapping[int, Histogram]:
     for api_key, histogram in histograms.items():
         nothing[api_key].observe_zeros(sum(histogram.counts))
     return nothing
-
-
-def _by_side(values: Mapping[str, int]) -> Values:
-    return {(side,): values.get(side, 0) for side in SIDES}
 
 
 def _gauge(name: str, text: str, values: Iterable[float]) -> Metric:
@@ -352,10 +308,27 @@ def _labelled(name: str, text: str, label: str, values: Mapping[str, float]) -> 
     return family
 
 
-def _counter(name: str, text: str, labels: tuple[str, ...], values: Values) -> Metric:
-    family = CounterMetricFamily(f"tidegate_{name}", text, labels=labels)
-    for value_labels, value in values.items():
-        family.add_metric(value_labels, value)
+def _counter(
+    name: str,
+    text: str,
+    labels: Mapping[str, Callable[[Any], str]],
+    *counts: Mapping[Any, int],
+    zeros: Iterable[Any] = (),
+) -> Metric:
+    """Returns the sums by labels: several API keys may share a name.
+
+    Args:
+        labels: for each part of the keys of ``counts``, its label and what makes the label's value of it.
+        zeros: the keys that are exported before they are counted.
+    """
+    sums: defaultdict[tuple[str, ...], int] = defaultdict(int)
+    for counted in (dict.fromkeys(zeros, 0), *counts):
+        for key, count in counted.items():
+            parts = key if isinstance(key, tuple) else (key,)
+            sums[tuple(value_of(part) for value_of, part in zip(labels.values(), parts, strict=True))] += count
+    family = CounterMetricFamily(f"tidegate_{name}", text, labels=list(labels))
+    for values, count in sums.items():
+        family.add_metric(values, count)
     return family
 
 

@@ -38,6 +38,8 @@ from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import known_versions, response_table
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.error_names import error_name
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
+from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.core.messages.versions import ApiVersions, read_api_versions
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.net.backoff import enable_keepalive
@@ -86,7 +88,7 @@ class BrokerConnection(asyncio.Protocol):
         address: where it leads.
         on_lost: called with the cause when it is closed, by whichever side.
         versions: the broker's supported versions, (lowest, highest) by API key.
-        position: the offset of its metadata image when the connection was opened; None if it reports none.
+        position: the offset of its metadata image when the connection was opened; -1 if it reports none.
         reauthenticate_after_s: time between authentications; None if the session does not expire.
         round_trip_s: how long the last call of `api_versions` took.
     """
@@ -95,7 +97,7 @@ class BrokerConnection(asyncio.Protocol):
         self.address = address
         self.on_lost: Callable[[str], None] | None = None
         self.versions: Mapping[int, tuple[int, int]] = MappingProxyType({})
-        self.position: int | None = None
+        self.position = UNKNOWN_OFFSET
         self.reauthenticate_after_s: float | None = None
         self._frames = FrameReader(frame_bytes_max)
         self._client_id = client_id
@@ -486,12 +488,8 @@ async def connect(
     timeout_ms: int,
     frame_bytes_max: int,
     tls: ClientTls | None = None,
-    on_lost: Callable[[str], None] | None = None,
 ) -> BrokerConnection:
     """Opens a connection to one address and authenticates; `connector` is for names.
-
-    Args:
-        on_lost: called with the cause when the connection is closed after this function has returned.
 
     Raises:
         BrokerUnavailable: with the cause, within ``timeout_ms``.
@@ -502,7 +500,9 @@ async def connect(
         async with asyncio.timeout(timeout_ms / 1000):
             await connection.open(tls, timeout_ms)
             response = await connection.api_versions()
-            connection.versions, connection.position = response.versions, response.position
+            connection.versions = response.versions
+            if response.position is not None and has_position(response.versions):
+                connection.position = response.position
             await connection.log_in(credentials, timeout_ms)
         ready = True
     except (OSError, UnicodeError) as error:
@@ -510,5 +510,4 @@ async def connect(
     finally:
         if not ready:
             connection.close("negotiation")
-    connection.on_lost = on_lost
     return connection

@@ -6,8 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
-from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, broker_name
-from tidegate.sidecar.core.cluster.positions import has_position
+from tidegate.sidecar.core.cluster.ids import OWN, Identity, broker_name
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
@@ -39,10 +38,6 @@ class Channels:
         self.close_channel(identity)
         self._tried.discard(identity)
 
-    def open_channel(self, identity: Identity) -> None:
-        """Opens the channel for an identity's routed reads."""
-        self._link.start_task(self._open_channel(identity))
-
     def close_channel(self, identity: Identity) -> None:
         """Closes an identity's channel without reporting it to the core."""
         if (channel := self._channels.pop(identity, None)) is not None:
@@ -66,7 +61,8 @@ class Channels:
         if identity in self._channels:
             self.channel(identity).relay(payload, on_response)
 
-    async def _open_channel(self, identity: Identity) -> None:
+    async def open_channel(self, identity: Identity) -> None:
+        """Opens the channel for an identity's routed reads; to be run as a task of the link."""
         driver, channel_id = self._driver, self._driver.next_channel_id()
         login = self._access.login if identity == OWN else driver.identities.login(identity)
         channel: BrokerConnection | None = None
@@ -103,9 +99,9 @@ class Channels:
         loop = asyncio.get_running_loop()
         self._channels[identity], self._last_used_s[identity] = channel, loop.time()
         loop.call_later(CHANNEL_IDLE_S, self._close_idle, identity, channel, channel_id)
-        position = channel.position if has_position(channel.versions) else None
-        shown = UNKNOWN_OFFSET if position is None else position
-        self._driver.handle(ChannelOpened(self._node_id, channel_id, shown, identity, channel.resolved_address))
+        self._driver.handle(
+            ChannelOpened(self._node_id, channel_id, channel.position, identity, channel.resolved_address)
+        )
 
     def _close_idle(self, identity: Identity, channel: BrokerConnection, channel_id: int) -> None:
         """Closes an idle channel before the broker does, which would look like a restart of the broker."""

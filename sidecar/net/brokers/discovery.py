@@ -17,8 +17,7 @@ from typing import Final
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is_bootstrap
-from tidegate.sidecar.core.cluster.positions import has_position
+from tidegate.sidecar.core.cluster.ids import NodeId, Offset, is_bootstrap
 from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
@@ -219,8 +218,7 @@ class Discovery:
             if isinstance(error, BrokerUnavailable) and error.cause in ("login", "closed"):
                 self._refusing.add(server)
             raise
-        position = connection.position if has_position(connection.versions) else None
-        return Listing(found, server, UNKNOWN_OFFSET if position is None else position, connection)
+        return Listing(found, server, connection.position, connection)
 
     async def _describe(self, connection: BrokerConnection) -> ClusterDescribed:
         async with in_time(self._timeout_ms, "the cluster was not described in time"):

@@ -7,16 +7,16 @@ The sidecar asks as its own principal. Where that is refused it asks as the writ
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice, takewhile
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from tidegate.codec import CodecError
 from tidegate.codec.headers import request_body_offset, response_body_offset
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table, response_table
-from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
+from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Check, Describe, Finding
 from tidegate.sidecar.core.exchanges.events import ChannelWanted, EffectProven, WriteFound
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
@@ -27,6 +27,9 @@ from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
+
+if TYPE_CHECKING:
+    from tidegate.sidecar.net.brokers.links import Links
 
 PAUSE_S: Final = 0.01
 """After the first request: brokers create the log of a partition within milliseconds. Then it doubles."""
@@ -43,26 +46,7 @@ class NotProvable(Exception):
     """Brokers cannot be asked for this."""
 
 
-class Brokers(Protocol):
-    """The sidecar's own connections to brokers, see `links.Links`."""
-
-    async def call(
-        self, node_id: NodeId, api_key: int, body: Mapping[str, Any], identity: Identity = OWN
-    ) -> dict[str, Any]:
-        """Sends a request to a broker, and returns the decoded response."""
-
-    async def known_credential(
-        self, node_id: NodeId, mechanism: str, username: str, priority: Priority
-    ) -> tuple[bytes, int] | None:
-        """Returns salt and iterations of a user's credential at a broker.
-
-        Raises:
-            BrokerUnavailable: it may respond later.
-            NotProvable: it never will.
-        """
-
-
-async def wait_for_effect(driver: Driver, brokers: Brokers, exchange: Exchange) -> None:
+async def wait_for_effect(driver: Driver, links: "Links", exchange: Exchange) -> None:
     """Reports `EffectProven` once brokers act upon this write; ends when its response is no longer held."""
     barrier = driver.core.gate.barrier
     if (write := barrier.writes.get(exchange)) is None:
@@ -70,7 +54,7 @@ async def wait_for_effect(driver: Driver, brokers: Brokers, exchange: Exchange) 
     checks, shows_effect = await _checks_of(exchange.request, write.payload)
     if not shows_effect or len(checks) > IN_FLIGHT_MAX:
         return
-    inquiry = _Inquiry(driver, brokers, exchange, checks, lambda: barrier.awaited if exchange in barrier.writes else [])
+    inquiry = _Inquiry(driver, links, exchange, checks, lambda: barrier.awaited if exchange in barrier.writes else [])
     node_ids = barrier.awaited
     with suppress(TimeoutError):
         async with asyncio.timeout(barrier.settings.wait_timeout_ms / 1000):
@@ -80,14 +64,14 @@ async def wait_for_effect(driver: Driver, brokers: Brokers, exchange: Exchange) 
             driver.handle(EffectProven(exchange))
 
 
-async def search_write(driver: Driver, brokers: Brokers, exchange: Exchange) -> None:
+async def search_write(driver: Driver, links: "Links", exchange: Exchange) -> None:
     """Reports `WriteFound` for each broker that shows this write; ends with its search."""
     barrier = driver.core.gate.barrier
     searches = barrier.searches
     if (search := searches.running.get(exchange)) is None:
         return
     checks, shows_effect = await _checks_of(exchange.request, search.payload)
-    inquiry = _Inquiry(driver, brokers, exchange, checks, lambda: searches.to_ask(exchange))
+    inquiry = _Inquiry(driver, links, exchange, checks, lambda: searches.to_ask(exchange))
     asking: dict[NodeId, asyncio.Task[None]] = {}
 
     async def ask(search: Search, node_id: NodeId) -> None:
@@ -144,14 +128,14 @@ class _Inquiry:
     def __init__(
         self,
         driver: Driver,
-        brokers: Brokers,
+        links: "Links",
         exchange: Exchange,
         checks: list[Check],
         wanted: Callable[[], list[NodeId]],
     ) -> None:
         self.late: set[NodeId] = set()
         self._driver = driver
-        self._brokers = brokers
+        self._links = links
         self._writer = exchange.connection
         self._checks = checks
         self._wanted = wanted
@@ -186,7 +170,7 @@ class _Inquiry:
             # Only repeats wait for the limit on connections: else a client could set three passwords a second.
             priority = Priority.NORMAL if (node_id, check) in self._begun else Priority.CLIENT
             self._begun.add((node_id, check))
-            known = await self._brokers.known_credential(node_id, check.mechanism, check.username, priority)
+            known = await self._links.known_credential(node_id, check.mechanism, check.username, priority)
         except (LongResponse, NotProvable, CodecError):
             return Finding.UNKNOWN
         except BrokerUnavailable as error:
@@ -202,7 +186,7 @@ class _Inquiry:
         if identity != OWN and (node_id, identity) not in cluster.channels:
             self._driver.handle(ChannelWanted(node_id, identity))
         try:
-            response = await self._brokers.call(node_id, check.api_key, check.request, identity)
+            response = await self._links.call(node_id, check.api_key, check.request, identity)
             finding = check.judge(response)
         except BrokerUnavailable as error:
             if error.cause != "login":

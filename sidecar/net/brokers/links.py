@@ -1,17 +1,22 @@
 """The sidecar's own connections to all brokers: those of the watcher, and what it needs for clients besides."""
 
-from collections.abc import Callable, Mapping
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from tidegate.sidecar.core.cluster.events import Address
+from tidegate.codec.api_keys import ApiKey
+from tidegate.config.values import HostPort
+from tidegate.sidecar.core.cluster.actions import CloseChannel, OpenChannel, Rediscover, Unwatch, Watch
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
-from tidegate.sidecar.core.exchanges.actions import AskLeader
-from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.net.brokers.broker_unavailable import in_time
+from tidegate.sidecar.core.cluster.known_topics import serves
+from tidegate.sidecar.core.exchanges.actions import Action, AskLeader, ProveEffect, SearchWrite
+from tidegate.sidecar.core.exchanges.events import LeaderAnswered
+from tidegate.sidecar.net.brokers.broker_connection import LongResponse
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.channels import Channels
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
+from tidegate.sidecar.net.brokers.discovery import Discovery
 from tidegate.sidecar.net.brokers.effects import NotProvable, search_write, wait_for_effect
-from tidegate.sidecar.net.brokers.leaders import Leaders
 from tidegate.sidecar.net.brokers.watcher import Watcher
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
@@ -24,21 +29,37 @@ _ANSWER_BYTES_MAX: Final = 262_144
 class Links(Watcher):
     """The watcher of a sidecar, with channels for routed reads and the requests that prove writes."""
 
-    def __init__(self, driver: Driver, connector: Connector) -> None:
+    def __init__(self, driver: Driver, connector: Connector, bootstrap: Sequence[HostPort]) -> None:
         super().__init__(driver, driver.core.cluster, connector)
+        self.discovery = Discovery(self, bootstrap, connector.timeout_ms)
         self._driver = driver
-        self._leaders = Leaders(driver.handle)
+        self._asking_leaders: set[asyncio.Task[None]] = set()
         self._channels: dict[NodeId, Channels] = {}
 
-    def watch(self, address: Address) -> None:
-        """Opens the link to a broker."""
-        super().watch(address)
-        self._channels[address.node_id] = Channels(self._driver, self.link(address.node_id), self.connector.access)
-
-    def unwatch(self, node_id: NodeId) -> None:
-        """Closes the link to a broker, and its channels."""
-        super().unwatch(node_id)
-        self._channels.pop(node_id, None)
+    def execute(self, action: Action) -> None:
+        """The same for all actions on the sidecar's own connections; what comes of them is reported later."""
+        super().execute(action)
+        driver, links, channels = self._driver, self._links, self._channels
+        match action:
+            case Watch(address):
+                channels[address.node_id] = Channels(driver, links[address.node_id], self.connector.access)
+            case Unwatch(node_id):
+                channels.pop(node_id, None)
+            case OpenChannel(node_id, identity) if node_id in links:
+                links[node_id].start_task(channels[node_id].open_channel(identity))
+            case CloseChannel(node_id, identity) if node_id in links:
+                channels[node_id].close_channel(identity)
+            case SearchWrite(exchange) if link := links.get(exchange.connection.node_id):
+                link.start_task(search_write(driver, self, exchange))
+            case ProveEffect(exchange) if link := links.get(exchange.connection.node_id):
+                link.start_task(wait_for_effect(driver, self, exchange))
+            case AskLeader():
+                # No task of the link: the core waits for the answer even if the leader is no longer watched.
+                task = asyncio.create_task(self._ask_leader(action))
+                self._asking_leaders.add(task)
+                task.add_done_callback(self._asking_leaders.discard)
+            case Rediscover():
+                self.discovery.refresh()
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker: the same address as the sidecar's own.
@@ -84,29 +105,13 @@ class Links(Watcher):
         finally:
             connection.close()
 
-    def ask_leader(self, action: AskLeader) -> None:
-        """See `Leaders.ask`."""
-        self._leaders.ask(self.call, action)
-
-    def search_write(self, exchange: Exchange) -> None:
-        """Reports `WriteFound` for each broker that shows the object of a write."""
-        if (link := self._links.get(exchange.connection.node_id)) is not None:
-            link.start_task(search_write(self._driver, self, exchange))
-
-    def prove_effect(self, exchange: Exchange) -> None:
-        """Reports `EffectProven` once brokers act upon a held write."""
-        if (link := self._links.get(exchange.connection.node_id)) is not None:
-            link.start_task(wait_for_effect(self._driver, self, exchange))
-
-    def open_channel(self, node_id: NodeId, identity: Identity) -> None:
-        """Opens the channel for an identity's routed reads to a broker."""
-        if (channels := self._channels.get(node_id)) is not None:
-            channels.open_channel(identity)
-
-    def close_channel(self, node_id: NodeId, identity: Identity) -> None:
-        """Closes an identity's channel to a broker without reporting it to the core."""
-        if (channels := self._channels.get(node_id)) is not None:
-            channels.close_channel(identity)
+    async def _ask_leader(self, action: AskLeader) -> None:
+        """Asks whether it serves new partitions; ends with its connection at the latest."""
+        try:
+            verdict = serves(await self.call(action.node_id, ApiKey.LIST_OFFSETS, action.led.offsets_request()))
+        except (BrokerUnavailable, LongResponse):
+            verdict = None
+        self._driver.handle(LeaderAnswered(action.node_id, action.led, verdict))
 
     def close_channels(self, identity: Identity) -> None:
         """Closes an identity's channels to all brokers without reporting it to the core."""
@@ -115,5 +120,5 @@ class Links(Watcher):
 
     def relay(self, node_id: NodeId, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
         """Sends a routed read on an identity's channel to a broker."""
-        if (channels := self._channels.get(node_id)) is not None:
-            channels.relay(identity, payload, on_response)
+        if node_id in self._channels:
+            self._channels[node_id].relay(identity, payload, on_response)

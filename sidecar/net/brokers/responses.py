@@ -229,7 +229,7 @@ class Responses:
             return replace(reading, lists_no_brokers=True)
         if (new_topics := (yield from self._new_topics(request, reading.payload))) is not None:
             return replace(reading, new_topics=new_topics)
-        if _is_cacheable(request):
+        if request.kind is Kind.READ:
             self.cache.keep(ports, request, payload, reading.payload, complete=complete)
         return reading
 
@@ -265,7 +265,3 @@ class Responses:
 def version_sent(exchange: Exchange) -> int:
     """Returns the API version in which a request was sent."""
     return read_only_version(exchange.request) if exchange.is_read_only else exchange.request.api_version
-
-
-def _is_cacheable(request: Request) -> bool:
-    return request.kind is Kind.READ

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
-from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead, Unwatch, Watch
+from tidegate.sidecar.core.cluster.actions import ResetProbe
 from tidegate.sidecar.core.cluster.events import (
     Address,
     ClusterDescribed,
@@ -235,7 +235,7 @@ class Surveyor:
         self._take(event)
         for node_id in cluster.overdue():
             cluster.invalidate(node_id, probe_closed=True)
-            watcher.reset_probe(node_id)
+            watcher.execute(ResetProbe(node_id))
         wanted = cluster.live if self._wants_evidence else self._position_wanted_since
         cluster.want(
             frozenset(wanted), head=self._wants_head or (self._wants_evidence and cluster.evidence.awaits_head)
@@ -243,17 +243,8 @@ class Surveyor:
         turn.next_seq()
         cluster.probe()
         for action in turn.actions:
-            match action:
-                case Watch(address):
-                    watcher.watch(address)
-                case Unwatch(node_id):
-                    watcher.unwatch(node_id)
-                case Probe(node_id, sent):
-                    watcher.probe(node_id, sent)
-                case ProbeHead(via, sent):
-                    watcher.probe_head(via, sent)
-                case _:
-                    pass  # Commands have no log and no channels, and list the brokers for every snapshot.
+            # It ignores the rest: commands have no log and no channels, and list the brokers for every snapshot.
+            watcher.execute(action)
         cluster.head_tracker.became_unavailable()
         if self._timer is not None:
             self._timer.cancel()

@@ -16,7 +16,6 @@ from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
 from tidegate.sidecar.net.brokers.surveyor import Surveyor
-from tidegate.sidecar.net.brokers.topic_service import ask, find_served
 
 PAUSE_S: Final = 0.01
 """Between two snapshots: a tenth of what a busy broker takes to apply a change."""
@@ -121,26 +120,48 @@ class _Waiter:
             await asyncio.sleep(PAUSE_S)
 
     async def _missing_topics(self) -> list[str]:
+        """Asks all brokers for the topics, then the leaders for their offsets, then one broker for the configs."""
         if not self._topics:
             return []
         self.unproven = []
-        found, missing = await find_served(self._call, self.node_ids, self._topics)
+        requests = dict.fromkeys(self.node_ids, topic_checks.metadata_request(self._topics))
+        shown, missing = await self._ask(ApiKey.METADATA, requests)
+        found: list[topic_checks.Partition] = []
+        for node_id, response in shown.items():
+            missing += topic_checks.without_leaders(node_id, response)
+            found = topic_checks.partitions(response)
+        if missing := missing or list(topic_checks.disagreements(shown)):
+            return missing
+        offsets, missing = await self._ask(ApiKey.LIST_OFFSETS, topic_checks.offset_requests(found))
+        for node_id, response in offsets.items():
+            missing += topic_checks.without_offsets(node_id, response)
         if missing:
             return missing
         request = topic_checks.configs_request(self._topics)
-        configs, missing = await ask(self._call, ApiKey.DESCRIBE_CONFIGS, {self.node_ids[0]: request})
+        configs, missing = await self._ask(ApiKey.DESCRIBE_CONFIGS, {self.node_ids[0]: request})
         for response in configs.values():
             too_few, unproven = topic_checks.out_of_sync(found, response)
             missing += too_few
             self.unproven += unproven
         return missing
 
-    async def _call(self, node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:
-        try:
-            return await self._surveyor.call(node_id, api_key, body)
-        except BrokerUnavailable as error:
-            if error.cause != "versions" or api_key not in _OPTIONAL:
-                raise
-            # A broker for metadata only, such as Tidegate's own, never will; nor a service without configs.
-            self.unproven.append(f"that broker {node_id} {_OPTIONAL[api_key]}: {error}")
-            return {"topics": [], "results": []}
+    async def _ask(
+        self, api_key: int, requests: Mapping[NodeId, Mapping[str, Any]]
+    ) -> tuple[dict[NodeId, dict[str, Any]], list[str]]:
+        """Returns the responses by node id in ascending order, and a clause for each broker that has none."""
+        found: dict[NodeId, dict[str, Any]] = {}
+        missing: list[str] = []
+
+        async def ask_one(node_id: NodeId) -> None:
+            try:
+                found[node_id] = await self._surveyor.call(node_id, api_key, requests[node_id])
+            except BrokerUnavailable as error:
+                if error.cause == "versions" and api_key in _OPTIONAL:
+                    # A broker for metadata only, such as Tidegate's own, never will; nor a service without configs.
+                    self.unproven.append(f"that broker {node_id} {_OPTIONAL[api_key]}: {error}")
+                    found[node_id] = {"topics": [], "results": []}
+                else:
+                    missing.append(f"broker {node_id}: {error}")
+
+        await asyncio.gather(*map(ask_one, requests))
+        return dict(sorted(found.items())), missing

@@ -5,9 +5,11 @@ and the responses go back as events. `discovery` finds the brokers. Knows nothin
 """
 
 from tidegate.config.values import HostPort
-from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
-from tidegate.sidecar.core.cluster.ids import NodeId, Seq
+from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead, ResetProbe, Unwatch, Watch
+from tidegate.sidecar.core.cluster.events import ClusterDescribed
+from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
@@ -44,20 +46,26 @@ class Watcher:
             if (unused := self._spare.pop(server, None)) is not None:
                 unused.close()
 
-    def watch(self, address: Address) -> None:
-        """Opens the link to a broker."""
-        spare = self._spare.pop(HostPort(address.host, address.port), None)
-        self._links[address.node_id] = Link(self.owner, self.connector, address, self.cluster.pace.timeout_ms, spare)
-
-    def unwatch(self, node_id: NodeId) -> None:
-        """Closes the link to a broker."""
-        if (link := self._links.pop(node_id, None)) is not None:
-            link.close()
+    def execute(self, action: Action) -> None:
+        """Executes an action about a link; ignores others, and those for a broker that is no longer watched."""
+        links = self._links
+        match action:
+            case Watch(address):
+                spare = self._spare.pop(HostPort(address.host, address.port), None)
+                links[address.node_id] = Link(self.owner, self.connector, address, self.cluster.pace.timeout_ms, spare)
+            case Unwatch(node_id) if node_id in links:
+                links.pop(node_id).close()
+            case Probe(node_id, sent) if node_id in links:
+                links[node_id].probe(sent)
+            case ProbeHead(via, sent) if via in links:
+                links[via].probe_head(sent)
+            case ResetProbe(node_id) if node_id in links:
+                links[node_id].reset_probe()
 
     def close(self) -> None:
         """Closes all links."""
         for node_id in list(self._links):
-            self.unwatch(node_id)
+            self.execute(Unwatch(node_id))
 
     def link(self, node_id: NodeId) -> Link:
         """Returns the link to a broker.
@@ -68,18 +76,3 @@ class Watcher:
         if (link := self._links.get(node_id)) is None:
             raise BrokerUnavailable("closed", "it is not in the list of live brokers")
         return link
-
-    def probe(self, node_id: NodeId, sent: Seq) -> None:
-        """Requests a broker's metadata position."""
-        if (link := self._links.get(node_id)) is not None:
-            link.probe(sent)
-
-    def probe_head(self, node_id: NodeId, sent: Seq) -> None:
-        """Requests the head of the metadata log through a broker."""
-        if (link := self._links.get(node_id)) is not None:
-            link.probe_head(sent)
-
-    def reset_probe(self, node_id: NodeId) -> None:
-        """Closes the connections to a broker that does not respond."""
-        if (link := self._links.get(node_id)) is not None:
-            link.reset_probe()

@@ -8,11 +8,11 @@ another port.
 import asyncio
 import logging
 import socket
-from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice
 from typing import Final
 
+from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.tls import TlsContext
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
@@ -22,6 +22,7 @@ from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.clients.acceptor import Acceptor
 from tidegate.sidecar.net.clients.connection import Client
 from tidegate.sidecar.net.clients.connection_limit import refusal
+from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.driver import Driver
 
@@ -41,45 +42,38 @@ class Listener:
     """The ports of one listener.
 
     Args:
-        host, port: the bootstrap port.
-        on_assigned: called after a node port was assigned, to store it.
+        state: remembers its node ports.
         access: the sidecar's own credentials.
-        lends_identity: whether the sidecar authenticates on behalf of its clients.
         context: TLS for clients; None without TLS.
 
     Attributes:
         unbound: by node id, why the port could not be bound; `serve` retries.
         without_port: brokers for which the port range is too small.
         acceptor: accepts the connections of all ports.
+        lends_identity: whether the sidecar authenticates on behalf of its clients.
         allowed_clients: the names of the accepted client certificates; empty for all.
     """
 
     def __init__(
-        self,
-        driver: Driver,
-        name: str,
-        host: str,
-        port: int,
-        ports: NodePorts,
-        on_assigned: Callable[[], None],
-        *,
-        access: Access,
-        lends_identity: bool = False,
-        context: TlsContext | None = None,
-        allowed_clients: tuple[str, ...] = (),
+        self, driver: Driver, config: ListenerConfig, state: StateFile, access: Access, context: TlsContext | None
     ) -> None:
-        self.name = name
-        self.host = host
-        self.port = port
-        self.ports = ports
+        self.name = config.name
+        self.host, self.port = config.bind.host, config.bind.port
+        self.ports = state.ports[config.name] = NodePorts(
+            config.node_ports.first,
+            config.node_ports.last,
+            advertised_host=config.advertised.host,
+            advertised_first=config.advertised_node_ports.first if config.advertised_node_ports else None,
+            remembered=state.remembered.get(config.name),
+        )
         self._driver = driver
-        self._on_assigned = on_assigned
+        self._state = state
         self._sockets: dict[NodeId | None, socket.socket] = {}
         self._has_started = False
-        self.unbound = ports.unbound
+        self.unbound = self.ports.unbound
         self.without_port: set[NodeId] = set()
-        self.lends_identity = lends_identity
-        self.allowed_clients = allowed_clients
+        self.lends_identity = config.identity == "sidecar"
+        self.allowed_clients = config.security.allowed_clients
         self._access = access
         self.acceptor = Acceptor(context, driver.counters, self._refusal, driver.log_throttle, self._tls_failed)
 
@@ -115,7 +109,7 @@ class Listener:
         self.without_port.discard(node_id)
         if fresh:
             self._close_reused()
-            self._on_assigned()
+            self._state.changed()
         port = self.ports.port(node_id)
         assert port is not None, "it was assigned above, or before"
         try:
@@ -136,7 +130,7 @@ class Listener:
             with suppress(BindError):
                 self._bind(node_id, port)
                 self.ports.move(node_id, port)
-                self._on_assigned()
+                self._state.changed()
                 text = "listener %s: broker %d has port %d instead: %s; give each sidecar its own node_ports"
                 log.warning(text, self.name, node_id, port, why)
                 return True

@@ -1,21 +1,40 @@
-"""Reads the state file at the start, and writes it soon after a port was assigned.
+"""The state file: each broker's port on each listener, so that ports stay the same after a restart.
 
-`sidecar.net.clients.port_state` defines its format. Errors are logged, and the sidecar runs without the file.
+    {"version": 1, "listeners": {"default": {"1": 19101, "2": 19102}}}
+
+It is replaced atomically: a crash leaves the old file or the new one. An unreadable file is renamed, never overwritten.
+Errors are logged, and the sidecar runs without the file.
 """
 
 import asyncio
+import json
 import logging
+import os
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any, Final
 
+from tidegate.config.values import PORT_MAX
+from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.messages.addresses import NodePorts
-from tidegate.sidecar.net.clients import port_state as state
 
 log = logging.getLogger("tidegate.app")
 
+STATE_BYTES_MAX: Final = 1 << 20
+_VERSION: Final = 1
+_NODE_ID_MAX: Final = 2**31 - 1
+BACKUP_SUFFIX: Final = ".unreadable"
+"""The suffix of an unreadable file after it was renamed."""
+
+Assignments = Mapping[str, Mapping[NodeId, int]]
+
+
+class StateUnreadable(Exception):
+    """The file exists but cannot be read; the text is the reason."""
+
 
 class StateFile:
-    """The state file of one sidecar.
+    """Reads the file at the start, and writes it soon after a port was assigned.
 
     Attributes:
         remembered: node ports of the previous run, by listener.
@@ -23,23 +42,23 @@ class StateFile:
     """
 
     def __init__(self, path: Path | None) -> None:
-        self.remembered: state.Assignments = {}
-        self.ports: Mapping[str, NodePorts] = {}
+        self.remembered: Assignments = {}
+        self.ports: dict[str, NodePorts] = {}
         self._path = path
         self._keep_backup = False
         self._writing: asyncio.Handle | None = None
         if path is None:
             return
         try:
-            self.remembered = state.read(path)
-        except state.StateUnreadable as error:
+            self.remembered = read(path)
+        except StateUnreadable as error:
             self._keep_backup = True
             log.warning(
                 "state_file %s cannot be used: %s; brokers may get new ports, and the file is kept as %s%s",
                 path,
                 error,
                 path.name,
-                state.BACKUP_SUFFIX,
+                BACKUP_SUFFIX,
             )
 
     def changed(self) -> None:
@@ -56,7 +75,7 @@ class StateFile:
         # Ports of listeners that are no longer configured are kept, in case they return.
         assigned = {name: ports.assigned for name, ports in self.ports.items()}
         try:
-            state.write(self._path, {**self.remembered, **assigned}, keep_backup=self._keep_backup)
+            write(self._path, {**self.remembered, **assigned}, keep_backup=self._keep_backup)
         except OSError as error:
             log.warning(
                 "state_file %s cannot be written: %s; brokers may get other ports after a restart",
@@ -65,3 +84,66 @@ class StateFile:
             )
         else:
             self._keep_backup = False
+
+
+def read(path: Path) -> Assignments:
+    """Returns the node ports by listener; empty if the file does not exist.
+
+    Raises:
+        StateUnreadable: it cannot be read, or is not a valid state file.
+    """
+    try:
+        with path.open("rb") as file:
+            content = file.read(STATE_BYTES_MAX + 1)
+    except FileNotFoundError:
+        return {}
+    except OSError as error:
+        raise StateUnreadable(error.strerror or type(error).__name__) from error
+    if len(content) > STATE_BYTES_MAX:
+        raise StateUnreadable(f"it is larger than {STATE_BYTES_MAX} bytes")
+    try:
+        tree = json.loads(content)
+    except (ValueError, RecursionError) as error:
+        raise StateUnreadable("it is not JSON") from error
+    if not isinstance(tree, dict) or tree.get("version") != _VERSION or not isinstance(tree.get("listeners"), dict):
+        raise StateUnreadable("it is not a state file of this version of Tidegate")
+    return {name: _ports(name, ports) for name, ports in tree["listeners"].items()}
+
+
+def write(path: Path, assignments: Assignments, *, keep_backup: bool) -> None:
+    """Replaces the file.
+
+    Args:
+        keep_backup: rename the existing file, which could not be read, to `NAME.unreadable`.
+
+    Raises:
+        OSError: the file was not replaced.
+    """
+    listeners = {name: {str(node): port for node, port in sorted(ports.items())} for name, ports in assignments.items()}
+    text = json.dumps({"version": _VERSION, "listeners": listeners}, indent=1) + "\n"
+    temporary = path.with_name(f"{path.name}.{os.getpid()}.tmp")
+    try:
+        with temporary.open("w", encoding="utf-8") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
+        if keep_backup and path.exists():
+            path.replace(path.with_name(path.name + BACKUP_SUFFIX))
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def _ports(name: str, ports: Any) -> dict[NodeId, int]:
+    if not isinstance(ports, dict):
+        raise StateUnreadable(f"listener {name!r} has no table of ports")
+    found: dict[NodeId, int] = {}
+    for node, port in ports.items():
+        if not (node.isascii() and node.isdecimal() and len(node) <= 10 and int(node) <= _NODE_ID_MAX):
+            raise StateUnreadable(f"listener {name!r} has an invalid node id")
+        if type(port) is not int or not 1 <= port <= PORT_MAX:
+            raise StateUnreadable(f"listener {name!r} has an invalid port")
+        found[NodeId(int(node))] = port
+    if len(set(found.values())) < len(found):
+        raise StateUnreadable(f"listener {name!r} has the same port for two brokers")
+    return found

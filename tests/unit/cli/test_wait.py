@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,7 +18,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers import waiter
-from tidegate.sidecar.net.brokers.topic_service import ask
+from tidegate.sidecar.net.brokers.waiter import _Waiter
 
 pytestmark = pytest.mark.usefixtures("patient_surveys")
 
@@ -158,7 +159,8 @@ async def test_brokers_are_named_in_order() -> None:
         await answered.wait() if node_id == 1 else answered.set()
         return {}
 
-    found, _ = await ask(call, ApiKey.METADATA, {NodeId(1): {}, NodeId(2): {}})
+    waiter = _Waiter(SimpleNamespace(call=call), [], effective=False)
+    found, _ = await waiter._ask(ApiKey.METADATA, {NodeId(1): {}, NodeId(2): {}})
     assert list(found) == [1, 2]
 
 

@@ -20,6 +20,7 @@ from tests.unit.sidecar.net.string_socket import Feed, Socket
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.frames import FrameReader
 from tidegate.config.sidecar import Limits, SidecarConfig
+from tidegate.sidecar.core.cluster.actions import OpenChannel, Probe, ProbeHead, ResetProbe
 from tidegate.sidecar.core.cluster.events import (
     Address,
     ChannelOpened,
@@ -30,7 +31,6 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Seq
 from tidegate.sidecar.core.exchanges.events import Tick
-from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import waits_for_another_broker
 from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.core.sessions.session import Scope
@@ -40,7 +40,7 @@ from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.brokers.upstream import Upstream
 from tidegate.sidecar.net.clients.connection import Client
 from tidegate.sidecar.net.credentials.access import Endpoint
-from tidegate.sidecar.net.driver import Driver, DriverSettings
+from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.relay import Traffic
 
 BROKERS: Final = (1, 2)
@@ -85,33 +85,25 @@ class FakeLinks:
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         raise AssertionError("no socket is opened here")
 
-    def watch(self, address: Address) -> None: ...
-
-    def unwatch(self, node_id: NodeId) -> None: ...
-
-    def reset_probe(self, node_id: NodeId) -> None:
-        self.probes.pop(node_id, None)
-        self.heads.pop(node_id, None)
-        self.reset.append(node_id)
+    def execute(self, action) -> None:
+        match action:
+            case Probe(node_id, sent):
+                self.probe(node_id, sent)
+            case ProbeHead(node_id, sent):
+                self.heads[node_id] = sent
+            case OpenChannel(node_id, identity):
+                self.channels.append((node_id, identity))
+            case ResetProbe(node_id):
+                self.probes.pop(node_id, None)
+                self.heads.pop(node_id, None)
+                self.reset.append(node_id)
 
     def close_channels(self, identity: Identity) -> None: ...
 
     def close(self) -> None: ...
 
-    def refresh(self) -> None: ...
-
-    def prove_effect(self, exchange: Exchange) -> None: ...
-
     def probe(self, node_id: NodeId, sent: Seq) -> None:
         self.probes[node_id] = sent
-
-    def probe_head(self, node_id: NodeId, sent: Seq) -> None:
-        self.heads[node_id] = sent
-
-    def open_channel(self, node_id: NodeId, identity: Identity) -> None:
-        self.channels.append((node_id, identity))
-
-    def close_channel(self, node_id: NodeId, identity: Identity) -> None: ...
 
     def relay(self, node_id: NodeId, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
         self.relayed.append(payload)
@@ -145,13 +137,18 @@ class Harness:
         config = SidecarConfig.model_validate(
             {
                 "cluster": {"bootstrap_servers": ["broker-1:9092"]},
-                "consistency": {"wait_timeout_ms": WAIT_TIMEOUT_MS, "stall_limit_ms": None, "write_barrier": "none"},
+                "consistency": {
+                    "wait_timeout_ms": WAIT_TIMEOUT_MS,
+                    "stall_limit_ms": None,
+                    "write_barrier": "none",
+                    "scope": scope.value,
+                    "expose_state": expose_state,
+                },
             }
         )
-        settings = DriverSettings(limits=limits, scope=scope, connect_timeout_ms=1000, expose_state=expose_state)
-        self.driver = ManualClockDriver(core_of(config), settings)
+        self.driver = ManualClockDriver(core_of(config), config.model_copy(update={"limits": limits}))
         self.links = FakeLinks()
-        self.driver.links, self.driver.discovery = self.links, self.links
+        self.driver.links = self.links
         self.driver.responses = Responses(self.driver)
         self.driver.listeners = [Listener()]
         self.offset = 10

@@ -24,10 +24,11 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, encode_request_header, response_body_offset
 from tidegate.codec.registry import known_versions
 from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
-from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.net.brokers.broker_connection import CLIENT_ID
 from tidegate.sidecar.net.clients.listener import BindError, Listener
+from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.credentials.access import Access
 
 ALL_TOPICS = MetadataRequest(topics=None, allow_auto_topic_creation=False, include_topic_authorized_operations=False)
@@ -168,9 +169,9 @@ async def test_a_host_name_is_resolved_again_after_a_loss(
 @pytest.mark.row("2.5")
 async def test_a_listener_binds_to_an_ipv6_address_without_brackets(sidecar: ServingSidecar) -> None:
     (port,) = free_ports(1)
-    ports = NodePorts(port + 1, port + 2, advertised_host="::1")
+    config = ListenerConfig(name="six", bind=f"[::1]:{port}", node_ports=f"{port + 1}-{port + 2}")
     access = Access(ClusterSecurity())
-    listener = Listener(sidecar.app.driver, "six", "::1", port, ports, lambda: None, access=access)
+    listener = Listener(sidecar.app.driver, config, StateFile(None), access, None)
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:

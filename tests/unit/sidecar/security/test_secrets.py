@@ -22,6 +22,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context, server_context
 from tidegate.sidecar import logs
+from tidegate.sidecar.core.cluster.actions import ResetProbe
 from tidegate.sidecar.net.brokers import broker_connection
 from tidegate.sidecar.net.credentials.sasl import ReplayableLogin, login
 
@@ -119,7 +120,7 @@ async def test_no_secret_is_ever_shown(
             cluster.brokers[2].handlers.pop(ApiKey.SASL_AUTHENTICATE)
             async with asyncio.timeout(PATIENCE_S):
                 while "previous credentials remain in use" not in caplog.text:
-                    sidecar.app.driver.links.reset_probe(next(iter(sidecar.app.driver.core.cluster.addresses)))
+                    sidecar.app.driver.links.execute(ResetProbe(next(iter(sidecar.app.driver.core.cluster.addresses))))
                     await asyncio.sleep(0.02)
             shown = await everything(admin)
     lines = [form.format(record) for record in caplog.records for form in (logs.TextFormatter(), logs.JsonFormatter())]

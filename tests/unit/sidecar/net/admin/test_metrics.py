@@ -16,7 +16,7 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 from tidegate.sidecar.core.sidecar import Sidecar
 from tidegate.sidecar.net.admin import reports
 from tidegate.sidecar.net.admin.counters import BUCKETS, Counters, Histogram
-from tidegate.sidecar.net.admin.metrics import Metrics, SidecarCollector
+from tidegate.sidecar.net.admin.metrics import SidecarCollector
 
 ROOT = Path(__file__).parents[5]
 NODE = NodeId(1)
@@ -87,8 +87,7 @@ def text_of(core: Sidecar, counters: Counters, now_ms: float = 1500) -> str:
     facts = reports.Facts(
         readiness=readiness, held={"default": 13}, without_port=0, identities=11, certificates={"own.pem": 14.0}
     )
-    collector = SidecarCollector(core, counters, now_ms=lambda: now_ms, facts=lambda: facts)
-    return Metrics(collector).text().decode()
+    return SidecarCollector(core, counters, now_ms, facts).text().decode()
 
 
 def samples(text: str) -> dict[tuple[str, frozenset[tuple[str, str]]], float]:

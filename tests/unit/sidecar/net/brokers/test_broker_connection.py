@@ -49,13 +49,14 @@ async def open_to(
     credentials: Credentials | None = None,
     timeout_ms: int = TIMEOUT_MS,
 ) -> BrokerConnection:
-    return await connect(
+    connection = await connect(
         *address,
         credentials=credentials,
         timeout_ms=timeout_ms,
         frame_bytes_max=FRAME_BYTES_MAX,
-        on_lost=on_lost,
     )
+    connection.on_lost = on_lost
+    return connection
 
 
 @contextlib.asynccontextmanager

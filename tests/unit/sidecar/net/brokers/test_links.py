@@ -9,6 +9,7 @@ from tests.support.sidecar_app import serving
 from tests.support.systems import needs_other_host
 from tests.support.waiting import until
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.actions import OpenChannel, Unwatch, Watch
 from tidegate.sidecar.core.cluster.events import Address, ChannelClosed, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 from tidegate.sidecar.core.exchanges.events import Event
@@ -24,7 +25,7 @@ async def test_a_link_to_a_former_address_reports_nothing() -> None:
 
         old.handlers[ApiKey.API_VERSIONS] = never
         asked = len(old.asked)
-        driver.links.open_channel(NodeId(2), OWN)
+        driver.links.execute(OpenChannel(NodeId(2), OWN))
         await until(lambda: len(old.asked) > asked)
         events: list[Event] = []
         handle = driver.handle
@@ -36,9 +37,9 @@ async def test_a_link_to_a_former_address_reports_nothing() -> None:
         driver.handle = noted  # type: ignore[method-assign]  # notes what passes
         cluster.brokers[2] = moved = FakeBroker(cluster, 2)
         await moved.start()
-        driver.links.unwatch(NodeId(2))
-        driver.links.watch(Address(NodeId(2), *moved.address))
-        driver.links.open_channel(NodeId(2), OWN)
+        driver.links.execute(Unwatch(NodeId(2)))
+        driver.links.execute(Watch(Address(NodeId(2), *moved.address)))
+        driver.links.execute(OpenChannel(NodeId(2), OWN))
         await until(lambda: (NodeId(2), OWN) in driver.core.cluster.channels)
         assert not [event for event in events if isinstance(event, ChannelClosed | ProbeClosed)], (
             "the core would take it for the end of the new link"

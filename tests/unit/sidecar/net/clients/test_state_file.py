@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.clients import port_state as state
+from tidegate.sidecar.net.clients import state_file as state
 
 ASSIGNED = {"default": {NodeId(1): 19101, NodeId(12): 19102}, "other": {}}
 
