@@ -8,7 +8,7 @@ without decoding.
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from tidegate.codec.compiled import decoder, encoder
+from tidegate.codec.compiled import decode_whole, encoder
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.registry import known_versions, request_table, response_table
 from tidegate.codec.schema import Message
@@ -22,7 +22,7 @@ def decode_request(api_key: int, api_version: int, body: bytes, offset: int = 0)
     Raises:
         CodecError: The body is malformed, bytes are left over, or there is no table for this API and version.
     """
-    return _decode_whole(_table(api_key, request_table), api_version, body, offset)
+    return decode_whole(_table(api_key, request_table), api_version, body, offset)
 
 
 def decode_response(api_key: int, api_version: int, body: bytes, offset: int = 0) -> dict[str, Any]:
@@ -31,7 +31,7 @@ def decode_response(api_key: int, api_version: int, body: bytes, offset: int = 0
     Raises:
         CodecError: The body is malformed, bytes are left over, or there is no table for this API and version.
     """
-    return _decode_whole(_table(api_key, response_table), api_version, body, offset)
+    return decode_whole(_table(api_key, response_table), api_version, body, offset)
 
 
 def encode_request(api_key: int, api_version: int, value: Mapping[str, Any]) -> bytes:
@@ -56,10 +56,3 @@ def _table(api_key: int, tables: Callable[[int], Message]) -> Message:
     if known_versions(api_key) is None:
         raise CodecError(0, "api_key", f"no table for API key {api_key}")
     return tables(api_key)
-
-
-def _decode_whole(table: Message, api_version: int, body: bytes, offset: int) -> dict[str, Any]:
-    value, end = decoder(table, api_version)(body, offset)
-    if end != len(body):
-        raise CodecError(end, table.title, f"{len(body) - end} bytes left over")
-    return value

@@ -28,6 +28,14 @@ def decoder(table: Table, version: int) -> Callable[[bytes, int], tuple[dict[str
     return struct_decoder(table.body, version, table.is_flexible(version), "")
 
 
+def decode_whole(table: Table, version: int, body: bytes, offset: int) -> dict[str, Any]:
+    """Decode a body that ends with the buffer; bytes that are left over raise `CodecError` too."""
+    value, end = decoder(table, version)(body, offset)
+    if end != len(body):
+        raise CodecError(end, table.title, f"{len(body) - end} bytes left over")
+    return value
+
+
 @cache
 def encoder(table: Table, version: int) -> Callable[[Mapping[str, Any]], bytes]:
     """A function that takes a mapping of fields and returns the bytes of the body.

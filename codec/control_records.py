@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, final
 
-from tidegate.codec.compiled import decoder, encoder
+from tidegate.codec.compiled import decode_whole, encoder
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.log_records import control
 from tidegate.codec.schema import Record
@@ -80,9 +80,7 @@ def decode_control_record(key: bytes | None, value: bytes | None) -> ControlReco
     if value is None or len(value) < _VERSION.size:
         raise Truncated(0, "control_record.version", f"{_VERSION.size} bytes wanted, {len(value or b'')} there")
     (version,) = _VERSION.unpack_from(value)
-    body, end = decoder(table, version)(value, _VERSION.size if type_id in MARKERS else 0)
-    if end != len(value):
-        raise CodecError(end, table.title, f"{len(value) - end} bytes left over")
+    body = decode_whole(table, version, value, _VERSION.size if type_id in MARKERS else 0)
     return ControlRecord(type=ControlType(type_id), version=version, value=body)
 
 

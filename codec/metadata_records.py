@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, final
 
-from tidegate.codec.compiled import decoder, encoder
+from tidegate.codec.compiled import decode_whole, encoder
 from tidegate.codec.errors import CodecError
 from tidegate.codec.log_records import access, nodes, settings, topics, transactions
 from tidegate.codec.primitives import read_unsigned_varint, write_unsigned_varint
@@ -67,9 +67,7 @@ def decode_metadata_record(value: bytes) -> MetadataRecord:
     table = METADATA_TABLES.get(type_id)
     if table is None:
         raise CodecError(1, "type", f"no metadata record of type {type_id}")
-    body, end = decoder(table, version)(value, start)
-    if end != len(value):
-        raise CodecError(end, table.title, f"{len(value) - end} bytes left over")
+    body = decode_whole(table, version, value, start)
     return MetadataRecord(table=table, version=version, value=body)
 
 

@@ -7,16 +7,15 @@ that preallocates its segments leaves there.
 from collections.abc import Iterator
 
 from tidegate.codec.errors import CodecError
-from tidegate.codec.inspect.batches import batch_entries, find_batch
+from tidegate.codec.inspect.batches import MAGIC_AT, batch_entries, find_batch
 from tidegate.codec.inspect.model import Entry, Fault, Section
 
-_MAGIC_AT = 16
 _PIECE_BYTES = 1 << 20
 
 
 def looks_like_segment(start: bytes) -> bool:
     """Whether these first bytes of a file may be a batch: base offset, length, epoch and magic are plausible."""
-    return len(start) > _MAGIC_AT and start[0] == 0 and start[8] < 0x20 and start[_MAGIC_AT] <= 2
+    return len(start) > MAGIC_AT and start[0] == 0 and start[8] < 0x20 and start[MAGIC_AT] <= 2
 
 
 def segment_sections(buffer: bytes, *, is_metadata: bool = False) -> Iterator[Section]:
