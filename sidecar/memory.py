@@ -5,11 +5,15 @@ page fault per 4 kB, which takes longer than the rest of its processing. Other C
 """
 
 import gc
+import os
 import sys
+import time
 from typing import Final, clear_overloads
 
 KEPT_BYTES: Final = 32 * 1024 * 1024
 """What is retained at the end of the heap: a few copies of a Metadata response with ten thousand topics."""
+_STARTED_S: Final = time.time() - 5
+"""Roughly: imports take a few seconds if they have to compile."""
 
 
 def retain_freed_memory() -> None:
@@ -31,3 +35,18 @@ def release_startup_memory() -> None:
     clear_overloads()
     gc.collect()
     gc.freeze()
+    if _has_compiled_modules():
+        # That leaves megabytes of holes in the heap. Otherwise there are fewer than ctypes would take.
+        import ctypes
+
+        if (malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
+            malloc_trim(0)
+
+
+def _has_compiled_modules() -> bool:
+    """Whether bytecode was missing at this start, as it is in many images."""
+    specs = [getattr(module, "__spec__", None) for module in list(sys.modules.values())]
+    try:
+        return any(os.path.getmtime(spec.cached) > _STARTED_S for spec in specs if spec and spec.cached)
+    except OSError:
+        return True

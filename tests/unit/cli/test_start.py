@@ -155,7 +155,6 @@ async def test_sidecar_imports_only_what_it_needs_and_nothing_while_it_serves() 
     assert not later
     assert "uvloop" in loaded
     assert not loaded & {
-        "ctypes",
         "difflib",
         "yaml",
         "tidegate.factory",

@@ -1,5 +1,6 @@
 """Memory freed by large responses is used again, with glibc."""
 
+import os
 import platform
 import subprocess
 import sys
@@ -43,3 +44,12 @@ def test_objects_of_the_start_are_frozen_for_the_collector() -> None:
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=PATIENCE_S, check=True
     )
     assert int(ended.stdout) > 1000
+
+
+def test_ctypes_is_imported_only_after_compiling(tmp_path) -> None:
+    program = "import sys, tidegate.sidecar.memory as m; m.release_startup_memory(); print('ctypes' in sys.modules)"
+    command = [sys.executable, "-E", f"-Xpycache_prefix={tmp_path}", "-c", program]
+    assert subprocess.check_output(command, timeout=PATIENCE_S) == b"True\n"
+    for file in tmp_path.rglob("*.pyc"):
+        os.utime(file, (0, 0))
+    assert subprocess.check_output(command, timeout=PATIENCE_S) == b"False\n"
