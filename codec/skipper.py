@@ -10,11 +10,10 @@ wire has 32, and none is read while the offset is beyond the data.
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from tidegate.codec.errors import CodecError
 
-COMPILED = not __file__.endswith(".py")
+COMPILED = _COMPILED = not __file__.endswith(".py")
 
 # The private names are C integers in the compiled build.
 ERROR_CODE = _ERROR_CODE = 0
@@ -35,6 +34,9 @@ INT32 = _INT32 = 3
 PRESENCE = 4
 """The byte before a nullable struct, which counts as an array of one or none."""
 
+_DEPTH_MAX = 8
+"""Of arrays within arrays, which the tables decide, not the bytes."""
+
 Bulk = Callable[[bytes, int, int, int], tuple[int, int]]
 """Takes data, offset, end and the number of elements left; returns offset and number some whole elements later."""
 
@@ -46,10 +48,11 @@ class Program:
         fixed_bytes: How many bytes of fixed fields to skip first.
         action: What to do then: `ERROR_CODE` to `END`.
         encoding: Of the number that the action reads: `VARINT` to `PRESENCE`. Negative lengths and counts mean null.
-        bulk: Called before the action, if more elements follow.
+        empty_below: A first byte below this is the whole number, and leaves nothing to do.
+        bulk: Called before the action, if more elements follow; only in the interpreted build.
     """
 
-    __slots__ = ("action", "bulk", "element", "encoding", "fixed_bytes", "next", "unit")
+    __slots__ = ("action", "bulk", "element", "empty_below", "encoding", "fixed_bytes", "next", "unit")
 
     element: "Program"
     next: "Program"
@@ -59,6 +62,7 @@ class Program:
         self.action = action
         self.encoding = encoding
         self.unit = unit
+        self.empty_below = {VARINT: 1, COMPACT: 2}.get(encoding, 0) if action in (SIZED, ARRAY) else 0
         self.bulk: Bulk | None = None
 
 
@@ -71,20 +75,20 @@ class Skipper:
         unread: How many of the next bytes will be skipped without a look.
     """
 
-    __slots__ = ("_field", "_left", "_outer", "_step", "error_codes", "held", "unread")
+    __slots__ = ("_depth", "_field", "_left", "_outer", "_step", "error_codes", "held", "unread")
 
     def __init__(self, field: str = "response") -> None:
         """`field` names in errors what is skipped."""
         self._field = field
+        self._outer = [0 for _ in range(_DEPTH_MAX)]
         self.error_codes: set[int] = set()
 
     def start(self, program: Program) -> None:
         """Begin a struct, whether or not the last one has ended."""
         self._step = program
         self.unread = program.fixed_bytes
-        # The elements that follow in the innermost array, and in those around it as nested pairs.
-        self._left = 0
-        self._outer: Any = None
+        # The elements that follow in the innermost array; `_outer` has those of the arrays around it.
+        self._left = self._depth = 0
         self.held = b""
         if self.error_codes:
             self.error_codes = set()
@@ -101,12 +105,16 @@ class Skipper:
             data = self.held + data[start:end]
             start, end = 0, len(data)
             self.held = b""
-        step, left, outer = self._step, self._left, self._outer
+        step, left, depth = self._step, self._left, self._depth
         at = start + self.unread - step.fixed_bytes
         # Numbers are read in line, because a call takes the interpreter as long as a step.
         while True:
             at += step.fixed_bytes
-            if left and step.bulk is not None:
+            # Most steps find one byte that says: null, empty, or no tagged field.
+            while _COMPILED and at < end and data[at] < step.empty_below:
+                step = step.next
+                at += 1 + step.fixed_bytes
+            if not _COMPILED and left and step.bulk is not None:
                 at, left = step.bulk(data, at, end, left)
             action = step.action
             if action >= _REPEAT:
@@ -118,7 +126,8 @@ class Skipper:
                     left -= 1
                     step = step.element
                 else:
-                    left, outer = outer
+                    depth -= 1
+                    left = self._outer[depth]
                     step = step.next
                 continue
 
@@ -164,7 +173,10 @@ class Skipper:
                     self.error_codes.add(number)
                 elif number > 0:
                     if action == _ARRAY:
-                        outer = (left, outer)
+                        if depth == _DEPTH_MAX:
+                            raise CodecError(origin + at, self._field, "arrays are nested too deeply")
+                        self._outer[depth] = left
+                        depth += 1
                         left = number - 1
                         step = step.element
                         continue
@@ -174,6 +186,6 @@ class Skipper:
         if at < end:
             self.held = data[at:end]
             at = end
-        self._step, self._left, self._outer = step, left, outer
+        self._step, self._left, self._depth = step, left, depth
         self.unread = at - end
         return -1

@@ -45,7 +45,7 @@ def from_source(name):
 @cache
 def interpreted(*, bulk):
     skipper = from_source("skipper")
-    skipper.COMPILED = not bulk
+    skipper.COMPILED = skipper._COMPILED = not bulk
     with patch.dict(sys.modules, {"tidegate.codec.skipper": skipper}):
         return from_source("skipping")
 
