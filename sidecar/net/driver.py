@@ -73,6 +73,7 @@ from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS, Identities
 from tidegate.sidecar.net.disconnects import Disconnects
 from tidegate.sidecar.net.interfaces import BrokerLinks, ClientHandle, ClientListener, ResponseHandler, UpstreamOwner
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks
+from tidegate.sidecar.net.relay import Burst
 
 log: Final = logging.getLogger("tidegate.sidecar")
 
@@ -107,6 +108,7 @@ class Driver:
         self.core = core
         # The event loop's clock; uvloop's own `time()` has a resolution of 1 ms.
         self.clock_s = time.monotonic
+        self.burst = Burst()
         self.limits = config.limits
         self.scope = Scope(config.consistency.scope)
         self.connect_timeout_ms = config.cluster.probe.timeout_ms

@@ -1,12 +1,17 @@
 # Cython's declarations for relay.py. Sizes from the wire have 32 bits, and every sum is checked for overflow.
 cimport cython
+from cpython cimport time
 
 from tidegate.codec.skipper cimport Program, Skipper
+from tidegate.sidecar.core.cluster.load cimport Load
 
-cdef object _request_start, _response_start, _pack_size
+cdef extern from "<sys/socket.h>":
+    Py_ssize_t _c_send "send"(int descriptor, const char *data, size_t length, int flags)
+
+cdef object _request_start, _response_start, _pack_size, _monotonic
 # The last bound is infinite, so no index is beyond it.
 cdef double[15] _BOUNDS
-cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX
+cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX, _JOINED_BYTES_MAX, _DEFERRED_BYTES_MAX, _BURST_MIN, _BURST_MAX, _UNDEFERRED
 cdef bint _COMPILED
 
 cdef Py_ssize_t _int32(bytes data, Py_ssize_t at) except? -1
@@ -54,9 +59,8 @@ cdef class _Slot:
 @cython.final
 cdef class InFlight:
     cdef readonly Py_ssize_t count
-    cdef Py_ssize_t _in_load
     cdef _Slot oldest, _newest
-    cdef object _load
+    cdef Load _load
 
     @cython.locals(slot=_Slot)
     cdef add(self, Known known, Py_ssize_t correlation_id, double sent_s)
@@ -66,7 +70,17 @@ cdef class InFlight:
     cdef _Slot remove(self)
     @cython.locals(slot=_Slot)
     cpdef pop(self)
-    cdef update_load(self)
+
+
+@cython.final
+cdef class Burst:
+    cdef list _sides
+    cdef Py_ssize_t _in_turn, _undeferred
+
+    cdef bint takes_next(self) except -1
+    cdef add(self, Side side)
+    @cython.locals(side=Side, sides=list)
+    cdef _send(self)
 
 
 @cython.final
@@ -75,15 +89,23 @@ cdef class Side:
     cdef readonly bint ended
     cdef readonly Py_ssize_t kept_bytes, unsent_bytes
     cdef Py_ssize_t wanted_bytes
-    cdef bint corked, _is_client
+    cdef bint corked, _is_client, _may_be_buffering
     cdef Traffic _counters
     cdef list _kept, _unsent
+    cdef Burst _burst
+    cdef bytes _deferred
+    cdef int _descriptor
 
     cpdef keep(self, bytes data, Py_ssize_t wanted_bytes)
     cdef bytes take(self, bytes data)
     cpdef write(self, bytes data)
     @cython.locals(length=Py_ssize_t, parts=list)
     cpdef flush(self, bytes data)
+    @cython.locals(data=bytes)
+    cdef send_deferred(self)
+    @cython.locals(sent=Py_ssize_t)
+    cdef _send(self, bytes data)
+    cdef _hand_over(self, write, output)
 
 
 @cython.final
@@ -103,6 +125,8 @@ cdef class Relay:
     cdef Skipper _skipper
     cdef Known _latest, _streamed
     cdef Py_ssize_t _latest_api, _in_flight_max, _response_left, _collected_bytes
+
+    cdef double _now_s(self) except? -1
 
     @cython.locals(room=Py_ssize_t)
     cpdef from_client(self, bytes data)

@@ -15,16 +15,18 @@ an attribute of a Python object costs more than the framing of a request, so the
 
 import asyncio
 import struct
+import time
 from collections import defaultdict
 from collections.abc import Callable
 from itertools import accumulate
+from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 
 from tidegate.codec import CodecError, Truncated
 from tidegate.codec.frames import add_piece
 from tidegate.codec.skipper import COMPILED, Skipper
 from tidegate.codec.walk import WALKED, plan_of
-from tidegate.sidecar.core.cluster.view import Load
+from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import can_carry
 from tidegate.sidecar.core.exchanges.exchange import Request
@@ -43,8 +45,6 @@ KNOWN_MAX: Final = 64
 """The number of requests that are known for one connection: more than any client uses APIs."""
 DECISIVE_BYTES_MAX: Final = 512
 """A request is not remembered if more of its bytes would have to be compared."""
-_JOINED_BYTES_MAX: Final = 65_536
-"""Shorter output is copied into one piece, which is one TLS record."""
 BUCKETS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Upper bounds of the histogram buckets, in seconds."""
 
@@ -52,6 +52,17 @@ BUCKETS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.
 _BOUNDS = (*BUCKETS, float("inf"))
 _UNAUTHENTICATED_BYTES_MAX = UNAUTHENTICATED_BYTES_MAX
 _COMPILED = COMPILED
+_JOINED_BYTES_MAX = 65_536
+"""Shorter output is copied into one piece, which is one TLS record."""
+_DEFERRED_BYTES_MAX = 16_384
+"""Longer output is sent at once, while it is in the processor's cache."""
+_BURST_MIN = 12
+"""Fewer writes in one turn of the event loop are not worth a burst."""
+_BURST_MAX = 32
+"""So many writes are sent without waiting for the end of the turn, so that the peers have work meanwhile."""
+_UNDEFERRED = 64
+"""The number of writes that are sent at once, before a burst is tried again."""
+_monotonic = monotonic
 
 _request_start = struct.Struct(">iii").unpack_from
 """Size, API key and version as one number, correlation id: 12 bytes."""
@@ -159,7 +170,7 @@ class InFlight:
     """The plain requests in flight that have no exchange: `ClientConnection.relayed`. A ring that grows when full."""
 
     def __init__(self, load: Load) -> None:
-        self.count = self._in_load = 0
+        self.count = 0
         self.oldest = self._newest = _Slot(None)
         self._load = load
 
@@ -171,18 +182,20 @@ class InFlight:
         slot.known, slot.correlation_id, slot.sent_s = known, correlation_id, sent_s
         self._newest = slot
         self.count += 1
+        self._load.in_flight += 1
 
     def remove(self) -> _Slot:
         """Removes and returns the oldest request."""
         slot = self.oldest
         self.oldest = slot.following
         self.count -= 1
+        self._load.in_flight -= 1
         return slot
 
     def release(self) -> None:
         """Drops all requests, and frees the ring slot by slot: it is a cycle, and may be too long for a recursion."""
+        self._load.in_flight -= self.count
         self.count = 0
-        self.update_load()
         slot: Any = self.oldest
         while slot is not None:
             following, slot.following = slot.following, None
@@ -191,14 +204,48 @@ class InFlight:
     def pop(self) -> tuple[Request, int, float]:
         """Hands the oldest request over to the core."""
         slot = self.remove()
-        self.update_load()
         return slot.known.request, slot.correlation_id, slot.sent_s * 1000.0
 
-    def update_load(self) -> None:
-        """Counts the requests in the load of their broker; to be called before the core can look at that."""
-        if self._in_load != self.count:
-            self._load.in_flight += self.count - self._in_load
-            self._in_load = self.count
+
+class Burst:
+    """Sends the output of many sockets together, once the event loop has read from all that are ready.
+
+    A write to a peer that sleeps has to wake it; in a burst the peer stays awake, and our code in the cache.
+    With few busy sockets, though, peers and relay would take turns instead of working at the same time. So after a
+    short burst the next writes are not deferred. No write ever waits for a timer, or for input that has not arrived.
+    """
+
+    def __init__(self) -> None:
+        self._sides: list[Side] = []
+        self._in_turn = 0
+        self._undeferred = _UNDEFERRED
+
+    def takes_next(self) -> bool:
+        """Returns whether the next write is to be deferred."""
+        if self._undeferred:
+            self._undeferred -= 1
+            return False
+        return True
+
+    def add(self, side: "Side") -> None:
+        """Calls `Side.send_deferred` before the event loop waits again."""
+        if not self._in_turn:
+            asyncio.get_running_loop().call_soon(self._end_turn)
+        self._in_turn += 1
+        self._sides.append(side)
+        if len(self._sides) == _BURST_MAX:
+            self._send()
+
+    def _end_turn(self) -> None:
+        if self._in_turn < _BURST_MIN:
+            self._undeferred = _UNDEFERRED
+        self._in_turn = 0
+        self._send()
+
+    def _send(self) -> None:
+        sides, self._sides = self._sides, []
+        for side in sides:
+            side.send_deferred()
 
 
 class Side:
@@ -212,18 +259,35 @@ class Side:
     """
 
     def __init__(self, counters: Traffic, is_client: bool) -> None:
-        self.transport: asyncio.Transport | None = None
+        self.transport: asyncio.Transport | Any = None
         self.ended = self.corked = False
         self.kept_bytes = self.wanted_bytes = self.unsent_bytes = 0
         self._counters = counters
         self._is_client = is_client
         self._kept: list[bytearray] = []
         self._unsent: list[bytes] = []
+        self._burst: Burst | None = None
+        self._deferred: bytes | None = None
+        self._descriptor = -1
+        self._may_be_buffering = True
 
     def open(self, transport: asyncio.Transport) -> None:
         """Sends the buffered output, and all further, to this transport."""
         self.transport, self._write = transport, transport.write
         self.flush(b"")
+
+    def settle(self, burst: Burst) -> None:
+        """Allows bursts, and writes to the socket itself in the compiled build.
+
+        To be called when the task that opened the transport has ended. If that is cancelled, uvloop closes the socket
+        unannounced, and its descriptor may become another client's. Later, `connection_lost` ends this side first.
+        """
+        if self.ended or self.transport is None:
+            return
+        self._burst = burst
+        connection = self.transport.get_extra_info("socket")
+        if _COMPILED and connection is not None and self.transport.get_extra_info("ssl_object") is None:
+            self._descriptor = connection.fileno()
 
     def keep(self, data: bytes, wanted_bytes: int) -> None:
         """Buffers input, to be processed again once there are ``wanted_bytes`` in all."""
@@ -253,36 +317,63 @@ class Side:
     def flush(self, data: bytes) -> None:
         """Sends the buffered output and ``data`` in one write, if the socket is open."""
         self.corked = False
-        transport, parts = self.transport, None
-        if transport is None:
+        if self.transport is None:
             self.write(data)
             return
         length = self.unsent_bytes + len(data)
         if self.ended or not length:
             return
-        if self.unsent_bytes:
-            parts, self._unsent, self.unsent_bytes = self._unsent, [], 0
-            if data:
-                parts.append(data)
-            if length < _JOINED_BYTES_MAX or len(parts) == 1:
-                data, parts = b"".join(parts), None
         if self._is_client:
             self._counters.client_bytes_out += length
         else:
             self._counters.broker_bytes_out += length
+        if self._deferred is not None:
+            self._unsent.insert(0, self._deferred)
+            length, self._deferred = length + len(self._deferred), None
+        if length > len(data):
+            parts, self._unsent, self.unsent_bytes = self._unsent, [], 0
+            if data:
+                parts.append(data)
+            if length >= _JOINED_BYTES_MAX and len(parts) > 1:
+                self._hand_over(self.transport.writelines, parts)
+                return
+            data = b"".join(parts)
+        if length <= _DEFERRED_BYTES_MAX and self._burst is not None and self._burst.takes_next():
+            self._deferred = data
+            self._burst.add(self)
+        else:
+            self._send(data)
+
+    def send_deferred(self) -> None:
+        """Sends the output that waits for its burst, if any."""
+        data, self._deferred = self._deferred, None
+        if data is not None:
+            self._send(data)
+
+    def _send(self, data: bytes) -> None:
+        """Writes to the socket if nothing waits in the transport, which gets the rest, and so finds any error."""
+        sent = 0
+        if self._descriptor >= 0 and not (self._may_be_buffering and self.transport.get_write_buffer_size()):
+            self._may_be_buffering = False
+            # The system call, which relay.pxd declares; `os.write` would release the interpreter's lock.
+            sent = _c_send(self._descriptor, data, len(data), 0)  # type: ignore[name-defined]  # noqa: F821
+        if sent < len(data):
+            self._hand_over(self._write, memoryview(data)[sent:] if sent > 0 else data)
+
+    def _hand_over(self, write: Callable[[Any], None], output: object) -> None:
+        self._may_be_buffering = True
         try:
-            if parts is None:
-                self._write(data)
-            else:
-                transport.writelines(parts)
+            write(output)
         except RuntimeError:
-            if not transport.is_closing():
+            if not self.transport.is_closing():
                 raise
             # uvloop has noticed that the connection is closed, and is about to call `connection_lost`.
 
     def end(self) -> None:
         """Sends the buffered output, and nothing after it."""
+        self._burst = None
         self.flush(b"")
+        self.send_deferred()
         self.ended, self._unsent, self.unsent_bytes = True, [], 0
 
 
@@ -334,6 +425,10 @@ class Relay:
         self._relayed.release()
         self._dispatcher = None  # type: ignore[assignment]  # no more data arrives
 
+    def _now_s(self) -> float:
+        """Returns the time of `clock_s`; compiled, `time.monotonic` is a C function that makes no object."""
+        return time.monotonic() if self.clock_s is _monotonic else self.clock_s()
+
     # Requests
 
     def from_client(self, data: bytes) -> None:
@@ -382,7 +477,7 @@ class Relay:
 
     def _requests(self, data: bytes) -> int:
         """Forwards, dispatches or keeps all of ``data``; returns for how many more requests there is room."""
-        broker, length, arrived_s = self.broker, len(data), self.clock_s()
+        broker, length, arrived_s = self.broker, len(data), self._now_s()
         unwritten = position = size = correlation_id = 0
         broker.corked = True
         room = self._room()
@@ -416,7 +511,6 @@ class Relay:
                     continue
             if unwritten < position:
                 broker.write(data[unwritten:position])
-            self._relayed.update_load()
             if known is None:
                 position = self._dispatcher.request(data, position)
             else:
@@ -428,7 +522,6 @@ class Relay:
             if self.client.ended:
                 break
         broker.flush(_part(data, unwritten, position))
-        self._relayed.update_load()
         return room
 
     def _room(self) -> int:
@@ -448,7 +541,7 @@ class Relay:
             return None
         compared = 8 + len(known.decisive)
         fits = size >= compared if known.is_plain else size == compared
-        return known if fits and data.startswith(known.decisive, position + 12) else None
+        return known if fits and (compared == 8 or data.startswith(known.decisive, position + 12)) else None
 
     # Responses
 
@@ -497,7 +590,7 @@ class Relay:
         Raises:
             codec.CodecError: it does not match the requests in flight; the responses ahead of that are sent.
         """
-        client, broker, length, arrived_s = self.client, self.broker, len(data), self.clock_s()
+        client, broker, length, arrived_s = self.client, self.broker, len(data), self._now_s()
         unwritten = position = 0
         try:
             if self._response_left:
@@ -540,7 +633,6 @@ class Relay:
                     self.stream(known, data[start:])
         finally:
             client.flush(_part(data, unwritten, position))
-            self._relayed.update_load()
 
     def _wrong_size(self, size: int) -> CodecError:
         return CodecError(0, "frame.size", f"{size} bytes; the limit is {self.frame_bytes_max}")
@@ -601,5 +693,5 @@ class Relay:
             self._dispatcher.response_streamed(data[:passed], tail, frozenset(error_codes))
         else:
             self.client.write(data[:end] if passed else tail)
-            self._complete(self.clock_s())
+            self._complete(self._now_s())
         return end

@@ -22,7 +22,8 @@ from tests.simulation.requests import Note, note_of
 from tests.simulation.trace import Violation
 from tidegate.sidecar.core.cluster.events import HeadReceived
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Head, Load
+from tidegate.sidecar.core.cluster.load import Load
+from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange

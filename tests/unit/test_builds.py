@@ -8,7 +8,11 @@ import pytest
 
 from tidegate import builds
 
-SOURCES = ("codec/skipper.py", "codec/skipper.pxd", "sidecar/net/relay.py", "sidecar/net/relay.pxd")
+SOURCES = [
+    name + suffix
+    for name in ("codec/skipper", "sidecar/core/cluster/load", "sidecar/net/relay")
+    for suffix in (".py", ".pxd")
+]
 
 
 @pytest.fixture

@@ -35,9 +35,10 @@ from tidegate.sidecar.core.cluster.ids import (
     without_stand_ins,
 )
 from tidegate.sidecar.core.cluster.lag import LagTimes
+from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
 from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Load, View
+from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 
 THROTTLE_MS_MIN: Final = 250
 """A read needs up to four probes, one after the other: with shorter delays they fit into a second."""

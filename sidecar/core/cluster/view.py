@@ -10,6 +10,7 @@ from types import MappingProxyType
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN, UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq
+from tidegate.sidecar.core.cluster.load import Load
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,15 +80,6 @@ class View:
 
     brokers: Mapping[NodeId, Broker] = field(default_factory=lambda: MappingProxyType({}))
     head: Head | None = None
-
-
-class Load:
-    """Number of requests in flight from this sidecar to one broker; mutable, because the hot path counts them."""
-
-    __slots__ = ("in_flight",)
-
-    def __init__(self) -> None:
-        self.in_flight = 0
 
 
 @dataclass(eq=False, slots=True, kw_only=True)

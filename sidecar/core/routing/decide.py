@@ -5,7 +5,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Load, View
+from tidegate.sidecar.core.cluster.load import Load
+from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
 

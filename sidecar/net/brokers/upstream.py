@@ -153,6 +153,8 @@ class Upstream(asyncio.Protocol):
         else:
             # Frees half a kilobyte per client.
             self._opening = None
+            self._side.settle(driver.burst)
+            self._relay.client.settle(driver.burst)
         finally:
             self._checking.cancel()
             del self._checking

@@ -5,7 +5,8 @@ import pytest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
-from tidegate.sidecar.core.cluster.view import Channel, Load
+from tidegate.sidecar.core.cluster.load import Load
+from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request, State
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect

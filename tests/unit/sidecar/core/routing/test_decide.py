@@ -8,7 +8,8 @@ from hypothesis import event, given, settings
 from hypothesis import strategies as st
 
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Load, View
+from tidegate.sidecar.core.cluster.load import Load
+from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.routing.decide import Candidates, Forward, Hold, _among_all, decide, upstream_may_answer
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect

@@ -6,7 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Head, Load
+from tidegate.sidecar.core.cluster.load import Load
+from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason, is_visible, satisfies
 
 

@@ -1,0 +1,2 @@
+cdef class Load:
+    cdef public Py_ssize_t in_flight
