@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from tidegate.codec.frames import explain_prefix
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
 from tidegate.sidecar.core.exchanges.events import UpstreamClosed, UpstreamOpened
 from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
@@ -178,7 +178,7 @@ class Upstream(asyncio.Protocol):
             reason = f"no connection within {CONNECT_TIMEOUT_MS} ms" if is_up else "no connection, and its probes fail"
         else:
             reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
-        text = f"client {self._client.peer}: cannot connect to broker {self.node_id}: {reason}"
+        text = f"client {self._client.peer}: cannot connect to {broker_name(self.node_id)}: {reason}"
         self._driver.log_throttle.log(log, logging.INFO, text, (self.node_id, reason))
 
     async def _open_logged_in(self, endpoint: Endpoint, login: Login) -> None:
@@ -273,7 +273,7 @@ class Upstream(asyncio.Protocol):
         self._client.update_reading()
 
     def _stalled(self) -> None:
-        why = f"broker {self.node_id} has read nothing for {STALLED_S:g} s"
+        why = f"{broker_name(self.node_id)} has read nothing for {STALLED_S:g} s"
         self._driver.log_throttle.log(log, logging.WARNING, f"client {self._client.peer} closed: {why}", why)
         self._client.close("broker_stalled")
 
@@ -281,7 +281,7 @@ class Upstream(asyncio.Protocol):
         """Closes both connections because ``data`` from the broker is malformed."""
         cause = explain_prefix(data[:16])
         self._cause = cause or "protocol"
-        why = f"malformed response from broker {self.node_id}: {_REMEDIES.get(cause or '', reason)}"
+        why = f"malformed response from {broker_name(self.node_id)}: {_REMEDIES.get(cause or '', reason)}"
         self._driver.log_throttle.log(log, logging.WARNING, f"client {self._client.peer}: {why}", why)
         self._client.close("broker_malformed")
         self.close()
