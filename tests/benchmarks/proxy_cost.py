@@ -2,7 +2,7 @@
 
     python -m tests.benchmarks.proxy_cost [--quick] [--baseline CHECKOUT] [small|large|tls|gated|memory|kafka|tools ...]
 
-A client in C sends requests to a stub broker in C, then to real Kafka. All routes alternate in short rounds, and the
+A client in C sends requests to a stub broker in C, then to real Kafka. All routes alternate in rounds, and the
 median of each counts, so that other load affects all alike; only the ratios are meaningful. Every part is a process
 of its own.
 """
@@ -67,7 +67,8 @@ class Run:
         return in_turns(chosen, loads, rounds=self.rounds, seconds=self.seconds)
 
 
-FULL: Final = Run(rounds=15, seconds=0.25, records=700_000)
+FULL: Final = Run(rounds=6, seconds=1.5, records=700_000)
+"""Shorter rounds measure on which core the scheduler has started the client, before it balances the load."""
 QUICK: Final = Run(rounds=1, seconds=0.15, records=20_000)
 
 

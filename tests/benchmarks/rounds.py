@@ -1,5 +1,6 @@
 """Runs loads on several routes to a broker in alternating rounds; the median of each figure counts."""
 
+from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from statistics import median
@@ -55,9 +56,12 @@ def in_turns(
             small.
     """
     found: dict[str, dict[str, list[Figures]]] = {each.name: {name: [] for name in routes} for each in loads}
+    order = deque(routes.items())
     for _ in range(rounds):
+        # Kafka takes records faster after a pause, which would favour the first route.
+        order.rotate()
         for each in loads:
-            for name, route in routes.items():
+            for name, route in order:
                 if (figures := _once(route, each, seconds)) is not None:
                     found[each.name][name].append(figures)
     for load_name, of_load in found.items():
