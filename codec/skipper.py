@@ -72,7 +72,7 @@ class Skipper:
     Attributes:
         error_codes: Those other than 0 since `start`.
         held: The start of a number that the last chunk cut: four bytes at most. Nothing else is buffered.
-        unread: How many of the next bytes will be skipped without a look.
+        unread: How many of the next bytes will be skipped without a look; a caller that drops some subtracts them.
     """
 
     __slots__ = ("_depth", "_field", "_left", "_outer", "_step", "error_codes", "held", "unread")

@@ -18,6 +18,7 @@ from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import descriptors, logs, memory, systemd
 from tidegate.sidecar.app import App, StartError
+from tidegate.sidecar.net import splicing
 
 log = logging.getLogger("tidegate.app")
 
@@ -65,6 +66,7 @@ def run(config: SidecarConfig, source: Path | None = None) -> int:
     logs.configure(config.logging.level, config.logging.format, sys.stderr)
     memory.retain_freed_memory()
     descriptors.raise_limit()
+    splicing.open_pipe()
     try:
         uvloop.run(serve(config, lambda line: _print_ready(line, config), source))
     except (StartError, ConfigError) as error:

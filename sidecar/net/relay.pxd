@@ -11,7 +11,8 @@ cdef extern from "<sys/socket.h>":
 cdef object _request_start, _response_start, _pack_size, _monotonic
 # The last bound is infinite, so no index is beyond it.
 cdef double[15] _BOUNDS
-cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX, _JOINED_BYTES_MAX, _DEFERRED_BYTES_MAX, _BURST_MIN, _BURST_MAX, _UNDEFERRED
+cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX, _JOINED_BYTES_MAX, _DEFERRED_BYTES_MAX, _SPLICED_BYTES_MIN
+cdef Py_ssize_t _BURST_MIN, _BURST_MAX, _UNDEFERRED
 cdef bint _COMPILED
 
 cdef Py_ssize_t _int32(bytes data, Py_ssize_t at) except? -1
@@ -103,6 +104,9 @@ cdef class Side:
     cpdef flush(self, bytes data)
     @cython.locals(data=bytes)
     cdef send_deferred(self)
+    @cython.locals(taken=Py_ssize_t)
+    cdef Py_ssize_t splice_from(self, Side source, Py_ssize_t bytes_max) except -1
+    cdef bint _is_direct(self) except -1
     @cython.locals(sent=Py_ssize_t)
     cdef _send(self, bytes data)
     cdef _hand_over(self, write, output)
@@ -159,3 +163,5 @@ cdef class Relay:
     cdef _complete(self, double arrived_s)
     @cython.locals(known=Known, passed=Py_ssize_t, end=Py_ssize_t, tail_start=Py_ssize_t, tail=bytes)
     cdef Py_ssize_t _stream(self, bytes data, Py_ssize_t start) except -1
+    @cython.locals(taken=Py_ssize_t)
+    cdef _splice_records(self)

@@ -9,8 +9,8 @@ It decides nothing: it repeats what the dispatcher has decided about an earlier 
 leads to is sent in one write. Large plain frames are streamed, so that one of any size takes a few kilobytes.
 
 Cython compiles this file with the declarations in ``relay.pxd`` (`tidegate.builds`). The two entries are the protocols'
-``data_received``, so produce and fetch run no interpreted code as long as this file calls none for them. Even
-an attribute of a Python object costs more than the framing of a request, so the counters are classes of this file.
+``data_received``, so a small produce or fetch runs no interpreted code as long as this file calls none for it. Even
+an attribute of a Python object costs more than the framing of a request, so the counters are compiled classes.
 """
 
 import asyncio
@@ -31,6 +31,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import can_carry
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.sessions.apis import Kind
+from tidegate.sidecar.net.splicing import splice
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.clients.dispatcher import Dispatcher
@@ -56,6 +57,8 @@ _JOINED_BYTES_MAX = 65_536
 """Shorter output is copied into one piece, which is one TLS record."""
 _DEFERRED_BYTES_MAX = 16_384
 """Longer output is sent at once, while it is in the processor's cache."""
+_SPLICED_BYTES_MIN = 65_536
+"""Fewer bytes are copied sooner than spliced."""
 _BURST_MIN = 12
 """Fewer writes in one turn of the event loop are not worth a burst."""
 _BURST_MAX = 32
@@ -277,7 +280,7 @@ class Side:
         self.flush(b"")
 
     def settle(self, burst: Burst) -> None:
-        """Allows bursts, and writes to the socket itself in the compiled build.
+        """Allows bursts, and writes to the socket itself unless it has TLS.
 
         To be called when the task that opened the transport has ended. If that is cancelled, uvloop closes the socket
         unannounced, and its descriptor may become another client's. Later, `connection_lost` ends this side first.
@@ -286,7 +289,7 @@ class Side:
             return
         self._burst = burst
         connection = self.transport.get_extra_info("socket")
-        if _COMPILED and connection is not None and self.transport.get_extra_info("ssl_object") is None:
+        if connection is not None and self.transport.get_extra_info("ssl_object") is None:
             self._descriptor = connection.fileno()
 
     def keep(self, data: bytes, wanted_bytes: int) -> None:
@@ -350,13 +353,37 @@ class Side:
         if data is not None:
             self._send(data)
 
+    def splice_from(self, source: "Side", bytes_max: int) -> int:
+        """Sends bytes that are still in the socket of ``source``, if nothing is ahead of them; returns how many."""
+        if bytes_max < _SPLICED_BYTES_MIN or source._descriptor < 0 or source.kept_bytes:
+            return 0
+        if self.unsent_bytes or self._deferred is not None or not self._is_direct():
+            return 0
+        taken, rest = splice(source._descriptor, self._descriptor, bytes_max)
+        if self._is_client:
+            self._counters.broker_bytes_in += taken
+            self._counters.client_bytes_out += taken
+        else:
+            self._counters.client_bytes_in += taken
+            self._counters.broker_bytes_out += taken
+        if rest:
+            self._hand_over(self._write, rest)
+        return taken
+
+    def _is_direct(self) -> bool:
+        """Returns whether output may go to the socket itself: nothing waits in the transport."""
+        if self._descriptor < 0:
+            return False
+        if self._may_be_buffering:
+            self._may_be_buffering = self.transport.get_write_buffer_size() > 0
+        return not self._may_be_buffering
+
     def _send(self, data: bytes) -> None:
-        """Writes to the socket if nothing waits in the transport, which gets the rest, and so finds any error."""
+        """The transport gets what the socket does not take, and so finds any error."""
         sent = 0
-        if self._descriptor >= 0 and not (self._may_be_buffering and self.transport.get_write_buffer_size()):
-            self._may_be_buffering = False
-            # The system call, which relay.pxd declares; `os.write` would release the interpreter's lock.
-            sent = _c_send(self._descriptor, data, len(data), 0)  # type: ignore[name-defined]  # noqa: F821
+        if _COMPILED and self._is_direct():
+            # Not `os.write`, which would release the interpreter's lock.
+            sent = _c_send(self._descriptor, data, len(data), 0)  # type: ignore[name-defined]  # noqa: F821  # in relay.pxd
         if sent < len(data):
             self._hand_over(self._write, memoryview(data)[sent:] if sent > 0 else data)
 
@@ -374,7 +401,7 @@ class Side:
         self._burst = None
         self.flush(b"")
         self.send_deferred()
-        self.ended, self._unsent, self.unsent_bytes = True, [], 0
+        self.ended, self._unsent, self.unsent_bytes, self._descriptor = True, [], 0, -1
 
 
 class Relay:
@@ -437,6 +464,9 @@ class Relay:
         if self.client.ended:
             return
         room = self._requests(self.client.take(data) if self.client.kept_bytes else data)
+        if self.request_left:
+            # Not the last byte, so that every frame ends in the same code.
+            self.request_left -= self.broker.splice_from(self.client, self.request_left - 1)
         if room <= 0 or self.watched or self.broker.transport is None:
             self._dispatcher.requests_relayed()
 
@@ -557,6 +587,8 @@ class Relay:
         except CodecError as error:
             self._dispatcher.malformed_response(data, error)
             return
+        if self._response_left:
+            self._splice_records()
         if not self.has_responded:
             self.has_responded = True
             self._dispatcher.first_response()
@@ -695,3 +727,10 @@ class Relay:
             self.client.write(data[:end] if passed else tail)
             self._complete(self._now_s())
         return end
+
+    def _splice_records(self) -> None:
+        """Forwards the next bytes of a streamed response if the skipper would not look at them."""
+        if self._streamed.program is not None and self.tail is None:
+            taken = self.client.splice_from(self.broker, min(self._skipper.unread, self._response_left - 1))
+            self._skipper.unread -= taken
+            self._response_left -= taken
