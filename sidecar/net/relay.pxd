@@ -86,7 +86,7 @@ cdef class Burst:
 
 @cython.final
 cdef class Side:
-    cdef object transport, _write
+    cdef object transport
     cdef readonly bint ended
     cdef readonly Py_ssize_t kept_bytes, unsent_bytes
     cdef Py_ssize_t wanted_bytes
@@ -109,7 +109,7 @@ cdef class Side:
     cdef bint _is_direct(self) except -1
     @cython.locals(sent=Py_ssize_t)
     cdef _send(self, bytes data)
-    cdef _hand_over(self, write, output)
+    cdef _hand_over(self, output)
 
 
 @cython.final

@@ -267,7 +267,7 @@ class Side:
         self.kept_bytes = self.wanted_bytes = self.unsent_bytes = 0
         self._counters = counters
         self._is_client = is_client
-        self._kept: list[bytearray] = []
+        self._kept: list[bytearray] | Any = None
         self._unsent: list[bytes] = []
         self._burst: Burst | None = None
         self._deferred: bytes | None = None
@@ -276,7 +276,7 @@ class Side:
 
     def open(self, transport: asyncio.Transport) -> None:
         """Sends the buffered output, and all further, to this transport."""
-        self.transport, self._write = transport, transport.write
+        self.transport = transport
         self.flush(b"")
 
     def settle(self, burst: Burst) -> None:
@@ -294,6 +294,8 @@ class Side:
 
     def keep(self, data: bytes, wanted_bytes: int) -> None:
         """Buffers input, to be processed again once there are ``wanted_bytes`` in all."""
+        if self._kept is None:
+            self._kept = []
         add_piece(self._kept, data)
         self.kept_bytes += len(data)
         self.wanted_bytes = wanted_bytes
@@ -304,7 +306,7 @@ class Side:
             self.keep(data, self.wanted_bytes)
             return b""
         data = b"".join([*self._kept, data])
-        self._kept = []
+        self._kept = None
         self.kept_bytes = self.wanted_bytes = 0
         return data
 
@@ -338,7 +340,7 @@ class Side:
             if data:
                 parts.append(data)
             if length >= _JOINED_BYTES_MAX and len(parts) > 1:
-                self._hand_over(self.transport.writelines, parts)
+                self._hand_over(parts)
                 return
             data = b"".join(parts)
         if length <= _DEFERRED_BYTES_MAX and self._burst is not None and self._burst.takes_next():
@@ -367,7 +369,7 @@ class Side:
             self._counters.client_bytes_in += taken
             self._counters.broker_bytes_out += taken
         if rest:
-            self._hand_over(self._write, rest)
+            self._hand_over(rest)
         return taken
 
     def _is_direct(self) -> bool:
@@ -385,12 +387,15 @@ class Side:
             # Not `os.write`, which would release the interpreter's lock.
             sent = _c_send(self._descriptor, data, len(data), 0)  # type: ignore[name-defined]  # noqa: F821  # in relay.pxd
         if sent < len(data):
-            self._hand_over(self._write, memoryview(data)[sent:] if sent > 0 else data)
+            self._hand_over(memoryview(data)[sent:] if sent > 0 else data)
 
-    def _hand_over(self, write: Callable[[Any], None], output: object) -> None:
+    def _hand_over(self, output: bytes | memoryview | list[bytes]) -> None:
         self._may_be_buffering = True
         try:
-            write(output)
+            if isinstance(output, list):
+                self.transport.writelines(output)
+            else:
+                self.transport.write(output)
         except RuntimeError:
             if not self.transport.is_closing():
                 raise
