@@ -6,7 +6,7 @@ import os
 import socket
 from contextlib import suppress
 from random import Random
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -46,6 +46,10 @@ def drained(connection):
     with suppress(BlockingIOError):
         return connection.recv(1 << 22)
     return b""
+
+
+def fetched(api, body):
+    return frame(encode_response_header(ResponseHeader(correlation_id=7), *api) + encode_response(*api, body))
 
 
 async def relayed(random, sockets, source_side, target_side, receive, data):
@@ -100,7 +104,7 @@ async def test_fetches_and_the_leaders_behind_their_records(sockets, seed):
         "responses": [{"partitions": [*partitions, {"error_code": 6}]}],
         "node_endpoints": [{"node_id": 2, "host": "broker-2.example", "port": 9092}],
     }
-    data = frame(encode_response_header(ResponseHeader(correlation_id=7), *FETCH) + encode_response(*FETCH, body)) * 6
+    data = fetched(FETCH, body) * 6
     with wired() as wire:
         relay, counters = wire.client.relay, wire.driver.counters
         for _ in range(12):
@@ -111,6 +115,118 @@ async def test_fetches_and_the_leaders_behind_their_records(sockets, seed):
         assert await relayed(random, sockets, relay.broker, relay.client, relay.from_broker, data) == expected
         assert (counters.broker_bytes_in - len(data), counters.client_bytes_out - len(expected)) == before
         assert wire.client.connection.in_flight == 0
+
+
+@pytest.fixture
+async def wire():
+    open_pipe()
+    with wired() as found:
+        yield found
+
+
+def attach(side, connection, **extra):
+    """Gives the side a transport that buffers nothing."""
+    info = {"socket": connection, **extra}
+    transport = Mock(write=connection.sendall, get_extra_info=info.get, get_write_buffer_size=lambda: 0)
+    transport.writelines = connection.sendmsg
+    side.open(transport)
+    side.settle(Burst())
+
+
+def long_produce():
+    topics = [{"name": "t", "partition_data": [{"records": Random(0).randbytes(90_000)}]}]
+    return request(ApiKey.PRODUCE, 12, 7, {"acks": 1, "topic_data": topics})
+
+
+def in_two_reads(sockets, receive, data):
+    """Feeds the start of ``data`` while the rest waits in the socket; returns how many bytes were spliced."""
+    (sender, source, _, _), cut = sockets, 1000
+    sender.sendall(data[cut:])
+    receive(data[:cut])
+    if rest := drained(source):
+        receive(rest)
+    return len(data) - cut - len(rest)
+
+
+def defer(side, receiver):
+    """Writes ``x`` until one waits for a burst."""
+    for _ in range(1000):
+        side.write(b"x")
+        if not drained(receiver):
+            return
+    pytest.fail("nothing was deferred")
+
+
+async def test_a_request_behind_a_spliced_one_is_sent(sockets, wire):
+    (_, source, target, receiver), relay, data = sockets, wire.client.relay, long_produce()
+    attach(relay.client, source)
+    attach(relay.broker, target)
+    relay.from_client(data[:1000])
+    relay.send(b"behind")
+    assert in_two_reads(sockets, relay.from_client, data[1000:])
+    assert drained(receiver) == data + b"behind"
+
+
+async def test_deferred_output_is_not_overtaken(sockets, wire):
+    (_, source, target, receiver), relay, data = sockets, wire.client.relay, long_produce()
+    attach(relay.client, source)
+    attach(relay.broker, target)
+    defer(relay.broker, receiver)
+    in_two_reads(sockets, relay.from_client, data)
+    assert drained(receiver) == b"x" + data
+
+
+async def test_deferred_output_goes_ahead_of_a_response_in_parts(sockets, wire):
+    (_, _, target, receiver), relay = sockets, wire.client.relay
+    attach(relay.client, target)
+    defer(relay.client, receiver)
+    relay.respond(b"response")
+    await asyncio.sleep(0)
+    assert drained(receiver) == b"x" + frame(b"response")
+
+
+@pytest.mark.parametrize(("client_tls", "broker_tls"), [("tls", None), (None, "tls")])
+async def test_nothing_is_spliced_with_tls(sockets, wire, client_tls, broker_tls):
+    (_, source, target, _), relay = sockets, wire.client.relay
+    attach(relay.client, source, ssl_object=client_tls)
+    attach(relay.broker, target, ssl_object=broker_tls)
+    assert in_two_reads(sockets, relay.from_client, long_produce()) == 0
+
+
+@pytest.mark.parametrize("settles_later", [False, True])
+async def test_nothing_is_spliced_to_the_descriptor_of_an_ended_side(sockets, wire, settles_later):
+    (_, source, target, receiver), relay = sockets, wire.client.relay
+    attach(relay.client, source)
+    attach(relay.broker, target)
+    relay.broker.end()
+    if settles_later:
+        relay.broker.settle(Burst())
+    in_two_reads(sockets, relay.from_client, long_produce())
+    assert drained(receiver) == b""
+
+
+async def test_a_response_that_ends_with_its_records_is_completed(sockets, wire):
+    (_, source, target, receiver), relay = sockets, wire.client.relay
+    api, body = (ApiKey.FETCH, 11), {"responses": [{"partitions": [{"records": bytes(90_000)}]}]}
+    data = fetched(api, body)
+    wire.ask(api)
+    attach(relay.broker, source)
+    attach(relay.client, target)
+    assert in_two_reads(sockets, relay.from_broker, data)
+    assert (drained(receiver), wire.client.connection.in_flight) == (data, 0)
+
+
+async def test_a_long_list_of_leaders_is_not_spliced(sockets, wire):
+    (_, source, target, receiver), relay = sockets, wire.client.relay
+    leaders = [{"node_id": 2, "host": "b" * 200, "port": 9092}] * 400
+    data = fetched(FETCH, {"responses": [{"partitions": [{"records": bytes(90_000)}]}], "node_endpoints": leaders})
+    wire.ask(FETCH)
+    attach(relay.broker, source)
+    attach(relay.client, target)
+    relay.from_broker(data[:1000])
+    relay.from_broker(data[1000:91_000])
+    assert in_two_reads(sockets, relay.from_broker, data[91_000:]) == 0
+    assert drained(receiver).count(b"sidecar") == 400
 
 
 def test_what_a_closed_target_refuses_is_returned_and_reaches_no_other(sockets):
