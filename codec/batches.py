@@ -39,8 +39,10 @@ _MAGIC: Final = 2
 _CHECKED_AT: Final = 21
 
 _COMPRESSION_BITS: Final = 0x07
+_LOG_APPEND_TIME: Final = 0x08
 _TRANSACTIONAL: Final = 0x10
 _CONTROL: Final = 0x20
+_DELETE_HORIZON: Final = 0x40
 
 
 @final
@@ -54,13 +56,15 @@ class BatchHeader:
         partition_leader_epoch: Epoch of the leader that appended the batch, -1 before it was appended.
         compression: How the records are compressed.
         last_offset_delta: Offset of the last record minus `base_offset`; compaction keeps it.
-        base_timestamp: Milliseconds; the records' timestamps are deltas to it. Or the delete horizon.
+        base_timestamp: Milliseconds; the records' timestamps are deltas to it. Or the delete horizon, see below.
         max_timestamp: The latest timestamp, in milliseconds, -1 for none.
         producer_id: Id of the idempotent producer, -1 for none.
         producer_epoch: Epoch of that producer.
         base_sequence: Sequence number of the first record.
+        is_log_append_time: `max_timestamp` is when the broker appended the batch, and applies to every record.
         is_transactional: The batch belongs to a transaction.
         is_control: The record is a control record.
+        has_delete_horizon: `base_timestamp` is the time from which tombstones may be deleted.
         records_count: Number of records.
     """
 
@@ -74,8 +78,10 @@ class BatchHeader:
     producer_id: int = -1
     producer_epoch: int = -1
     base_sequence: int = -1
+    is_log_append_time: bool = False
     is_transactional: bool = False
     is_control: bool = False
+    has_delete_horizon: bool = False
     records_count: int
 
     @property
@@ -168,8 +174,10 @@ def read_batch_header(buffer: bytes, offset: int = 0) -> BatchHeader:
         producer_id=producer_id,
         producer_epoch=producer_epoch,
         base_sequence=base_sequence,
+        is_log_append_time=bool(attributes & _LOG_APPEND_TIME),
         is_transactional=bool(attributes & _TRANSACTIONAL),
         is_control=bool(attributes & _CONTROL),
+        has_delete_horizon=bool(attributes & _DELETE_HORIZON),
         records_count=count,
     )
 
