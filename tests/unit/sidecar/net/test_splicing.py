@@ -11,7 +11,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.test_relay import FETCH, wired
+from tests.unit.sidecar.net.test_relay import FETCH, OPAQUE, wired
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
@@ -227,6 +227,16 @@ async def test_a_long_list_of_leaders_is_not_spliced(sockets, wire):
     relay.from_broker(data[1000:91_000])
     assert in_two_reads(sockets, relay.from_broker, data[91_000:]) == 0
     assert drained(receiver).count(b"sidecar") == 400
+
+
+async def test_a_long_response_without_partitions_is_read(sockets, wire):
+    (_, source, target, receiver), relay = sockets, wire.client.relay
+    data = frame(encode_response_header(ResponseHeader(correlation_id=7), *OPAQUE) + bytes(90_000))
+    wire.ask(OPAQUE)
+    attach(relay.broker, source)
+    attach(relay.client, target)
+    assert in_two_reads(sockets, relay.from_broker, data) == 0
+    assert drained(receiver) == data
 
 
 def test_what_a_closed_target_refuses_is_returned_and_reaches_no_other(sockets):
