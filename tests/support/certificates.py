@@ -44,7 +44,9 @@ class Authority:
         self._key_file = folder / f"{name}.key"
         self._serial = 1
         _key(self._key_file)
-        _openssl("req", "-x509", "-key", self._key_file, "-out", self.ca_file, "-days", "2", "-subj", f"/CN={name}")
+        # From Python 3.13 on, clients' default contexts refuse an authority without a key usage.
+        named = ("-subj", f"/CN={name}", "-addext", "keyUsage=critical,keyCertSign,cRLSign")
+        _openssl("req", "-x509", "-key", self._key_file, "-out", self.ca_file, "-days", "2", *named)
 
     def sign(
         self, name: str, *, ips: Sequence[str] = (LOOPBACK,), names: Sequence[str] = (), uris: Sequence[str] = ()
