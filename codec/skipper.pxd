@@ -1,17 +1,21 @@
 cimport cython
 
 cdef int _ERROR_CODE, _ARRAY, _REPEAT, _VARINT, _COMPACT, _INT16, _INT32, _DEPTH_MAX
-cdef bint _COMPILED
 
 ctypedef long long int64
 
 
 @cython.final
 cdef class Program:
-    cdef readonly int action, encoding, unit, empty_below
-    cdef public int fixed_bytes
+    cdef readonly int action, encoding, unit
+    cdef public int fixed_bytes, usual_bytes
+    cdef public bytes usual
     cdef public Program element, next
     cdef public object bulk
+
+
+@cython.locals(usual=bytes, length=int64, count=int64, index=Py_ssize_t)
+cdef int64 _count_usual(Program step, bytes data, int64 at, int64 end, int64 count_max) except -1
 
 
 @cython.final

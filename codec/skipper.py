@@ -1,4 +1,4 @@
-# cython: annotation_typing=False, boundscheck=True, nonecheck=True, overflowcheck=True
+# cython: annotation_typing=False, boundscheck=True, nonecheck=True, overflowcheck=True, wraparound=False
 """Finds the end of a struct and the error codes in it, without decoding it, in bytes that may be cut anywhere.
 
 Runs the programs that `codec.skipping` makes of the message tables, and knows no table itself. The cost depends on the
@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from tidegate.codec.errors import CodecError
 
-COMPILED = _COMPILED = not __file__.endswith(".py")
+COMPILED = not __file__.endswith(".py")
 
 # The private names are C integers in the compiled build.
 ERROR_CODE = _ERROR_CODE = 0
@@ -48,11 +48,13 @@ class Program:
         fixed_bytes: How many bytes of fixed fields to skip first.
         action: What to do then: `ERROR_CODE` to `END`.
         encoding: Of the number that the action reads: `VARINT` to `PRESENCE`. Negative lengths and counts mean null.
-        empty_below: A first byte below this is the whole number, and leaves nothing to do.
+        usual: Tells that nothing is to do from the end of this step up to its action in the next element: pairs of an
+            offset and the greatest value of the byte there. Only in the compiled build.
+        usual_bytes: How far that is; 0 without `usual`.
         bulk: Called before the action, if more elements follow; only in the interpreted build.
     """
 
-    __slots__ = ("action", "bulk", "element", "empty_below", "encoding", "fixed_bytes", "next", "unit")
+    __slots__ = ("action", "bulk", "element", "encoding", "fixed_bytes", "next", "unit", "usual", "usual_bytes")
 
     element: "Program"
     next: "Program"
@@ -62,8 +64,20 @@ class Program:
         self.action = action
         self.encoding = encoding
         self.unit = unit
-        self.empty_below = {VARINT: 1, COMPACT: 2}.get(encoding, 0) if action in (SIZED, ARRAY) else 0
+        self.usual, self.usual_bytes = b"", 0
         self.bulk: Bulk | None = None
+
+
+def _count_usual(step: Program, data: bytes, at: int, end: int, count_max: int) -> int:
+    """Returns how many times in a row the bytes are as `Program.usual` says."""
+    usual, length, count = step.usual, step.usual_bytes, 0
+    while count < count_max and at + length <= end:
+        for index in range(0, len(usual), 2):
+            if data[at + usual[index]] > usual[index + 1]:
+                return count
+        at += length
+        count += 1
+    return count
 
 
 class Skipper:
@@ -110,11 +124,7 @@ class Skipper:
         # Numbers are read in line, because a call takes the interpreter as long as a step.
         while True:
             at += step.fixed_bytes
-            # Most steps find one byte that says: null, empty, or no tagged field.
-            while _COMPILED and at < end and data[at] < step.empty_below:
-                step = step.next
-                at += 1 + step.fixed_bytes
-            if not _COMPILED and left and step.bulk is not None:
+            if left and step.bulk is not None:
                 at, left = step.bulk(data, at, end, left)
             action = step.action
             if action >= _REPEAT:
@@ -122,6 +132,10 @@ class Skipper:
                     if at > end:
                         break
                     return origin + at
+                if left and step.usual_bytes:
+                    number = _count_usual(step, data, at, end, left)
+                    at += number * step.usual_bytes
+                    left -= number
                 if left:
                     left -= 1
                     step = step.element
@@ -181,6 +195,10 @@ class Skipper:
                         step = step.element
                         continue
                     at += number * step.unit
+            if left and step.usual_bytes and _count_usual(step, data, at, end, 1):
+                at += step.usual_bytes - step.fixed_bytes
+                left -= 1
+                continue
             step = step.next
 
         if at < end:

@@ -65,8 +65,7 @@ def skip_program(
                 if first is repeat:
                     # Elements of which nothing is read would let an inflated count loop for minutes.
                     return _step(SIZED, then, long_length, unit=repeat.fixed_bytes)
-                if not COMPILED:
-                    _add_bulk(list(_element_steps(first)), records)
+                _add_bulk(list(_element_steps(first)), records)
                 return _loop(long_length, first, repeat)
             case Struct() if nullable:
                 repeat = _step(REPEAT, then)
@@ -133,8 +132,9 @@ def _loop(encoding: int, first: Program, repeat: Program) -> Program:
     return count
 
 
-# Without a compiler, a step takes as long as a regular expression needs for a whole partition. So there, partitions
-# that look as nearly all do are matched instead: no error, message or tagged field, and a few replicas at most.
+# Partitions that look as nearly all do are matched instead of stepped through: no error, message or tagged field.
+# The compiled build compares some bytes. Without a compiler, a step takes as long as a regular expression needs for a
+# whole partition, with its few replicas.
 
 _EMPTY: Final = {
     VARINT: rb"\0",
@@ -161,8 +161,26 @@ def _add_bulk(steps: list[Program], records: list[Program]) -> None:
     # No pattern can skip as many bytes as a length says, so it runs from the end of the records to the next length.
     index = next((index for index, step in enumerate(steps) if step in records), len(steps) - 1)
     step = steps[index]
-    pattern = _usual((*steps[index + 1 :], *steps[:index])) + b"." * step.fixed_bytes
-    step.bulk = _bulk(step, re.compile(pattern, re.DOTALL))
+    between = (*steps[index + 1 :], *steps[:index])
+    if COMPILED:
+        _add_usual_bytes(step, between)
+    else:
+        step.bulk = _bulk(step, re.compile(_usual(between) + b"." * step.fixed_bytes, re.DOTALL))
+
+
+def _add_usual_bytes(step: Program, between: Iterable[Program]) -> None:
+    pairs: list[int] = []
+    offset = 0
+    for each in between:
+        offset += each.fixed_bytes
+        if each.action == REPEAT:
+            continue
+        if each.action != ERROR_CODE and each.encoding not in (VARINT, COMPACT):
+            return  # Versions without tagged fields write null as -1.
+        for greatest in (0, 0) if each.action == ERROR_CODE else (int(each.encoding == COMPACT),):
+            pairs += offset, greatest
+            offset += 1
+    step.usual, step.usual_bytes = bytes(pairs), offset + step.fixed_bytes
 
 
 def _usual(steps: Iterable[Program]) -> bytes:

@@ -45,7 +45,7 @@ def from_source(name):
 @cache
 def interpreted(*, bulk):
     skipper = from_source("skipper")
-    skipper.COMPILED = skipper._COMPILED = not bulk
+    skipper.COMPILED = not bulk
     with patch.dict(sys.modules, {"tidegate.codec.skipper": skipper}):
         return from_source("skipping")
 
@@ -180,3 +180,18 @@ def test_end_beyond_the_data_is_an_error_and_no_wild_read():
         skipper.start(program)
         with pytest.raises(IndexError):
             skipper.feed(b"", 0, 100)
+
+
+@pytest.mark.parametrize(
+    ("key", "version", "topic"),
+    [
+        (ApiKey.PRODUCE, 12, {"partition_responses": [{}] * 4}),
+        (ApiKey.FETCH, COMPACT, {"partitions": [{"records": b"abc"}, {"records": None}] * 2}),
+    ],
+)
+def test_builds_agree_whichever_byte_of_usual_partitions_differs(key, version, topic):
+    whole, table = encode_response(key, version, {"responses": [topic, topic]}), response_table(key)
+    for at in range(len(whole)):
+        assert outcome(whole, version, (at,), table) == (len(whole) - 1, set())
+        for byte in (0, 1, 2, 0x80):
+            outcome(whole[:at] + bytes((byte,)) + whole[at + 1 :] + bytes(300), version, table=table)
