@@ -470,8 +470,8 @@ class Relay:
             return
         room = self._requests(self.client.take(data) if self.client.kept_bytes else data)
         if self.request_left:
-            # Not the last byte, so that every frame ends in the same code.
-            self.request_left -= self.broker.splice_from(self.client, self.request_left - 1)
+            # Requests behind this one are sent when its last byte is read.
+            self.request_left -= self.broker.splice_from(self.client, self.request_left - bool(self.behind))
         if room <= 0 or self.watched or self.broker.transport is None:
             self._dispatcher.requests_relayed()
 
