@@ -1,4 +1,4 @@
-"""Compiles the relay and the skipper if there is a C compiler (`tidegate/builds.py`); the rest is in pyproject.toml."""
+"""Compiles the modules that `tidegate/builds.py` names, if there is a C compiler; the rest is in pyproject.toml."""
 
 import os
 import runpy

@@ -1,4 +1,4 @@
-"""One source, two builds: imports the relay and the skipper compiled if they were, and as Python otherwise.
+"""One source, two builds: imports the relay and what it calls compiled if they were, and as Python otherwise.
 
 The name of a binary has the digest of all the sources that are compiled, so Python does not find it by itself, and an
 edited source runs as it is until it is compiled again. ``setup.py`` runs this file too, so it imports nothing of ours.
