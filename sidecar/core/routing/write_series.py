@@ -14,16 +14,39 @@ GAP_MS: Final = 5000
 """A longer time between two writes ends a series; a script needs seconds to start one of Kafka's tools."""
 HINT_AFTER_MS: Final = 10_000
 CLIENTS_MAX: Final = 1000
+FALLS_MIN: Final = 3
+"""How many timeouts in a row must have fallen by the time that passed. kafka-go mixes fixed timeouts of 5000 and
+2500 ms, so a single fall may be chance."""
+_JITTER_MS: Final = 100
+"""By how much a fall may always differ from the time that passed: calls are queued, and arrive, a little apart."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Countdown:
+    """The latest timeout of a series, when it arrived, and how many in a row have fallen by the time that passed."""
+
+    timeout_ms: int = 0
+    arrived_ms: float = 0.0
+    falls: int = 0
+
+    def after(self, exchange: Exchange) -> "_Countdown":
+        """Returns it with one more write. One without a timeout, such as for an ACL or a config, changes nothing."""
+        timeout_ms = exchange.request.timeout_ms
+        if timeout_ms <= 0:
+            return self
+        fallen_ms, passed_ms = self.timeout_ms - timeout_ms, exchange.arrived_ms - self.arrived_ms
+        counts_down = fallen_ms > 0 and abs(fallen_ms - passed_ms) < max(passed_ms / 2, _JITTER_MS)
+        falls = self.falls + 1 if counts_down else 0
+        return _Countdown(timeout_ms=timeout_ms, arrived_ms=exchange.arrived_ms, falls=falls)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Series:
-    """How long the writes have waited in all; and of the latest its arrival, its timeout and the end of its wait."""
+    """How long the writes have waited in all, when the latest wait ended, and what their timeouts show."""
 
     waited_ms: float
-    arrived_ms: float
-    timeout_ms: int
     released_ms: float
+    countdown: _Countdown
 
 
 class WriteSeries:
@@ -37,14 +60,15 @@ class WriteSeries:
     def released(self, exchange: Exchange, since_ms: float) -> None:
         """Adds a wait that ends now; time in which several writes waited counts once."""
         request, now_ms = exchange.request, self._turn.now_ms
-        waited_ms = now_ms - since_ms
+        waited_ms, countdown = now_ms - since_ms, _Countdown()
         if (before := self._continued_by(exchange)) is not None:
+            countdown = before.countdown
             waited_ms = before.waited_ms + now_ms - max(since_ms, before.released_ms)
             if waited_ms >= HINT_AFTER_MS and since_ms >= before.released_ms:
                 self._hint(request.client_id)
         self._series.pop(request.client_id, None)
         self._series[request.client_id] = _Series(
-            waited_ms=waited_ms, arrived_ms=exchange.arrived_ms, timeout_ms=request.timeout_ms, released_ms=now_ms
+            waited_ms=waited_ms, released_ms=now_ms, countdown=countdown.after(exchange)
         )
         if len(self._series) > CLIENTS_MAX:
             del self._series[next(iter(self._series))]
@@ -58,8 +82,7 @@ class WriteSeries:
         before, timeout_ms = self._continued_by(exchange), exchange.request.timeout_ms
         if before is None or not 0 < timeout_ms <= before.waited_ms:
             return False
-        passed_ms = exchange.arrived_ms - before.arrived_ms
-        return abs(before.timeout_ms - passed_ms - timeout_ms) < passed_ms / 2
+        return before.countdown.after(exchange).falls >= FALLS_MIN
 
     def _continued_by(self, exchange: Exchange) -> _Series | None:
         series = self._series.get(exchange.request.client_id)
