@@ -72,6 +72,7 @@ class App:
         self.draining = False
         self._readiness_log = ReadinessLog(lambda: on_ready(self._ready_line()))
         self._stop, self._stop_now = asyncio.Event(), asyncio.Event()
+        self._stay_s, self._drain_timeout_ms = 0.0, 0
         self._unexpected_seen: set[tuple[str, str]] = set()
         self._state = StateFile(config.state_file)
         self._connector = connector = Connector(
@@ -96,10 +97,20 @@ class App:
         self._audit = AuditLog(driver.counters, driver.log_throttle)
         self._use_audit_file(audit_file(config))
 
-    def stop(self) -> None:
-        """Starts a graceful shutdown; the second call shuts down at once."""
+    def stop(self, *, stay: bool = False, timeout_ms: int | None = None) -> None:
+        """Starts a graceful shutdown: waits for clients to disconnect, and delivers what they have handed over.
+
+        The second call shuts down at once, and drops what has not been delivered.
+
+        Args:
+            stay: the application may still be running: if it has a connection now, wait `drain.STAY_S` for its next.
+            timeout_ms: how long clients may stay connected; None: `limits.drain_timeout_ms`.
+        """
         if self._stop.is_set():
             self._stop_now.set()
+            return
+        self._stay_s = drain.STAY_S if stay and self.driver.counters.client_connections else 0.0
+        self._drain_timeout_ms = self.config.limits.drain_timeout_ms if timeout_ms is None else timeout_ms
         self.draining = True
         self._stop.set()
 
@@ -151,7 +162,7 @@ class App:
             await asyncio.wait((watching, stopping), return_when=asyncio.FIRST_COMPLETED)
             if watching.done():
                 watching.result()
-            await drain.wait_for_clients(self.driver, self.config.limits.drain_timeout_ms, self._stop_now)
+            await drain.wait_for_clients(self.driver, self._drain_timeout_ms, self._stay_s, self._stop_now)
         finally:
             await self._shut_down(tasks)
 

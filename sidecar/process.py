@@ -6,6 +6,7 @@ import logging
 import signal
 import sys
 from collections.abc import Callable
+from functools import partial
 from importlib import import_module
 from importlib.metadata import version
 from pathlib import Path
@@ -43,9 +44,14 @@ async def serve(config: SidecarConfig, on_ready: Callable[[str], None], source: 
     app = App(config, ready, source)
     loop = asyncio.get_running_loop()
     without_kafka = loop.call_later(systemd.START_TIMEOUT_S, systemd.notify_started, "waiting for Kafka")
-    signals = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-    for signum in signals:
-        loop.add_signal_handler(signum, app.reload if signum == signal.SIGHUP else app.stop)
+    signals: dict[int, Callable[[], None]] = {
+        # A supervisor sends SIGTERM to the application at the same time.
+        signal.SIGTERM: partial(app.stop, stay=True),
+        signal.SIGINT: app.stop,
+        signal.SIGHUP: app.reload,
+    }
+    for signum, handler in signals.items():
+        loop.add_signal_handler(signum, handler)
     try:
         await app.run()
     finally:

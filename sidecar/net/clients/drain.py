@@ -13,6 +13,8 @@ from tidegate.sidecar.net.driver import Driver
 
 log = logging.getLogger("tidegate.drain")
 
+STAY_S: Final = 5.0
+"""How long no client must have been connected: an application that ends may close one client, and then open another."""
 RESPONSES_TIMEOUT_S: Final = 5.0
 """The timeout for responses in flight; longer than the default `fetch.max.wait.ms`."""
 CLOSE_TIMEOUT_S: Final = 1.0
@@ -20,17 +22,25 @@ CLOSE_TIMEOUT_S: Final = 1.0
 _POLL_S: Final = 0.02
 
 
-async def wait_for_clients(driver: Driver, timeout_ms: int, stop_now: asyncio.Event) -> None:
-    """Returns once all clients have disconnected, or after ``timeout_ms``; requests are still served."""
-    counters = driver.counters
-    if not counters.client_connections:
+async def wait_for_clients(driver: Driver, timeout_ms: int, stay_s: float, stop_now: asyncio.Event) -> None:
+    """Returns once no client has been connected for ``stay_s``, or after ``timeout_ms``; requests are still served."""
+    counters, loop = driver.counters, asyncio.get_running_loop()
+    if not (counters.client_connections or stay_s):
         return
     log.info(
         "draining: %d client connections are open, waiting up to %d ms; a second signal closes them at once",
         counters.client_connections,
         timeout_ms,
     )
-    if not await _until(lambda: not counters.client_connections, timeout_ms / 1000, stop_now):
+    opened, connected_s = counters.opened["client"], loop.time()
+
+    def all_have_left() -> bool:
+        nonlocal opened, connected_s
+        if counters.client_connections or counters.opened["client"] != opened:
+            opened, connected_s = counters.opened["client"], loop.time()
+        return not counters.client_connections and loop.time() >= connected_s + stay_s
+
+    if not await _until(all_have_left, timeout_ms / 1000, stop_now) and counters.client_connections:
         log.warning("closing %d client connections that are still open", counters.client_connections)
 
 
