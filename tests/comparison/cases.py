@@ -9,7 +9,9 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, field
+from secrets import token_hex
 from typing import Any, Final, final
 
 from confluent_kafka.admin import (
@@ -17,6 +19,9 @@ from confluent_kafka.admin import (
     AclOperation,
     AclPermissionType,
     AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
     NewTopic,
     ResourcePatternType,
     ResourceType,
@@ -28,6 +33,7 @@ from tests.support.kafka import KafkaCluster
 LAG_MS: Final = 500
 CALL_S_MAX: Final = 30.0
 CROWD: Final = 1000
+BULK_TOPICS: Final = 40
 
 PLAIN: Final = "PLAIN"
 SCRAM: Final = "SCRAM-SHA-256"
@@ -104,19 +110,36 @@ def acl_changes(scene: Scene) -> None:
     """ACLs change twice a second."""
 
     def act() -> None:
-        name = f"passing-{next(scene.numbers)}"
-        rule = AclBinding(
-            ResourceType.TOPIC,
-            name,
-            ResourcePatternType.LITERAL,
-            "User:bob",
-            "*",
-            AclOperation.READ,
-            AclPermissionType.ALLOW,
-        )
+        rule = _bob_may(AclOperation.READ, f"passing-{next(scene.numbers)}")
         scene.admin.create_acls([rule])[rule].result(CALL_S_MAX)
 
     scene.watch(act, pause_s=0.5)
+
+
+def bulk_job(scene: Scene) -> None:
+    """A job creates forty topics, each with a config and two ACLs, one call at a time; consumers start meanwhile."""
+    end_s = time.monotonic() + 2 * scene.half_s
+    while time.monotonic() < end_s:
+        for number, topic in enumerate(_bulk_topics(), 1):
+            for write in (_create_topic, _set_config, _create_acls):
+                for future in write(scene.admin, topic):
+                    future.result(CALL_S_MAX)
+            if number % 10 == 0:
+                scene.start_consumers()
+
+
+def bulk_job_queued(scene: Scene) -> None:
+    """The same job makes all calls of a kind before it waits for the first; consumers start meanwhile."""
+    end_s = time.monotonic() + 2 * scene.half_s
+    while time.monotonic() < end_s:
+        topics = _bulk_topics()
+        for write in (_create_topic, _set_config, _create_acls):
+            futures = [future for topic in topics for future in write(scene.admin, topic)]
+            scene.start_consumers()
+            for future in futures:
+                future.result(CALL_S_MAX)
+        # Without a pause, a fast cluster would end up with thousands of topics.
+        time.sleep(2)
 
 
 def controller_paused(scene: Scene) -> None:
@@ -155,6 +178,30 @@ def broker_killed(scene: Scene) -> None:
     time.sleep(5)
     scene.kafka.start(broker_id)
     scene.watch()
+
+
+def _bulk_topics() -> list[str]:
+    job = token_hex(4)
+    return [f"bulk-{job}-{number}" for number in range(BULK_TOPICS)]
+
+
+def _create_topic(admin: AdminClient, topic: str) -> list[Future[Any]]:
+    return list(admin.create_topics([NewTopic(topic, 1, 1)]).values())
+
+
+def _set_config(admin: AdminClient, topic: str) -> list[Future[Any]]:
+    entry = ConfigEntry("retention.ms", "3600000", incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=[entry])
+    return list(admin.incremental_alter_configs([resource]).values())
+
+
+def _create_acls(admin: AdminClient, topic: str) -> list[Future[Any]]:
+    return list(admin.create_acls([_bob_may(each, topic) for each in (AclOperation.READ, AclOperation.WRITE)]).values())
+
+
+def _bob_may(operation: AclOperation, topic: str) -> AclBinding:
+    literal, allow = ResourcePatternType.LITERAL, AclPermissionType.ALLOW
+    return AclBinding(ResourceType.TOPIC, topic, literal, "User:bob", "*", operation, allow)
 
 
 def _stand_still(scene: Scene, controller_ids: Sequence[int], seconds: float) -> None:
@@ -213,6 +260,8 @@ CASES: Final[Mapping[str, Case]] = {
     "missing-topics-scram": Case(story=missing_topics, mechanism=SCRAM, more_ms_max=STALL_MS),
     "topics-come-and-go": Case(story=topics_come_and_go),
     "acl-changes": Case(story=acl_changes),
+    "bulk-job": Case(story=bulk_job),
+    "bulk-job-queued": Case(story=bulk_job_queued),
     "controller-paused": Case(story=controller_paused),
     "quorum-lost": Case(story=quorum_lost),
     "consumers-starting": Case(story=consumers_starting),
