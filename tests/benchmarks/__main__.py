@@ -1,6 +1,6 @@
 """`make bench`: runs all benchmarks.
 
-python -m tests.benchmarks [--quick] [codec|proxy|turns|hostile|tokens|quorum|leader|starts|reads|barrier|visible ...]
+python -m tests.benchmarks [--quick] [NAME ...]; `--help` lists the names.
 """
 
 import argparse
@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from tests.benchmarks import (
+    bulk,
     codec,
     gated_read,
     header_tokens,
@@ -36,7 +37,7 @@ class Benchmark:
     """
 
     title: str
-    run: Callable[[bool], None]
+    run: Callable[[bool], object]
     needs_kafka: bool = False
 
 
@@ -74,6 +75,11 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "barrier": Benchmark(
         title="what a write barrier costs, on real Kafka",
         run=lambda quick: write_barrier.main(["--rounds", "3" if quick else "200"]),
+        needs_kafka=True,
+    ),
+    "bulk": Benchmark(
+        title="jobs of many metadata writes, on real Kafka",
+        run=lambda quick: bulk.main(["--versions", VERSIONS[0], "--sizes", "3"] if quick else []),
         needs_kafka=True,
     ),
     "visible": Benchmark(
