@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
+from tidegate import flushing
 from tidegate.arguments import check_security
 from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library, Role, create_client
-from tidegate.flushing import close_producers
 from tidegate.sidecar_admin import SidecarAdmin
 from tidegate.store import ConsistencyContextStore
 
@@ -97,7 +98,7 @@ class Factory:
                 self.bootstrap = _bootstrap_of(admin, store)
             elif store.gates:
                 child = ChildSidecar(servers, security, consistency, command_config=command_config, identity=identity)
-                resources.callback(child.close)
+                resources.push(partial(_close_sidecar, child))
                 self.bootstrap, admin = child.bootstrap, SidecarAdmin(child.admin, sidecar_token)
             else:
                 self.bootstrap = servers or _servers_in(command_config, security)
@@ -170,7 +171,8 @@ class Factory:
         """Close the clients, keep in the store what they have seen, and end the factory's own sidecar.
 
         Producers are flushed; Ctrl-C ends that, and the log says what stayed undelivered. Clients of aiokafka have to
-        be closed before, because that takes their event loop.
+        be closed before, because that takes their event loop. The factory's own sidecar first delivers what it was
+        handed, and waits until the changes that it acknowledged are in effect on every live broker.
 
         Raises:
             TimeoutError, ConnectionError, ValueError: as `ConsistencyContextStore.read`. All is closed nevertheless.
@@ -206,9 +208,13 @@ class Factory:
                 else:
                     closing.push(client)
         # Producers first: a consumer that closes commits offsets of records whose results they may still hold.
-        closing.callback(close_producers, producers, interrupted=isinstance(error, KeyboardInterrupt))
+        closing.callback(flushing.close_producers, producers, interrupted=isinstance(error, KeyboardInterrupt))
         # Clients are told of an exception: a consumer may then leave the offset of its last record uncommitted.
         closing.__exit__(kind, error, trace)
+
+
+def _close_sidecar(child: ChildSidecar, _kind: object, error: BaseException | None, _trace: object) -> None:
+    child.close(flushing.INTERRUPTED_S if isinstance(error, KeyboardInterrupt) else None)
 
 
 def _servers_in(command_config: str | Path | None, security: Mapping[str, Any] | None) -> str:

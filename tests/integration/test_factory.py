@@ -25,6 +25,7 @@ from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContext, ConsistencyContextStore, Factory, client_libraries
 from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.net.listener.security import Security
+from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library
 
 pytestmark = [pytest.mark.slow, *KAFKA_PYTHON]
@@ -178,6 +179,23 @@ def test_a_killed_parent_leaves_no_sidecar(cluster: BackendThread) -> None:
         assert is_running(sidecar)
         parent.send_signal(signal.SIGKILL)
     until(lambda: not is_running(sidecar))
+
+
+def test_close_lets_the_sidecar_shut_down(cluster, caplog):
+    factory = Factory(ConsistencyContextStore(), cluster.bootstrap)
+    sidecar = psutil.Process(*sidecars())
+    factory.close()
+    assert not sidecar.is_running()
+    assert "died" not in caplog.text
+
+
+def test_close_kills_a_sidecar_that_hangs(cluster, caplog, monkeypatch):
+    monkeypatch.setattr("tidegate.child_sidecar.END_TIMEOUT_S", 0.1)
+    child = ChildSidecar(cluster.bootstrap)
+    psutil.Process(*sidecars()).suspend()
+    child.close()
+    assert sidecars() == []
+    assert "the sidecar has died" in caplog.text
 
 
 def test_a_sidecar_that_was_killed_is_replaced(cluster: BackendThread) -> None:

@@ -1,11 +1,13 @@
 """`tidegate run -- COMMAND` on the embedded cluster: the command behaves as without it, and has a sidecar."""
 
 import os
+import pty
 import signal
 import socket
 import subprocess
 import sys
 
+import psutil
 import pytest
 
 from tests.support.waiting import PATIENCE_S
@@ -23,6 +25,17 @@ admin = AdminClient({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
 name = f"of-{os.getpid()}"
 admin.create_topics([NewTopic(name, 1)])[name].result()
 print(name in admin.list_topics(timeout=60).topics)
+"""
+# Signals are forwarded in order, so a second SIGINT would be there before SIGUSR1.
+INTERRUPTED = f"""
+from signal import *
+pthread_sigmask(SIG_BLOCK, [SIGINT, SIGUSR1])
+print("waiting", flush=True)
+sigwait([SIGINT])
+print("interrupted", flush=True)
+sigwait([SIGUSR1])
+assert not sigpending()
+{PROVISION}
 """
 
 
@@ -63,13 +76,85 @@ def test_arguments_input_and_exit_code_are_the_commands(cluster):
         socket.create_connection(tuple(address.split(":")))
 
 
-def test_an_interrupted_command_still_has_kafka(cluster):
-    waits = "import signal; signal.pthread_sigmask(signal.SIG_BLOCK, [2]); print(flush=True); signal.sigwait([2])"
-    once = "assert not signal.sigpending()"
-    process = started("--bootstrap", cluster.bootstrap, "--", sys.executable, "-c", waits + PROVISION + once)
+@pytest.mark.parametrize("send", [os.kill, os.killpg], ids=["to our process", "to the group"])
+def test_a_signal_arrives_once_and_the_command_still_has_kafka(cluster, send):
+    process = started("--bootstrap", cluster.bootstrap, "--", sys.executable, "-c", INTERRUPTED)
     process.stdout.readline()
-    os.killpg(process.pid, signal.SIGINT)
-    assert ended(process)[:2] == (0, "True\n")
+    send(process.pid, signal.SIGINT)
+    process.stdout.readline()
+    process.send_signal(signal.SIGUSR1)
+    code, out, errors = ended(process)
+    assert (code, out) == (0, "True\n"), errors
+    assert "no client" not in errors
+
+
+def test_the_command_has_the_terminal_and_gets_ctrl_c_once(cluster):
+    ours, theirs = pty.openpty()
+    login = "import os, sys; os.login_tty(0); os.execv(sys.executable, [sys.executable, *sys.argv[1:]])"
+    command = (sys.executable, "-c", f"assert open('/dev/tty').readline() == 'yes\\n'\n{INTERRUPTED}")
+    run = ("-m", "tidegate", "run", "--bootstrap", cluster.bootstrap, "--", *command)
+    with subprocess.Popen([sys.executable, "-c", login, *run], stdin=theirs) as process, open(ours, "r+b", 0) as screen:
+        os.close(theirs)
+        for typed, shown in ((b"yes\n", b"waiting"), (b"\x03", b"interrupted")):
+            screen.write(typed)
+            assert any(shown in line for line in screen)
+        process.send_signal(signal.SIGUSR1)
+        assert any(b"True" in line for line in screen)
+        assert process.wait(PATIENCE_S) == 0
+
+
+@pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGKILL], ids=lambda signum: signum.name)
+def test_a_fatal_signal_ends_command_and_sidecar(cluster, signum):
+    process = started("--bootstrap", cluster.bootstrap, "--", "sh", "-c", "echo; exec sleep 3600")
+    process.stdout.readline()
+    process.send_signal(signum)
+    # The command and the sidecar have standard error, which is read to its end.
+    assert ended(process)[0] == -signum
+
+
+def sidecar_of(process):
+    (sidecar,) = (child for child in psutil.Process(process.pid).children() if os.getsid(child.pid) == child.pid)
+    return sidecar
+
+
+def test_run_ends_only_after_its_sidecar(cluster):
+    process = started("--bootstrap", cluster.bootstrap, "--", "sh", "-c", "echo; read line; exit 7")
+    process.stdout.readline()
+    sidecar = sidecar_of(process)
+    sidecar.suspend()
+    print(file=process.stdin, flush=True)
+    assert process.stdout.read() == ""
+    with pytest.raises(subprocess.TimeoutExpired):
+        process.wait(0.3)
+    sidecar.resume()
+    assert process.wait(PATIENCE_S) == 7
+    assert not sidecar.is_running()
+    ended(process)
+
+
+def test_the_death_of_the_sidecar_is_reported_at_once(cluster):
+    process = started("--bootstrap", cluster.bootstrap, "--", "sh", "-c", "echo; read line; exit 7")
+    process.stdout.readline()
+    sidecar_of(process).kill()
+    assert any("the sidecar has died (signal 9)" in line for line in process.stderr)
+    assert ended(process, "\n")[0] == 7
+
+
+def test_a_command_that_goes_past_the_sidecar_is_warned(cluster):
+    code, _, errors = ended(started("--bootstrap", cluster.bootstrap, "--", "true"))
+    assert code == 0
+    assert "no client connected to the sidecar" in errors
+
+
+@pytest.mark.parametrize("closed", [(0,), (1,), (0, 1, 2)], ids=str)
+def test_standard_streams_may_be_closed(cluster, closed):
+    are_closed = f"import sys; assert not any((sys.stdin, sys.stdout, sys.stderr)[n] for n in {closed})"
+    command = (sys.executable, "-c", are_closed + PROVISION)
+    run = (sys.executable, "-m", "tidegate", "run", "--bootstrap", cluster.bootstrap, "--", *command)
+    shell = ["sh", "-c", f'exec "$@" {" ".join(f"{number}>&-" for number in closed)}', "sh", *run]
+    done = subprocess.run(shell, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert done.returncode == 0, done.stderr
+    assert "died" not in done.stderr
 
 
 def test_a_command_that_cannot_start_has_the_exit_code_of_a_shell(cluster, tmp_path):
@@ -80,6 +165,7 @@ def test_a_command_that_cannot_start_has_the_exit_code_of_a_shell(cluster, tmp_p
     code, _, errors = ended(started(*arguments))
     assert code == 126
     assert f"cannot run {script}: Permission denied" in errors
+    assert "no client" not in errors
 
 
 def test_the_command_does_not_run_without_its_sidecar(cluster):

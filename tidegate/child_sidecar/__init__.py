@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final, final
 
 log = logging.getLogger("tidegate.child_sidecar")
@@ -18,6 +19,8 @@ START_TIMEOUT_S: Final = 30.0
 """How long the cluster may take to respond."""
 RESTART_INTERVAL_S: Final = 1.0
 """How long after its end a process is replaced."""
+END_TIMEOUT_S: Final = 600.0
+"""When a process that was told to shut down is killed. It bounds its own waits: this is for one that hangs."""
 _HANGS_S: Final = 120.0
 
 
@@ -65,14 +68,14 @@ class ChildSidecar:
         }
         self._closed = threading.Event()
         self._changing = threading.Lock()
-        self._process = self._spawn()
+        self._spawn()
         try:
             report = self._wait_until_ready()
         except BaseException:
-            self._end()
+            self._kill()
             raise
         if "error" in report:
-            self._end()
+            self._kill()
             raise (ValueError if report["is_invalid"] else ConnectionError)(report["error"])
         self.bootstrap: str = report["bootstrap"]
         self.admin: str = report["admin"]
@@ -80,36 +83,66 @@ class ChildSidecar:
         self._keeper = threading.Thread(target=self._keep_running, name="tidegate sidecar", daemon=True)
         self._keeper.start()
 
-    def close(self) -> None:
-        """Ends it at once. Clients that still use it get errors."""
-        self._end()
-        self._keeper.join()
+    def close(self, patience_s: float | None = None) -> None:
+        """Returns when it has shut down in order. Clients that still use it get errors.
 
-    def _end(self) -> None:
+        It delivers what clients have handed over, and waits until the writes that it acknowledged are in effect.
+
+        Args:
+            patience_s: after this time it is left to finish by itself, as it is after Ctrl-C.
+        """
         self._closed.set()
         with self._changing:
+            if self._process.poll() is None:
+                # A close would not tell it: a forked process may have the pipe, too.
+                self._write(b"\n")
+        self._keeper.join(END_TIMEOUT_S if patience_s is None else patience_s)
+        if patience_s is None and self._keeper.is_alive():
             self._process.kill()
-        self._process.wait()
+            self._keeper.join()
+
+    def _kill(self) -> None:
+        self._process.kill()
+        self._wait_for_end()
+
+    def _wait_for_end(self) -> int:
+        code = self._process.wait()
+        assert self._process.stdin is not None
+        with self._changing, suppress(BrokenPipeError):
+            self._process.stdin.close()
+        return code
+
+    def _write(self, line: bytes) -> None:
+        stdin = self._process.stdin
+        assert stdin is not None
+        with suppress(BrokenPipeError):
+            stdin.write(line)
+            stdin.flush()
 
     def _keep_running(self) -> None:
         """Starts another process whenever the last one has ended, until this sidecar is closed."""
         while True:
-            code = self._process.wait()
+            code = self._wait_for_end()
             if self._closed.wait(RESTART_INTERVAL_S):
+                if code:
+                    log.warning("the sidecar has died (exit code %d): changes may not be in effect yet", code)
                 return
             log.warning("the process of a sidecar has ended (exit code %d): starting another one", code)
             with self._changing:
                 if self._closed.is_set():
                     return
                 try:
-                    self._process = self._spawn()
+                    self._spawn()
                 except OSError as error:
                     # Often the same lack of memory that has ended the last one.
                     log.warning("it could not be started: %s", error)
                     continue
             self._wait_until_ready()
 
-    def _spawn(self) -> subprocess.Popen[bytes]:
+    def _spawn(self) -> None:
+        """Starts a process, and hands it the settings."""
+        # Paths and bytes become text; other objects would become a wrong secret.
+        settings = json.dumps(self._settings, default=os.fsdecode)
         # The child finds the packages that this process has found, wherever they are; but the standard library first,
         # which a module of the program may hide, such as its own numbers.py.
         path = [os.path.dirname(os.__file__), *sys.path]
@@ -119,7 +152,7 @@ class ChildSidecar:
             # Those of the program, which take time to find.
             "PYDANTIC_DISABLE_PLUGINS": "__all__",
         }
-        return subprocess.Popen(  # noqa: S603 - the command is ours
+        self._process = subprocess.Popen(  # noqa: S603 - the command is ours
             [sys.executable, "-P", "-m", __name__],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -127,23 +160,18 @@ class ChildSidecar:
             # Ctrl-C in a terminal is for this process, which may still need its clients.
             start_new_session=True,
         )
+        self._write(f"{settings}\n".encode())
 
     def _wait_until_ready(self) -> dict[str, Any]:
-        """Hands the settings to the process, and returns what it reports: its addresses, or why it is not ready."""
-        stdin, stdout = self._process.stdin, self._process.stdout
-        assert stdin is not None
+        """Returns what the process reports: its addresses, or why it is not ready."""
+        stdout = self._process.stdout
         assert stdout is not None
         # It reports by itself in time; this is for one that hangs.
         last_resort = threading.Timer(_HANGS_S, self._process.kill)
         last_resort.start()
         with stdout:
             try:
-                with stdin:
-                    # Paths and bytes become text; other objects would become a wrong secret.
-                    stdin.write(f"{json.dumps(self._settings, default=os.fsdecode)}\n".encode())
                 report = json.loads(stdout.readline() or "null")
-            except BrokenPipeError:
-                report = None
             finally:
                 last_resort.cancel()
         return report or {"error": "the sidecar did not start: see standard error", "is_invalid": False}

@@ -1,16 +1,19 @@
-"""The process of a child sidecar: takes its settings from standard input, and reports one line on standard output."""
+"""The process of a child sidecar: takes its settings from standard input, and reports one line on standard output.
 
+It shuts down in order when anything follows on standard input, or its parent has ended.
+"""
+
+import asyncio
 import json
 import os
 import signal
 import sys
-import threading
-import time
+from contextlib import suppress
 from typing import Any, Final
 
 import uvloop
 
-from tidegate.child_sidecar.starting import Addresses, start
+from tidegate.child_sidecar.starting import Addresses, serve_until, start
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.sidecar import SidecarConfig
@@ -20,15 +23,18 @@ from tidegate.sidecar.app import StartError
 
 CHECK_INTERVAL_S: Final = 0.25
 """How often it checks whether the parent has ended."""
+DRAIN_MS: Final = 100
+"""A factory has closed its own clients before, and does not wait for others."""
 
 
 def main() -> None:
     """Runs the sidecar until the parent ends it, or has ended."""
-    settings = json.loads(sys.stdin.buffer.readline())
+    # A buffer would swallow what follows the line.
+    with open(0, "rb", buffering=0, closefd=False) as unbuffered:
+        settings = json.loads(unbuffered.readline())
     for signum in (signal.SIGTERM, signal.SIGINT):
         # Who stops a whole service leaves its producers time to flush: this process ends after them.
         signal.signal(signum, signal.SIG_IGN)
-    threading.Thread(target=_end_with, args=(settings["parent"],), daemon=True).start()
     logs.configure("warning", "text", sys.stderr)
     try:
         sections = {**settings["sections"], "cluster": load_cluster(**settings["cluster"])}
@@ -36,26 +42,36 @@ def main() -> None:
         _report(error=str(error), is_invalid=True)
         return
     try:
-        uvloop.run(_run(sections, settings["timeout_s"], settings["first_port"]))
+        uvloop.run(_run(sections, settings["parent"], settings["timeout_s"], settings["first_port"]))
     except ConfigError as error:
         _report(error=str(error), is_invalid=True)
 
 
-def _end_with(parent: int) -> None:
-    """Ends this process once the parent has ended. A pipe would not tell: others may have inherited its other end."""
-    while os.getppid() == parent:
-        time.sleep(CHECK_INTERVAL_S)
-    os._exit(0)
-
-
-async def _run(sections: dict[str, Any], timeout_s: float, first_port: int | None) -> None:
+async def _until_ended(parent: int) -> None:
+    loop, is_told = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(0, is_told.set)
     try:
-        app, running = await start(lambda free: _config(sections, free), timeout_s, first_port)
+        # The pipe may outlast the parent: others may have inherited its other end.
+        while not is_told.is_set() and os.getppid() == parent:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(is_told.wait(), CHECK_INTERVAL_S)
+    finally:
+        loop.remove_reader(0)
+
+
+async def _run(sections: dict[str, Any], parent: int, timeout_s: float, first_port: int | None) -> None:
+    ended = asyncio.create_task(_until_ended(parent))
+    starting = asyncio.create_task(start(lambda free: _config(sections, free), timeout_s, first_port))
+    await asyncio.wait((starting, ended), return_when=asyncio.FIRST_COMPLETED)
+    if not starting.done():
+        return
+    try:
+        app, running = starting.result()
     except (StartError, ConnectionError) as error:
         _report(error=str(error), is_invalid=False)
         return
     _report(bootstrap=str(app.config.listeners[0].bind), admin=str(app.config.admin.bind))
-    await running
+    await serve_until(ended, app, running, DRAIN_MS)
 
 
 def _config(sections: dict[str, Any], free: Addresses) -> SidecarConfig:

@@ -1,9 +1,9 @@
-"""Starts a sidecar on free loopback ports, for a program that waits until it is ready."""
+"""Starts a sidecar on free loopback ports, for a program that waits until it is ready; and ends it with the program."""
 
 import asyncio
 import time
 from collections.abc import Callable, Container
-from typing import Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
@@ -54,6 +54,17 @@ async def start(
         else:
             return app, running
     raise fault
+
+
+async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Task[None], drain_ms: int) -> None:
+    """Returns when the program has ended, and the sidecar has then shut down in order.
+
+    Args:
+        drain_ms: how long clients that outlive the program are still served.
+    """
+    await asyncio.wait((ended, running), return_when=asyncio.FIRST_COMPLETED)
+    app.stop(timeout_ms=drain_ms)
+    await running
 
 
 def _addresses(first_port: int | None) -> Addresses:

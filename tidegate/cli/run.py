@@ -56,6 +56,7 @@ def run(
 
     With a COMMAND, the sidecar takes free ports and lives as long as the command, whose exit code
     is returned. Its address is in KAFKA_BOOTSTRAP_SERVERS, and replaces {bootstrap} in arguments.
+    `run` ends when the command's changes are in effect on every live broker.
 
     \b
     Example:

@@ -1,7 +1,7 @@
 """`tidegate run -- COMMAND`: a sidecar that lives as long as one command.
 
-This process forks the sidecar, and then becomes the command. So terminal, signals and exit code are the command's own.
-A parent that forwarded signals would deliver Ctrl-C twice, at which Terraform stops without saving its state.
+This process forks the sidecar, and then the command (`run_signals`). When the command has ended, the sidecar shuts down
+in order, and only then this process ends, as the command did. So what follows in a script can use its changes.
 """
 
 import asyncio
@@ -9,44 +9,68 @@ import logging
 import os
 import shutil
 import signal
+import socket
 import sys
 from collections.abc import Sequence
-from typing import Final
+from contextlib import suppress
+from functools import partial
+from typing import Final, final
 
 import click
 import uvloop
 
 from tidegate import child_sidecar
-from tidegate.child_sidecar.starting import Configure, start
+from tidegate.child_sidecar.starting import Configure, serve_until, start
 from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, DONE, UNREACHABLE, USAGE
+from tidegate.cli.run_signals import end_like, release_input_and_output, run_child
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import descriptors, logs, memory
 from tidegate.sidecar.app import StartError
 from tidegate.sidecar.process import print_line
 
+log = logging.getLogger("tidegate.run")
+
 PLACEHOLDER: Final = "{bootstrap}"
-CHECK_INTERVAL_S: Final = 0.05
-"""How often the sidecar checks whether the command has ended."""
-DRAIN_S: Final = 2.0
-"""How long the command's last requests may take afterwards, such as records with `acks=0`."""
+DRAIN_MS: Final = 2000
+"""How long clients that the command leaves behind are still served."""
+_HAS_RUN: Final = b"."
+"""Tells the sidecar that the command has run and ended; a mere close, that it could not run or we were killed."""
 
 
 def run_command(command: Sequence[str], configure: Configure) -> int:
-    """Returns an exit code: in the sidecar's process when it ends, in this one only if the command cannot start."""
+    """Returns an exit code: in the sidecar's process its own, in this one the command's."""
     if shutil.which(command[0]) is None and not (os.sep in command[0] and os.path.exists(command[0])):
         click.echo(f"tidegate: {command[0]}: command not found", err=True)
         return COMMAND_NOT_FOUND
-    parent, (reading, writing) = os.getpid(), os.pipe()
-    if (sidecar := os.fork()) == 0:
-        os.close(reading)
-        return _run_sidecar(configure, parent, writing)
-    os.close(writing)
-    with open(reading) as pipe:
-        bootstrap = pipe.readline().strip()
-    if not bootstrap:
-        code = os.waitstatus_to_exitcode(os.waitpid(sidecar, 0)[1])
-        return code if code > 0 else UNREACHABLE
+    _occupy_closed_streams()
+    ours, theirs = socket.socketpair()
+    if (pid := os.fork()) == 0:
+        ours.close()
+        with theirs:
+            return _run_sidecar(configure, theirs)
+    theirs.close()
+    with ours, ours.makefile() as reports:
+        bootstrap = reports.readline().strip()
+        if not bootstrap:
+            code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+            return code if code > 0 else UNREACHABLE
+        sidecar = _SidecarProcess(pid, ours)
+        code = run_child(partial(_become, command, bootstrap), sidecar.note_end)
+        sidecar.shut_down(has_run=code != COMMAND_NOT_EXECUTABLE)
+    return end_like(code)
+
+
+def _occupy_closed_streams() -> None:
+    """Keeps sockets from taking the numbers of closed standard streams. The command finds them closed again."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
+        pass
+    os.close(descriptor)
+    if sys.stderr is None:
+        sys.stderr = open(2, "w", closefd=False)  # noqa: SIM115 - as long as the process
+
+
+def _become(command: Sequence[str], bootstrap: str) -> int:
     # Python ignores these, and the command would inherit that.
     for signum in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(signum, signal.SIG_DFL)
@@ -55,11 +79,49 @@ def run_command(command: Sequence[str], configure: Configure) -> int:
         os.execvpe(command[0], arguments, {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": bootstrap})  # noqa: S606 - its job
     except OSError as error:
         hint = "" if isinstance(error, PermissionError) else "; check its #! line, and its line ends"
-        click.echo(f"tidegate: cannot run {command[0]}: {error.strerror}{hint}", err=True)
+        _say(f"cannot run {command[0]}: {error.strerror}{hint}")
         return COMMAND_NOT_EXECUTABLE
 
 
-def _run_sidecar(configure: Configure, parent: int, report: int) -> int:
+def _say(text: str) -> None:
+    with suppress(OSError):
+        click.echo(f"tidegate: {text}", err=True)
+
+
+@final
+class _SidecarProcess:
+    """The sidecar, as its parent sees it."""
+
+    def __init__(self, pid: int, connection: socket.socket) -> None:
+        self._pid = pid
+        self._connection = connection
+        self._has_ended = False
+
+    def note_end(self, pid: int, code: int) -> None:
+        """A child has ended, which may be the sidecar."""
+        if pid == self._pid and not self._has_ended:
+            self._has_ended = True
+            if code != DONE:
+                how = f"exit code {code}" if code > 0 else f"signal {-code}"
+                _say(f"the sidecar has died ({how}): clients cannot reach Kafka, and changes may not be in effect yet")
+
+    def shut_down(self, *, has_run: bool) -> None:
+        """Returns when it has ended."""
+        if self._has_ended:
+            return
+        self._connection.settimeout(child_sidecar.END_TIMEOUT_S)
+        try:
+            self._connection.sendall(_HAS_RUN if has_run else b"")
+            self._connection.shutdown(socket.SHUT_WR)
+            self._connection.recv(1)
+        except TimeoutError:
+            os.kill(self._pid, signal.SIGKILL)
+        except OSError:
+            pass  # It has died just now.
+        self.note_end(self._pid, os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1]))
+
+
+def _run_sidecar(configure: Configure, parent: socket.socket) -> int:
     # A command that is told to stop may still need Kafka, so the sidecar takes none of its signals.
     os.setsid()
     for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
@@ -68,14 +130,15 @@ def _run_sidecar(configure: Configure, parent: int, report: int) -> int:
     memory.retain_freed_memory()
     descriptors.raise_limit()
     try:
-        uvloop.run(_serve(configure, parent, report))
+        uvloop.run(_serve(configure, parent))
     except (StartError, ConnectionError) as error:
-        click.echo(f"tidegate: the command was not started: {error}", err=True)
+        _say(f"the command was not started: {error}")
         return USAGE if isinstance(error, StartError) else UNREACHABLE
     return DONE
 
 
-async def _serve(configure: Configure, parent: int, report: int) -> None:
+async def _serve(configure: Configure, parent: socket.socket) -> None:
+    parent.setblocking(False)
     ended = asyncio.create_task(_until_ended(parent))
     starting = asyncio.create_task(start(configure, child_sidecar.START_TIMEOUT_S))
     await asyncio.wait((starting, ended), return_when=asyncio.FIRST_COMPLETED)
@@ -85,23 +148,26 @@ async def _serve(configure: Configure, parent: int, report: int) -> None:
     config = app.config
     if "logging" in config.model_fields_set:
         logs.configure(config.logging.level, config.logging.format, sys.stderr)
-    # A pipeline must notice when the command closes its input or output.
-    with open(os.devnull, "r+b") as nothing:  # noqa: ASYNC230 - it cannot block
-        for descriptor in (0, 1):
-            os.dup2(nothing.fileno(), descriptor)
+    release_input_and_output()
     bootstrap = config.listeners[0].advertised
     line = f"tidegate ready: bootstrap {bootstrap}, security.protocol={_protocol(config)}, admin {config.admin.bind}"
     print_line(line, logging.INFO, config)
-    os.write(report, f"{bootstrap}\n".encode())
-    await ended
-    app.stop()
-    asyncio.get_running_loop().call_later(DRAIN_S, app.stop)
-    await running
+    with suppress(BrokenPipeError):
+        parent.send(f"{bootstrap}\n".encode())
+    await serve_until(ended, app, running, DRAIN_MS)
+    if ended.done() and ended.result() and not app.driver.counters.opened["client"]:
+        log.warning(
+            "no client connected to the sidecar: if the command used Kafka, it went straight to the brokers. "
+            "Give it the address in KAFKA_BOOTSTRAP_SERVERS, or {bootstrap} in its arguments"
+        )
 
 
-async def _until_ended(parent: int) -> None:
-    while os.getppid() == parent:  # noqa: ASYNC110 - a pipe would not tell: the command may close it, or pass it on
-        await asyncio.sleep(CHECK_INTERVAL_S)
+async def _until_ended(parent: socket.socket) -> bool:
+    """Returns when the sidecar is no longer needed: whether the command has run."""
+    try:
+        return await asyncio.get_running_loop().sock_recv(parent, 1) == _HAS_RUN
+    except ConnectionResetError:
+        return False
 
 
 def _protocol(config: SidecarConfig) -> str:
