@@ -1,6 +1,6 @@
 """Rewrites what only earlier releases accepted into today's keys, before the models see it.
 
-A value that no release implemented stays an error: to ignore it would promise what nothing keeps. docs/upgrading.md
+A value that no release implemented stays an error: to ignore it would promise what nothing keeps. CHANGELOG.md
 has the same table for users.
 """
 

@@ -169,7 +169,7 @@ class Cluster(Section):
     command_config: File | None = None
     """A client's properties file, instead of `security`, and of `bootstrap_servers` if it has `bootstrap.servers`."""
     allowed_hosts: AllowedHosts = ()
-    """Hosts of brokers besides `bootstrap_servers`, such as `*.kafka.example`; empty: see "Hosts of brokers"."""
+    """Hosts of brokers besides `bootstrap_servers`, such as `*.kafka.example`; empty: see docs/security.md."""
     security: ClusterSecurity = ClusterSecurity()
     probe: Probe = Probe()
 

@@ -1,4 +1,4 @@
-# Prometheus of compose.yaml. The metrics: docs/metrics.md.
+# Prometheus of compose.yaml. The metrics: docs/operate.md.
 global:
   scrape_interval: 2s
   evaluation_interval: 2s

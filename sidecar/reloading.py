@@ -1,4 +1,4 @@
-"""Reloads the configuration and its files while the sidecar runs (docs/design/wire.md 6.2).
+"""Reloads the configuration and its files while the sidecar runs (tests/architecture/wire_rules.md 6.2).
 
     SIGHUP, or a file has changed, and not again since the previous check
       -> load the configuration, certificates and tokens; on an error, nothing changes

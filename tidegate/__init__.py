@@ -17,7 +17,7 @@ The command is `tidegate` (or ``python -m tidegate``). The packages, each with i
 - `tidegate.testing`: pytest fixtures.
 
 In the repository, the first four are folders at the top level, and links here. ARCHITECTURE.md shows how they work
-together, and where to find each rule.
+together.
 """
 
 from importlib import import_module

@@ -5,7 +5,7 @@ None of them can be handled by going on: a node whose disk fails or whose files 
 
 from typing import Final, final
 
-REPLACE: Final = "Replacing a controller's directory in docs/configuration.md"
+REPLACE: Final = "Replacing a controller's directory in docs/backend.md"
 START_EMPTY: Final = (
     "Nothing was changed. Move the node's directory away and start it again: it fetches everything from the other "
     f"nodes. For a controller, first read {REPLACE}."

@@ -1,5 +1,5 @@
 # Alerts and recorded series for Prometheus 2.42 or later. Each alert says what it means and what to do. The metrics:
-# docs/metrics.md. A sidecar is one `instance`.
+# docs/operate.md. A sidecar is one `instance`.
 groups:
   - name: tidegate-recorded
     rules:

@@ -1,7 +1,7 @@
 """Exponential backoff for closing connections, TCP keepalive, and how TCP connections end.
 
 A client whose connection is closed because of its broker reconnects at once. Delaying the close prevents a loop of
-error and reconnect (docs/design/wire.md 6.4).
+error and reconnect (tests/architecture/wire_rules.md 6.4).
 """
 
 import asyncio

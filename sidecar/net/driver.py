@@ -81,7 +81,7 @@ _WHY_GIVEN_UP: Final = {
     "late": "not caught up within consistency.wait_timeout_ms",
     "unproven": (
         "no proof without the metadata log: the change is secret, overwritten or in effect only later, "
-        "or the sidecar's principal may not describe it (docs/clusters.md)"
+        "or the sidecar's principal may not describe it (docs/guarantee.md)"
     ),
     "stalled": "not caught up yet, but the response could wait no longer (consistency.stall_limit_ms)",
     "timeout": "not caught up yet, but the timeout in the client's request was about to expire",

@@ -8,7 +8,7 @@ from typing import Final
 ROOT: Final = Path(__file__).parents[2]
 FOLDERS: Final = ("backend", "codec", "config", "sidecar", "tests", "tidegate")
 CITED: Final = re.compile(r"([\w./-]+\.md)(?:,? (?:\"([^\"]+)\"|(\d+(?:\.\d+)?)\b))?")
-"""``docs/design/wire.md 6.4`` or ``docs/guarantee.md, "Levels"``."""
+"""``tests/architecture/wire_rules.md 6.4`` or ``docs/guarantee.md, "Reads"``."""
 
 
 def missing(text: str) -> Iterator[str]:
@@ -36,6 +36,6 @@ def test_everything_cited_exists() -> None:
 
 
 def test_what_is_missing_is_found() -> None:
-    page = "docs/design/" + "wire.md"
+    page = "tests/architecture/wire_rules.md"
     text = f'{page} 6.4; {page} 9.9; {page}, "Order"; {page}, "3. Order"; docs/no.md'
     assert list(missing(text)) == [f"{page} 9.9", f'{page}, "Order"', "docs/no.md"]

@@ -1,4 +1,4 @@
-"""Every rule of docs/design/wire.md has a test that carries its number: ``@pytest.mark.row("3.4")``."""
+"""Every rule of tests/architecture/wire_rules.md has a test that carries its number: ``@pytest.mark.row("3.4")``."""
 
 import re
 from collections.abc import Iterator
@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 TESTS: Final = Path(__file__).parents[1]
-PAGE: Final = TESTS.parent / "docs/design/wire.md"
+PAGE: Final = TESTS.parent / "tests/architecture/wire_rules.md"
 
 
 def rules() -> set[str]:

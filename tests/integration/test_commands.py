@@ -11,7 +11,8 @@ from tests.support.sidecar import SidecarProcess
 
 pytestmark = pytest.mark.kafka
 
-PAGES = ("README.md", "docs/demo.md", "docs/lag.md", "docs/wait.md")
+PAGES = {"README.md": None, "docs/getting-started.md": "The demo", "docs/commands.md": None}
+"""Each page, with its section if only that is followed here."""
 THAT_END = ("kafka-topics.sh", "tidegate lag", "tidegate wait", "curl")
 SIDECAR_PORTS, ADMIN_PORTS = "19092|27181", "9464"
 
@@ -20,7 +21,7 @@ SIDECAR_PORTS, ADMIN_PORTS = "19092|27181", "9464"
 def test_page_can_be_followed(
     kafka: KafkaCluster, sidecar: SidecarProcess, topic_name: str, tmp_path: Path, page: str
 ) -> None:
-    lines = "\n".join(line for line in commands(ROOT / page) if line.startswith(THAT_END))
+    lines = "\n".join(line for line in commands(ROOT / page, PAGES[page]) if line.startswith(THAT_END))
     here = {
         rf"127\.0\.0\.1:({SIDECAR_PORTS})\b": str(sidecar.bootstrap),
         rf"127\.0\.0\.1:({ADMIN_PORTS})\b": str(sidecar.admin),

@@ -16,7 +16,7 @@ from tests.support.recipes import ROOT, commands
 
 pytestmark = pytest.mark.slow
 
-PAGE: Final = ROOT / "docs/sidecar-beside-an-app.md"
+PAGE: Final = ROOT / "docs/deploy.md"
 OPERATOR: Final = "github.com/prometheus-operator/prometheus-operator@v0.92.1"
 DEFINITION: Final = f"{OPERATOR}/example/prometheus-operator-crd/monitoring.coreos.com_podmonitors.yaml"
 

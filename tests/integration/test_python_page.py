@@ -49,7 +49,7 @@ def test_python_clients_produce_and_consume_at_once(kafka: KafkaCluster, topic_n
     direct = change_then_use.Access(kafka.sasl_brokers, kafka.lagging_broker)
     change_then_use.prepare(direct, change_then_use.grant_then_produce_and_consume, [topic_name], kafka.wait_caught_up)
     kafka.lag(LAG_MS)
-    first, text, second = blocks("python", PAGE)
+    first, text, second = blocks("python", PAGE, "Factory")
     names = {'"orders"': f'"{topic_name}"', '"admin': '"alice', '"billing': '"bob', "User:billing": "User:bob"}
     for name, here in names.items():
         first, second = first.replace(name, here), second.replace(name, here)

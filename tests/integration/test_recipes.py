@@ -46,7 +46,7 @@ def assert_everywhere(kafka: KafkaCluster, topic: str) -> None:
 
 
 def test_any_command(kafka, shell, topic_name):
-    (line,) = (line for line in blocks("sh")[0].splitlines() if "kafka-topics.sh" in line)
+    (line,) = (line for line in blocks("sh", heading="Any command")[0].splitlines() if "kafka-topics.sh" in line)
     kafka.lag(LAG_MS // 2)
     shell(line)
     assert_everywhere(kafka, topic_name)

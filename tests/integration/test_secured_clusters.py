@@ -1,4 +1,4 @@
-"""The starts of docs/secured-clusters.md, and harder files, on a real Kafka with each kind of login.
+"""The starts of docs/security.md, and harder files, on a real Kafka with each kind of login.
 
 Kafka is the judge: a file must log in with its own client, Java's or librdkafka, and with Tidegate.
 """
@@ -35,7 +35,7 @@ from tidegate.sidecar.connections import Connector
 
 pytestmark = pytest.mark.kafka
 
-PAGE = ROOT / "docs/secured-clusters.md"
+PAGE = ROOT / "docs/security.md"
 JAVA = Path(__file__).parent / "java"
 NAMES = ("api-key", "oauth", "iam", "scram", "strimzi", "jks", "librdkafka")
 STARTS = dict(zip(NAMES, blocks("properties", PAGE), strict=True))

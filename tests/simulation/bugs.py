@@ -1,4 +1,4 @@
-"""Bugs of similar systems (docs/design/consistency.md, "Bugs that others had"), and bugs that the core once had.
+"""Bugs of similar systems (tests/simulation/known_bugs.md), and bugs that the core once had.
 
 Each is brought back by a patch of the one function that has the rule, and names the invariants that must detect it.
 """

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.no_cover
 
 SEEDS_MAX: Final = 400
 DEMANDED: Final = frozenset(map(str, (*range(1, 9), *range(10, 16), *range(18, 25))))
-"""The bugs in docs/design/consistency.md, "Bugs that others had", that the core can have."""
+"""The bugs in tests/simulation/known_bugs.md, that the core can have."""
 
 
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: f"{bug.number}: {bug.title}")

@@ -1,4 +1,4 @@
-"""The examples on pages of the documentation, by default those of docs/recipes.md."""
+"""The examples on pages of the documentation, by default those of docs/getting-started.md."""
 
 import os
 import re
@@ -12,19 +12,31 @@ from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import jars
 
 ROOT: Final = Path(__file__).parents[2]
-PAGE: Final = ROOT / "docs/recipes.md"
+PAGE: Final = ROOT / "docs/getting-started.md"
 TOOLS: Final = {"kafka-topics.sh": "TopicCommand", "kafka-acls.sh": "AclCommand"}
 
 
-def blocks(language: str, page: Path = PAGE) -> list[str]:
+def section(page: Path, heading: str | None) -> str:
+    """Returns the text under a heading, with its subsections; without a heading, the whole page."""
+    text = page.read_text(encoding="utf-8")
+    if heading is None:
+        return text
+    (level,) = re.findall(rf"^(##+) {re.escape(heading)}$", text, re.MULTILINE)
+    rest = text.partition(f"\n{level} {heading}\n")[2]
+    # One "#" is the title of the page, or a comment in an example.
+    return re.split(rf"^#{{2,{len(level)}}} ", rest, flags=re.MULTILINE)[0]
+
+
+def blocks(language: str, page: Path = PAGE, heading: str | None = None) -> list[str]:
     """Returns the code blocks in a language."""
-    return re.findall(rf"^ *```{language}\n(.*?)^ *```", page.read_text(), flags=re.MULTILINE | re.DOTALL)
+    return re.findall(rf"^ *```{language}\n(.*?)^ *```", section(page, heading), flags=re.MULTILINE | re.DOTALL)
 
 
-def commands(page: Path) -> list[str]:
+def commands(page: Path, heading: str | None = None) -> list[str]:
     """Returns the lines that a reader types into a shell: scripts, and what follows the prompt of a console."""
-    typed = [line.strip() for block in blocks("sh", page) for line in block.splitlines()]
-    typed += [line[2:] for block in blocks("console", page) for line in block.splitlines() if line.startswith("$ ")]
+    typed = [line.strip() for block in blocks("sh", page, heading) for line in block.splitlines()]
+    shown = [line for block in blocks("console", page, heading) for line in block.splitlines()]
+    typed += [line[2:] for line in shown if line.startswith("$ ")]
     return [line for line in typed if shlex.split(line, comments=True)]
 
 

@@ -1,6 +1,6 @@
 """Turns the requests of one client connection, with their responses, into events of the audit log.
 
-An event is a dict with the fields of docs/audit.md; the caller adds the time. Without a response, or with a malformed
+An event is a dict with the fields of the audit log; the caller adds the time. Without a response, or with a malformed
 one, it has no error; a request that cannot be read names no resource. Neither makes an event disappear.
 """
 

@@ -1,4 +1,4 @@
-"""The head of the metadata log: which DescribeQuorum responses count (docs/design/consistency.md, "The lease check").
+"""The head of the metadata log: which DescribeQuorum responses count (ARCHITECTURE.md, "The lease check").
 
 A deposed leader keeps responding to DescribeQuorum with a high watermark below acknowledged writes. So a response
 counts only if a majority of the voters has recently fetched from that leader, by the leader's own clock.

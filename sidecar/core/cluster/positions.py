@@ -1,4 +1,4 @@
-"""Metadata positions of brokers (docs/design/consistency.md, "What an unmodified broker reveals").
+"""Metadata positions of brokers (ARCHITECTURE.md, "What an unmodified broker reveals").
 
 A probe is an ApiVersions request; ``finalized_features_epoch`` in the response is the offset of the broker's metadata
 image. Brokers with KIP-1243 report it in the header of every response too. Knows nothing of connections or sessions.

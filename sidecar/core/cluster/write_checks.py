@@ -2,7 +2,7 @@
 
 `WRITES` has a row for each kind of write. A row turns request and response into checks: what to ask a broker, and how
 to judge its response. An object may look the same in an older state, so a check proves less than a position
-(docs/clusters.md). Knows nothing of connections, principals or time: `sidecar.net.brokers.effects` asks.
+(docs/guarantee.md). Knows nothing of connections, principals or time: `sidecar.net.brokers.effects` asks.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping

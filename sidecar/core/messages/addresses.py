@@ -1,4 +1,4 @@
-"""Broker addresses: assigns a port to each node, and replaces addresses in responses (docs/design/wire.md 1 and 2).
+"""Broker addresses: a port for each node, and their replacement in responses (tests/architecture/wire_rules.md 2).
 
 Only host and port change, never node ids. A port always means the same node, which ApiVersions v5 checks.
 """

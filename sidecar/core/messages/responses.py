@@ -1,4 +1,4 @@
-"""Rewrites responses for the client (docs/design/wire.md 1), and reads from them what the core needs.
+"""Rewrites responses for the client (tests/architecture/wire_rules.md 1), and reads from them what the core needs.
 
 Only responses with broker addresses, and those to ApiVersions, change. All others are forwarded unchanged.
 """

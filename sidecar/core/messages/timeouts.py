@@ -1,7 +1,7 @@
 """The response to a gated read that timed out while `on_timeout` is ``error``.
 
 It is an error response if every tested client raises or retries that; else there is none, and the caller closes the
-connection. The table is the result of tests with real clients (docs/on-timeout.md): an error in Metadata makes running
+connection. The table is the result of tests with real clients (docs/clients.md): an error in Metadata makes running
 consumers give up their partitions, in DescribeUserScramCredentials it crashes librdkafka, and in the other APIs that
 close, some client takes it for a result. After a close, a client retries or raises a connection error.
 
@@ -22,7 +22,7 @@ from tidegate.sidecar.core.messages.software import Software
 
 
 class OnError(Enum):
-    """How a read that timed out ends; the names are those of the table in docs/on-timeout.md."""
+    """How a read that timed out ends; the names are those of the table in docs/clients.md."""
 
     ERROR = "error"
     """`ERROR_CODE` at the top level, with `error_message` if the API has one, and nothing else."""

@@ -1,4 +1,4 @@
-"""The API versions that clients are offered: all that the sidecar can forward (docs/design/wire.md 4).
+"""The API versions that clients are offered: all that the sidecar can forward (tests/architecture/wire_rules.md 4).
 
 All versions of Kafka 4.4 are offered. Newer ones are removed only for the APIs whose requests or responses the sidecar
 has to read; everything else is forwarded in any version.

@@ -1,7 +1,7 @@
 """What sessions require: each response adds to the bound of its session, each read captures that bound.
 
 A response is recorded before any client of its session can read again; a read captures its bound once, when it becomes
-eligible (docs/design/consistency.md, "Promises").
+eligible (ARCHITECTURE.md, "Promises").
 """
 
 from tidegate.codec.consistency_state import ConsistencyState

@@ -2,7 +2,7 @@
 
 What a session requires may be a promise, so such a request waits, as a read does, until a later head has turned that
 into an offset. The same head tells whether a token from elsewhere names a record that exists
-(docs/design/consistency.md, "Promises"). Where reads are not gated, because no broker has a position, a token is passed
+(ARCHITECTURE.md, "Promises"). Where reads are not gated, because no broker has a position, a token is passed
 on unchecked and binds no session.
 """
 

@@ -1,6 +1,6 @@
 """The table of all APIs: which read, write or reveal metadata, and which must go to the client's own broker.
 
-An API that is newer than the table is `PLAIN`. The reasons: docs/design/consistency.md, "Promises" and "Routing".
+An API that is newer than the table is `PLAIN`. The reasons: ARCHITECTURE.md, "Promises" and "Routing".
 """
 
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ class Kind(Enum):
 
 
 class SessionEffect(Enum):
-    """What the response to a request adds to its session (docs/design/consistency.md, "Promises")."""
+    """What the response to a request adds to its session (ARCHITECTURE.md, "Promises")."""
 
     NONE = "none"
     BROKER = "broker"

@@ -1,4 +1,4 @@
-"""Bounds: what a session requires of a broker that responds to its reads (docs/design/consistency.md, "Promises").
+"""Bounds: what a session requires of a broker that responds to its reads (ARCHITECTURE.md, "Promises").
 
 A bound is an offset, or a *promise* that a later probe turns into an offset: "at least the head as of any probe sent
 after event s", "at least what broker b had at event s". A promise costs no probe of its own: the first probe that is

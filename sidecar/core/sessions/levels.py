@@ -1,4 +1,4 @@
-"""Consistency levels: what a read requires of its session (docs/guarantee.md, "Levels")."""
+"""Consistency levels: what a read requires of its session (docs/guarantee.md, "Reads")."""
 
 from enum import Enum
 

@@ -2,7 +2,7 @@
 
 The probe connection stays open while the broker is watched. DescribeQuorum has its own, opened on demand: a broker
 handles the requests of a connection in order, and this one blocks while the active controller hangs. All connections
-use the same resolved address, so that a probed position holds for all of them (docs/design/consistency.md, "Routing").
+use the same resolved address, so that a probed position holds for all of them (ARCHITECTURE.md, "Routing").
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Graceful shutdown (docs/design/wire.md 6.1): waits for clients to disconnect, then for the responses in flight.
+"""Graceful shutdown (tests/architecture/wire_rules.md 6.1): waits for clients to leave, then for responses in flight.
 
 Both waits have a timeout, and end at once if ``stop_now`` is set.
 """

@@ -1,4 +1,4 @@
-"""`docs/quorum.md` lists every rule in the docstrings of `backend.raft`, with the effect of its absence."""
+"""The README of this folder lists every rule in the docstrings of `backend.raft`, with the effect of its absence."""
 
 import importlib
 import pkgutil
@@ -10,7 +10,7 @@ import tidegate.backend.raft
 from tests.simulation.quorum.bugs import BUGS
 
 ROOT: Final = Path(__file__).parents[3]
-PAGE: Final = (ROOT / "docs/quorum.md").read_text()
+PAGE: Final = (ROOT / "tests/simulation/quorum/README.md").read_text()
 ROW: Final = re.compile(r"^\| `([^`]+)` \| ([^|]+) \| ([^|]+) \|$", re.MULTILINE)
 RULE: Final = re.compile(r"^    ([A-Za-z_]+(?:\.[a-z_]+)?) {2,}\S", re.MULTILINE)
 NO_RULES: Final = frozenset({"states"})

@@ -29,7 +29,7 @@ def test_request_from_standard_input() -> None:
     assert f"echo {GOOD} | tidegate inspect" in run("--help").stdout
 
 
-@pytest.mark.parametrize("example", blocks("console", ROOT / "docs/inspect.md"), ids=("valid", "invalid"))
+@pytest.mark.parametrize("example", blocks("console", ROOT / "docs/commands.md", "inspect"), ids=("valid", "invalid"))
 def test_output_is_as_documented(example: str) -> None:
     command, _, shown = example.partition("\n")
     given = command.removeprefix("$ echo ").removesuffix(" | tidegate inspect")

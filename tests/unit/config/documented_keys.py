@@ -1,4 +1,4 @@
-"""Generates the tables of keys in docs/configuration.md from the models.
+"""Generates the tables of keys in docs/configuration.md and docs/backend.md from the models.
 
 Run `python -m tests.unit.config.documented_keys` after a key has changed.
 """
@@ -12,11 +12,12 @@ from pydantic import BaseModel
 
 from tidegate.config.backend import BackendConfig
 from tidegate.config.files import Source
-from tidegate.config.keys import Key, keys_of
+from tidegate.config.keys import Key, Pattern, keys_of
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 
-PAGE: Final = Path(__file__).parents[3] / "docs/configuration.md"
+ROOT: Final = Path(__file__).parents[3]
+PAGES: Final = {"keys": ROOT / "docs/configuration.md", "backend keys": ROOT / "docs/backend.md"}
 MODELS: Final[dict[str, type[BaseModel]]] = {"keys": SidecarConfig, "backend keys": BackendConfig}
 """The models by the markers of their tables."""
 _KINDS: Final = {
@@ -31,18 +32,30 @@ _KINDS: Final = {
 
 
 def table(mark: str) -> str:
-    """Returns the tables, one for each top-level section."""
-    lines: list[str] = []
-    group = None
+    """Returns the tables: one for each top-level section. The keys that all `ssl` sections share are listed once."""
+    tls_rows = _rows_below(SidecarConfig, ("cluster", "security", "ssl"))
+    groups: dict[str, list[str]] = {}
     for pattern, key in keys_of(MODELS[mark]).items():
-        if key.is_section:
+        if pattern[-1:] == ("ssl",):
+            row = f"| `{key}` | | | [The keys of TLS]({PAGES['keys'].name}#ssl). |"
+            assert _rows_below(MODELS[mark], pattern) == tls_rows, f"{key} differs from the other sections"
+        elif key.is_section or "ssl" in pattern:
             continue
-        top = pattern[0] if len(pattern) > 1 else "others"
-        if top != group:
-            group = top
-            lines += ["", f"### {top}", "", "| Key | Default | Unit | Accepts | Meaning |", "|---|---|---|---|---|"]
-        lines.append(f"| {' | '.join((f'`{key}`', _default(key), key.unit, _accepts(key), key.description))} |")
-    return "\n".join(lines).lstrip("\n") + "\n"
+        else:
+            row = _row(str(key), key)
+        groups.setdefault(pattern[0] if len(pattern) > 1 else "top level", []).append(row)
+    if MODELS[mark] is SidecarConfig:
+        groups["ssl"] = tls_rows
+    head = ["| Key | Default | Accepts | Meaning |", "|---|---|---|---|"]
+    return "\n".join("\n".join([f"### {name}", "", *head, *rows, ""]) for name, rows in groups.items())
+
+
+def _rows_below(model: type[BaseModel], section: Pattern) -> list[str]:
+    return [_row(pattern[-1], key) for pattern, key in keys_of(model).items() if pattern[:-1] == section]
+
+
+def _row(name: str, key: Key) -> str:
+    return f"| `{name}` | {_default(key)} | {_accepts(key)} | {key.description} |"
 
 
 def documented_table(page: str, mark: str) -> str:
@@ -84,12 +97,10 @@ def _accepts(key: Key) -> str:
 
 
 def main() -> None:
-    page = PAGE.read_text()
-    for mark in MODELS:
-        before, _, rest = page.partition(_begin(mark))
+    for mark, page in PAGES.items():
+        before, _, rest = page.read_text().partition(_begin(mark))
         after = rest.partition(_end(mark))[2]
-        page = before + _begin(mark) + table(mark) + _end(mark) + after
-    PAGE.write_text(page)
+        page.write_text(before + _begin(mark) + table(mark) + _end(mark) + after)
 
 
 if __name__ == "__main__":

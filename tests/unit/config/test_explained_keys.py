@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from tests.unit.config.documented_keys import MODELS, PAGE, documented_table, table
+from tests.unit.config.documented_keys import MODELS, PAGES, documented_table, table
 from tests.unit.config.documents import schema_leaves
 from tidegate.config.document import read_document
 from tidegate.config.keys import Key, Pattern, key_at, keys_of
@@ -33,7 +33,7 @@ def test_keys_of_the_example_have_comments(mark: str) -> None:
 
 
 def test_documentation_has_every_key(mark: str) -> None:
-    documented = documented_table(PAGE.read_text(), mark)
+    documented = documented_table(PAGES[mark].read_text(), mark)
     assert documented == table(mark), "run: python -m tests.unit.config.documented_keys"
 
 

@@ -14,9 +14,7 @@ from tidegate.config.load import parse_sidecar
 from tidegate.config.sidecar import SidecarConfig
 
 FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
-(EXAMPLE,) = re.findall(
-    r"```gotemplate\n(.+?)```", (FOLDER.parents[1] / "docs/sidecar-beside-an-app.md").read_text(), re.DOTALL
-)
+(EXAMPLE,) = re.findall(r"```gotemplate\n(.+?)```", (FOLDER.parents[1] / "docs/deploy.md").read_text(), re.DOTALL)
 VERSIONS: Final = ("1.29", "1.37")
 """The first Kubernetes with native sidecars, and the latest one whose schema is known."""
 

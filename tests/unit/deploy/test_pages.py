@@ -10,7 +10,7 @@ import yaml
 from tidegate.config.load import parse_sidecar
 
 ROOT = Path(__file__).parents[3]
-PAGE = ROOT / "docs/sidecar-beside-an-app.md"
+PAGE = ROOT / "docs/deploy.md"
 DOCUMENTS: list[Any] = [
     document
     for block in re.findall(r"^```yaml\n(.*?)^```", PAGE.read_text(), flags=re.MULTILINE | re.DOTALL)
@@ -27,7 +27,13 @@ def test_compose_example_uses_its_service_names() -> None:
     assert advertised == f"{listener.advertised_host}:{listener.bind.port}"
 
 
-PAGES = sorted((*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")))
+PAGES = sorted(
+    (
+        *ROOT.glob("*.md"),
+        *ROOT.glob("docs/**/*.md"),
+        *(page for page in ROOT.glob("tests/**/*.md") if "node_modules" not in page.parts),
+    )
+)
 
 
 def prose(page: Path) -> str:

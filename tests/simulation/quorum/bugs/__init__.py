@@ -1,6 +1,6 @@
 """Bugs that the tests of the quorum must detect; each replaces one function of the product.
 
-A bug has the rule that it breaks, as listed in `docs/quorum.md`, and the invariants or the script that detect it.
+A bug has the rule that it breaks (tests/simulation/quorum/README.md), and the invariants or the script that detect it.
 """
 
 from tests.simulation.quorum.bugs import elections, reads, replication, storage

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support.recipes import section
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, HeadReceived, PositionReceived, ProbeOpened
@@ -233,6 +234,6 @@ def test_histograms_add_up() -> None:
 
 
 def test_every_metric_has_its_line_in_the_documentation() -> None:
-    page = (ROOT / "docs/metrics.md").read_text()
+    page = section(ROOT / "docs/operate.md", "Metrics")
     total = {name: f"{name}_total" if kind == "counter" else name for name, kind in TYPES.items()}
     assert set(re.findall(r"`tidegate_(\w+)`", page)) == set(total.values())
