@@ -36,7 +36,7 @@ from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, Nod
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel, View
-from tidegate.sidecar.core.exchanges.actions import Action, CloseClient, Deliver, ReopenUpstream
+from tidegate.sidecar.core.exchanges.actions import Action, CloseClient, Deliver
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import (
@@ -317,11 +317,6 @@ class Sidecar:
 
     def _upstream_closed(self, event: UpstreamClosed) -> None:
         connection = event.connection
-        if event.served and not event.half_read and connection.upstream_is_replaceable:
-            # Brokers close idle connections; the client need not notice.
-            connection.upstream_closed()
-            self.turn.add(ReopenUpstream(connection))
-            return
         if connection.closed:
             return
         cause = "broker_closed" if connection.upstream is not None else "broker_unreachable"

@@ -39,7 +39,6 @@ from tidegate.sidecar.core.exchanges.actions import (
     ProveEffect,
     Refuse,
     Released,
-    ReopenUpstream,
     SearchWrite,
     Send,
     TokenAnswered,
@@ -290,9 +289,6 @@ class Driver:
             case CloseClient(connection, cause, at):
                 if (client := self._clients.get(connection)) is not None:
                     client.close(cause, at)
-            case ReopenUpstream(connection):
-                if (client := self._clients.get(connection)) is not None:
-                    client.reopen_upstream()
             case Watch():
                 self._watch(action)
             case Unwatch():

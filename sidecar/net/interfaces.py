@@ -56,10 +56,6 @@ class UpstreamOwner(Protocol):
     def deliver(self) -> None:
         """Sends the responses whose turn has come."""
 
-    @property
-    def half_read(self) -> bool:
-        """Whether a request has been received in part."""
-
     def update_reading(self) -> None:
         """Pauses or resumes reading from the client, as order, limits and the broker's pace require."""
 
@@ -72,9 +68,6 @@ class ClientHandle(UpstreamOwner, Protocol):
 
     def send_upstream(self, payload: bytes) -> None:
         """Sends one request to the client's own broker."""
-
-    def reopen_upstream(self) -> None:
-        """Reconnects to the client's own broker."""
 
     def respond_plain(self, exchange: Exchange, payload: bytes) -> None:
         """Sends the response to a plain request, after all earlier ones."""

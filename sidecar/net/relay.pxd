@@ -119,7 +119,7 @@ cdef class Relay:
     cdef readonly list behind
     cdef readonly bytes tail
     cdef readonly bint has_responded
-    cdef public bint suspended, watched, looks_for_state, takes_tokens
+    cdef public bint suspended, held, watched, looks_for_state, takes_tokens
     cdef Traffic _counters
     cdef InFlight _relayed
     cdef public object clock_s

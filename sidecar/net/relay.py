@@ -401,6 +401,12 @@ class Side:
                 raise
             # uvloop has noticed that the connection is closed, and is about to call `connection_lost`.
 
+    def divert(self, transport: asyncio.Transport) -> None:
+        """Sends the buffered output, and gives all further to another transport, never to the socket itself."""
+        self.flush(b"")
+        self.send_deferred()
+        self.transport, self._burst, self._descriptor = transport, None, -1
+
     def end(self) -> None:
         """Sends the buffered output, and nothing after it."""
         self._burst = None
@@ -414,7 +420,8 @@ class Relay:
 
     Attributes:
         request_left: the bytes of the request being streamed that have not arrived.
-        behind: requests to send after that one.
+        behind: requests to send after that one, or when they are no longer `held`.
+        held: no further request is processed or sent, because the upstream connection has to authenticate again.
         suspended: no request is processed, because a long one is being read in pieces.
         watched: the dispatcher hears of all progress, because the client is paused or about to be closed.
         has_responded: the broker has sent data.
@@ -424,10 +431,15 @@ class Relay:
 
     def __init__(self, counters: Traffic, frame_bytes_max: int, clock_s: Callable[[], float]) -> None:
         self.client = Side(counters, True)
+        self.broker = Side(counters, False)
         self.frame_bytes_max = frame_bytes_max
         self.request_left = 0
         self.behind: list[bytes] = []
-        self.suspended = self.watched = False
+        self.suspended = self.watched = self.held = False
+        self.looks_for_state = True
+        self.has_responded = self.takes_tokens = False
+        self.tail: bytes | None = None
+        self._response_left = self._collected_bytes = 0
         self._counters = counters
         self.clock_s = clock_s
         self._known: dict[int, Known] = {}
@@ -442,15 +454,6 @@ class Relay:
         self._exchanges = connection.exchanges
         self._relayed = connection.relayed = InFlight(load)
         self._in_flight_max = connection.in_flight_max
-
-    def new_broker(self) -> Side:
-        """Returns the side of a new upstream connection, which replaces the former one."""
-        self.broker = Side(self._counters, False)
-        self.looks_for_state = True
-        self.has_responded = self.takes_tokens = False
-        self._response_left = self._collected_bytes = 0
-        self.tail: bytes | None = None
-        return self.broker
 
     def release(self) -> None:
         """Drops the reference to the dispatcher and the requests in flight, once the client is closed."""
@@ -505,10 +508,19 @@ class Relay:
 
     def send(self, request: bytes) -> None:
         """Sends the frame of a request to the broker, after the one that is being streamed if there is one."""
-        if self.request_left:
+        if self.request_left or self.held:
             self.behind.append(request)
         else:
             self.broker.write(request)
+
+    def hold(self) -> None:
+        """Holds back all requests but the one that is being streamed."""
+        self.held = True
+
+    def send_held(self) -> None:
+        """Ends `hold` between two requests; `go_on` processes those that the client has sent meanwhile."""
+        behind, self.behind, self.held = self.behind, [], False
+        self.broker.write(b"".join(behind))
 
     def _requests(self, data: bytes) -> int:
         """Forwards, dispatches or keeps all of ``data``; returns for how many more requests there is room."""
@@ -560,7 +572,7 @@ class Relay:
         return room
 
     def _room(self) -> int:
-        if self.suspended:
+        if self.suspended or self.held:
             return 0
         return self._connection.room() if self._exchanges else self._in_flight_max - self._relayed.count
 
@@ -672,7 +684,7 @@ class Relay:
             client.flush(_part(data, unwritten, position))
 
     def _wrong_size(self, size: int) -> CodecError:
-        return CodecError(0, "frame.size", f"{size} bytes; the limit is {self.frame_bytes_max}")
+        return CodecError(0, "frame.size", f"{size} bytes; the limit is {self.frame_bytes_max} (limits.frame_bytes)")
 
     def _passing(self, correlation_id: int) -> Known | None:
         """Returns the request of the next response, if only its partitions could make that need a decision."""

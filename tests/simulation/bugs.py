@@ -100,7 +100,6 @@ def _joined(patch: Patch) -> None:
     "a retried DescribeQuorum takes the response to the first one",
     Kind.ELECTIONS,
     "the_head_is_correct",
-    first_seed=3171,
 )
 def _old_answer(patch: Patch) -> None:
     head_received = Cluster.head_received

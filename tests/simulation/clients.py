@@ -116,13 +116,8 @@ class Client:
         self.driver.handle(UpstreamOpened(self.connection, self.driver.next_channel_id()))
         self.read_on()
 
-    def reopen_upstream(self) -> None:
-        """Connects to its own broker again."""
-        self._is_open = False
-        self._upstream = self.driver.connect(self.connection.node_id, on_open=self._opened, on_end=self._ended)
-
     def _ended(self, _link: Link) -> None:
-        closed = UpstreamClosed(self.connection, served=self._is_open)
+        closed = UpstreamClosed(self.connection)
         self.driver.after_reading(self.connection, partial(self.driver.handle, closed))
 
     def _answered(self, exchange: Exchange, response: BrokerResponse) -> None:

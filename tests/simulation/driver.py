@@ -43,7 +43,6 @@ from tidegate.sidecar.core.exchanges.actions import (
     ProveEffect,
     Refuse,
     Released,
-    ReopenUpstream,
     SearchWrite,
     Send,
     TokenAnswered,
@@ -200,9 +199,6 @@ class Driver:
                     no_response_is_lost_with_its_broker(connection)
                 barrier_invariants.no_response_to_a_write_is_lost(connection)
                 self.clients[connection].leave()
-            case ReopenUpstream(connection):
-                self.world.counts["upstream reopened"] += 1
-                self.clients[connection].reopen_upstream()
             case CloseChannel(node_id, identity):
                 self.channels.close((node_id, identity))
             case Watch(address):

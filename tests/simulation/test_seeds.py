@@ -42,7 +42,6 @@ COUNTS_MIN: Final = {
     "head CONFIRMED": 800,
     "head NO_LEASE": 10,
     "head UNKNOWN": 5,
-    "upstream reopened": 20,
     "login refused": 3,
     "reauthenticated": 20,
     "probes reset": 1,

@@ -50,13 +50,6 @@ class CloseClient:
 
 
 @dataclass(frozen=True, slots=True)
-class ReopenUpstream:
-    """Reopen the upstream connection of this client; report `events.UpstreamOpened` or `events.UpstreamClosed`."""
-
-    connection: ClientConnection
-
-
-@dataclass(frozen=True, slots=True)
 class Released:
     """For metrics: a hold has ended.
 
@@ -148,7 +141,6 @@ Action = (
     | Deliver
     | Refuse
     | CloseClient
-    | ReopenUpstream
     | Released
     | ProveEffect
     | SearchWrite

@@ -76,7 +76,6 @@ class ClientConnection:
         session_name: see `sidecar.core.sessions.session.session_name`; set by the driver before the first request.
         in_flight_max, waiting_bytes_max: limits of `in_flight` and `waiting_bytes`; set by the driver.
         carries_data: a producer or a consumer uses it.
-        has_broker_state: the upstream connection has state on the broker, so it cannot be replaced.
         end_cause: why it is closing: its broker is gone, and responses that wait are still delivered; empty before.
         waiting_bytes: total size of the responses that wait for an earlier one.
         waiting_request_bytes: total size of the gated requests that wait, or were sent to other brokers.
@@ -99,7 +98,6 @@ class ClientConnection:
     closed: bool = False
     end_cause: str = ""
     carries_data: bool = False
-    has_broker_state: bool = False
     waiting_bytes: int = 0
     waiting_request_bytes: int = 0
     left_with_broker: Exchange | None = None
@@ -327,27 +325,12 @@ class ClientConnection:
         upstream.load.in_flight += len(self.upstream_in_flight)
 
     @property
-    def upstream_is_replaceable(self) -> bool:
-        """Whether the open upstream connection can be replaced: it has nothing in flight and no state on the broker."""
-        if self.upstream is None or self.closed or self.has_broker_state or self.relayed.count:
-            return False
-        # A response that has arrived may still be processed, or wait for a position.
-        return not any(
-            exchange.state is not READY and (exchange.kind is Kind.PLAIN or exchange.channel is self.upstream)
-            for exchange in self.exchanges
-        )
-
-    def upstream_closed(self) -> None:
-        """The upstream connection closed while `upstream_is_replaceable`; a new one is opened."""
-        self.upstream = None
-
-    @property
     def upstream_reads(self) -> list[Exchange]:
         """The gated reads in flight upstream."""
         return [read for read in self._reads_sent if read.channel is self.upstream]
 
     def upstream_lost(self, cause: str) -> None:
-        """The upstream connection is gone and is not replaced; the caller has requeued the `upstream_reads`."""
+        """The upstream connection is gone; the caller has requeued the `upstream_reads`."""
         if self.upstream is not None:
             self.upstream.load.in_flight -= len(self.upstream_in_flight)
         self.upstream_in_flight = [exchange for exchange in self.upstream_in_flight if exchange.kind is not Kind.READ]
@@ -397,6 +380,11 @@ class ClientConnection:
     def unanswered(self) -> list[Exchange]:
         """The exchanges without a response for the client, in order."""
         return [exchange for exchange in self.exchanges if exchange.state is not READY]
+
+    def all_exchanges(self) -> list[Exchange]:
+        """Returns an exchange for each request whose response has not been delivered, also for the relayed ones."""
+        self._track_relayed()
+        return self.exchanges
 
     @property
     def in_flight(self) -> int:

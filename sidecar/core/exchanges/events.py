@@ -39,16 +39,9 @@ class UpstreamOpened:
 
 @dataclass(frozen=True, slots=True)
 class UpstreamClosed:
-    """The upstream connection was closed, or could not be opened.
-
-    Attributes:
-        served: it had been open for a while, or had a response: a new one is likely to work too.
-        half_read: part of a request has arrived from the client, and was kept or sent.
-    """
+    """The upstream connection was closed, or could not be opened."""
 
     connection: ClientConnection
-    served: bool = False
-    half_read: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,10 +12,9 @@ from tidegate.codec import Truncated
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import request_body_offset
 from tidegate.codec.produce_acks import acks_of, acks_offset
-from tidegate.codec.registry import request_header_version
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.messages.versions import READ_HERE, is_newer_api_versions, is_unreadable
-from tidegate.sidecar.core.sessions.apis import BROKER_STATE, DATA, PLAIN, TRAITS, Kind, SessionEffect
+from tidegate.sidecar.core.sessions.apis import DATA, PLAIN, TRAITS, Kind, SessionEffect
 
 
 class Disposition(Enum):
@@ -60,14 +59,6 @@ def plain_request(api_key: int, api_version: int) -> Request:
 def key_and_version(api: int) -> tuple[int, int]:
     """Splits the first four bytes of a request into API key and version."""
     return api >> 16, (api & 0xFFFF ^ 0x8000) - 0x8000
-
-
-def leaves_broker_state(api_key: int, api_version: int) -> bool:
-    """Returns whether the request leaves state on the broker that ends with the connection.
-
-    With request header v3 that includes the client id, which is sent only once (KIP-1313).
-    """
-    return api_key in BROKER_STATE or request_header_version(api_key, api_version) > 2
 
 
 def classify(data: bytes, start: int, end: int, api_key: int, api_version: int) -> Disposition:

@@ -42,7 +42,7 @@ from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.stalls import Stalls
 from tidegate.sidecar.core.routing.token_requests import TokenRequests
 from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
-from tidegate.sidecar.core.sessions.apis import BROKER_STATE, Kind, SessionEffect
+from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
 
@@ -83,7 +83,6 @@ class Gate:
 
     def request(self, connection: ClientConnection, request: Request, correlation_id: int) -> None:
         """Takes a gated read or a write from a client, and sends it if possible."""
-        connection.has_broker_state |= request.api_key in BROKER_STATE
         if not connection.awaits_login:
             self.requirements.join(connection)
         exchange = connection.enqueue(request, correlation_id, self._turn.seq, self._turn.now_ms)

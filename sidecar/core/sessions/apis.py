@@ -175,11 +175,6 @@ TRAITS: Final[dict[int, Traits]] = {
     ApiKey.READ_SHARE_GROUP_STATE_SUMMARY: PLAIN,
 }
 
-BROKER_STATE: Final = frozenset(
-    {ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE, ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE}
-)
-"""These leave state on the broker that ends with the connection: the principal, or acquired records."""
-
 DATA: Final = frozenset(
     {
         ApiKey.PRODUCE,

@@ -5,7 +5,6 @@
 
 import asyncio
 import logging
-import math
 import ssl
 from functools import partial
 from typing import Final
@@ -16,6 +15,7 @@ from tidegate.sidecar.core.exchanges.events import UpstreamClosed, UpstreamOpene
 from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.reauthentication import Reauthentication
 from tidegate.sidecar.net.credentials.access import Endpoint, explain_tls, resolved_address_of, tls_arguments
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.driver import Driver
@@ -35,10 +35,6 @@ CLOSE_TIMEOUT_S: Final = 5.0
 """How long closing a connection waits for written data to be sent."""
 STALLED_S: Final = 120.0
 """How long a broker may read nothing before the client is closed: longer than clients' request timeouts."""
-LASTED_S: Final = 1.0
-"""If the broker closes a connection earlier, and without a response, it is not reopened."""
-REPLACE_EVERY_S: Final = 0.02
-"""How often a connection whose SASL session expires soon is checked until it can be replaced."""
 
 _REMEDIES: Final = {
     "tls_alert": "this port requires TLS: set cluster.security.protocol to SSL or SASL_SSL",
@@ -66,16 +62,17 @@ class Upstream(asyncio.Protocol):
         self._driver = driver
         self._client = client
         self._relay = relay
-        self._side = relay.new_broker()
+        self._side = relay.broker
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Task[None] | None = None
         self._checking: asyncio.TimerHandle
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
         self._stalling: asyncio.TimerHandle | None = None
-        self._replacing: asyncio.TimerHandle | None = None
+        self._session: Reauthentication | None = None
+        self._renewing: asyncio.Task[None] | None = None
+        self._is_lent = False
         self._cause = "ours"
-        self._opened_s = math.inf
 
     def open(self, node_id: NodeId) -> None:
         """Starts to connect to a broker."""
@@ -88,7 +85,7 @@ class Upstream(asyncio.Protocol):
 
     def close(self) -> None:
         """Closes the connection once written data is sent, even if it is not open yet."""
-        if self._transport is None and self._side.unsent_bytes:
+        if self._is_lent or (self._transport is None and self._side.unsent_bytes):
             self._finishing = True
             return
         self._end()
@@ -104,13 +101,13 @@ class Upstream(asyncio.Protocol):
     def _end(self) -> None:
         if not self._side.ended:
             self._side.end()
-            # TLS may still have data, and the relay another broker by then.
+            # TLS may still have data.
             del self.data_received
 
     def pause_reading(self) -> None:
         """Stops reading responses: the client is slow."""
         self.paused = True
-        if self._transport is not None:
+        if self._transport is not None and not self._is_lent:
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
@@ -192,34 +189,54 @@ class Upstream(asyncio.Protocol):
             frame_bytes_max=self._driver.limits.frame_bytes,
         )
         connection.hand_over(self)
-        if connection.reauthenticate_after_s is not None:
-            self._replacing = asyncio.get_running_loop().call_later(connection.reauthenticate_after_s, self._replace)
+        if connection.reauthenticate_after_s is not None and not self._side.ended:
+            self._session = Reauthentication(self._relay, login, connection)
 
-    def _replace(self) -> None:
-        """Replaces a connection whose SASL session expires soon, once no request is in flight.
+    def reauthenticate(self) -> None:
+        """Authenticates again, unless it has begun to: a request waits because the relay is `Relay.held`."""
+        if self._renewing is None and not self._side.ended:
+            self._renewing = asyncio.get_running_loop().create_task(self._reauthenticate(self._client))
 
-        If that never happens, the broker closes it, and the client reconnects as it would without the sidecar.
-        """
-        client, loop = self._client, asyncio.get_running_loop()
-        if self._side.ended or self._transport is None:
+    async def _reauthenticate(self, client: UpstreamOwner) -> None:
+        session, transport = self._session, self._transport
+        assert session is not None, "only a session holds the relay"
+        assert transport is not None, "it has a session"
+        await session.wait_for_responses(client.connection)
+        if self._side.ended or transport.is_closing():
             return
-        if client.half_read or not client.connection.upstream_is_replaceable:
-            self._replacing = loop.call_later(REPLACE_EVERY_S, self._replace)
+        self._is_lent = True
+        transport.resume_reading()
+        try:
+            await session.authenticate(transport, self)
+        except BrokerUnavailable as error:
+            why = f"cannot authenticate again at {broker_name(self.node_id)}: {error}"
+            self._driver.log_throttle.log(log, logging.WARNING, f"client {client.peer} closed: {why}", why)
+
+    def _reauthenticated(self) -> None:
+        self._is_lent, self._renewing = False, None
+        if self.is_congested:
+            # The broker has read the login, and so all before it; the transport has told that to its borrower.
+            self.resume_writing()
+        if self._finishing:
+            self.close()
             return
-        self._end()
-        self._transport.close()
-        self._driver.handle(UpstreamClosed(client.connection, served=True))
+        if self.paused:
+            self.pause_reading()
+        self._relay.send_held()
+        self._client.update_reading()
 
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Sends the buffered requests."""
+        if self._is_lent:
+            self._reauthenticated()
+            return
         if self._side.ended:
             transport.close()
             return
         self._transport = transport  # type: ignore[assignment]  # a stream has a Transport
         self.is_congested = False
-        self._opened_s = asyncio.get_running_loop().time()
         if (connection := transport.get_extra_info("socket")) is not None:
             enable_keepalive(connection)
         driver = self._driver
@@ -236,20 +253,19 @@ class Upstream(asyncio.Protocol):
         self._client.update_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Reports `UpstreamClosed` to the core, which reopens the connection or closes the client."""
+        """Reports `UpstreamClosed` to the core, which closes the client."""
         driver, client = self._driver, self._client
         if self._transport is not None:
             driver.counters.broker_connections[self.node_id] -= 1
             cause = self._cause if self._side.ended else ("broker_closed" if exc is None else "broker_reset")
             driver.counters.closed["broker", cause] += 1
-        for timer in (self._aborting, self._stalling, self._replacing):
+        self._is_lent = False
+        for timer in (self._aborting, self._stalling, self._session):
             if timer is not None:
                 timer.cancel()
         if not self._side.ended:
             self._end()
-            lasted_s = asyncio.get_running_loop().time() - self._opened_s
-            served = self._relay.has_responded or lasted_s >= LASTED_S
-            self._report(UpstreamClosed(client.connection, served=served, half_read=client.half_read))
+            self._report(UpstreamClosed(client.connection))
         # As in `Client.connection_lost`.
         del self._client
 

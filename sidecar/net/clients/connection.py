@@ -203,6 +203,8 @@ class Client(ClientProtocol):
         while (readable := self._is_readable()) and self.relay.go_on():
             if self.closing():
                 return
+        if self.relay.held and (self.relay.client.kept_bytes or self.relay.behind):
+            self.upstream.reauthenticate()
         if self._draining:
             readable = readable and self.half_read
         if readable != self._reading and (self._finished is None or self._draining):
@@ -230,12 +232,15 @@ class Client(ClientProtocol):
 
     def _is_readable(self) -> bool:
         # The rest of a streamed request is read whatever the limits: without it there would never be a response.
-        takes = bool(self.relay.request_left) or self.connection.room() > 0
+        relay = self.relay
+        takes = bool(relay.request_left) or (
+            self.connection.room() > 0 and not (relay.held and relay.client.kept_bytes)
+        )
         upstream = self.upstream
         return (
             self._last is None
             and takes
-            and not (self.relay.suspended or upstream.paused or upstream.is_full(_UNSENT_BYTES_MAX))
+            and not (relay.suspended or upstream.paused or upstream.is_full(_UNSENT_BYTES_MAX))
         )
 
     @property
@@ -243,18 +248,12 @@ class Client(ClientProtocol):
         """Whether a request has been received in part."""
         return bool(self.relay.client.kept_bytes or self.relay.request_left)
 
-    def reopen_upstream(self) -> None:
-        """Reconnects to the client's own broker; requests may be sent meanwhile."""
-        ended, self.upstream = self.upstream, Upstream(self._driver, self, self.relay)
-        if ended.paused:
-            self.upstream.pause_reading()
-        self.upstream.open(self.connection.node_id)
-        self.update_reading()
-
     def send_upstream(self, payload: bytes) -> None:
         """Sends one request to the client's own broker."""
         self.relay.send(frame(payload))
         self.upstream.read_left_response()
+        if self.relay.held:
+            self.upstream.reauthenticate()
 
     # Responses
 

@@ -25,7 +25,6 @@ from tidegate.sidecar.core.messages.disposition import (
     classify,
     decisive_bytes,
     key_and_version,
-    leaves_broker_state,
     plain_request,
 )
 from tidegate.sidecar.core.messages.login_refusal import refuse_login
@@ -116,7 +115,6 @@ class Dispatcher:
         self.has_request = True
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
-        self._connection.has_broker_state |= leaves_broker_state(api_key, api_version)
         if disposition in (Disposition.PLAIN, Disposition.SILENT):
             known = self._learn(api, data, start, end, is_silent=disposition is Disposition.SILENT)
         elif disposition is Disposition.GATED and self._is_exempt(api_key, data, start, end):
@@ -188,8 +186,6 @@ class Dispatcher:
         request = plain_request(*key_and_version(api))
         if request.api_key == ApiKey.API_VERSIONS:
             self._client.software = software_of(data[start:end])
-        # A broker can report an error of a request without a response only by closing the connection.
-        self._connection.has_broker_state |= is_silent
         self._connection.carries_data |= request.is_data and not is_silent
         decisive = decisive_bytes(data, start, request.api_key)
         known = Known(request, decisive or b"", is_silent)

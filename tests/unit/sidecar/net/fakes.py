@@ -359,7 +359,6 @@ class Harness:
             "waiting bytes": connection.waiting_bytes,
             "upstream": len(connection.upstream_in_flight) + connection.relayed.count,
             "has room": closing or connection.room() > 0,
-            "tied": connection.has_broker_state,
             "only waits": connection.only_reads_wait,
             "waits for another broker": waits_for_another_broker(connection),
             "loads": {node_id: load.in_flight for node_id, load in self.driver.core.cluster.loads.items()},

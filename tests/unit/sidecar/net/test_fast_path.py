@@ -27,7 +27,6 @@ from tests.unit.sidecar.net.messages import (
     STREAM_BYTES_MIN,
     TOKENS,
     expected_responses,
-    is_silent,
     payloads_of,
     raw_login,
     request,
@@ -239,8 +238,6 @@ def check_results(script: Script, harness: Harness) -> None:
     assert harness.responses == expected_responses(said)
     tokens = [each for each in said if each in TOKENS]
     said = [each for each in said if each not in TOKENS]
-    if any(peek_request(each)[0] == ApiKey.SHARE_ACKNOWLEDGE or is_silent(each) for each in said):
-        assert harness.client.connection.has_broker_state
     assert {load.in_flight for load in harness.driver.core.cluster.loads.values()} == {0}
     shown = harness.driver.counters
     # A read that was held is counted again when it goes.

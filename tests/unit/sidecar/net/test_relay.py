@@ -141,7 +141,6 @@ async def test_a_producer_that_never_pauses_needs_no_exchanges_after_an_error(wi
         wire.ask(api)
         assert (connection.exchanges, connection.in_flight, connection.upstream.load.in_flight) == ([], 5, 5)
     assert connection.awaits_data
-    assert not connection.upstream_is_replaceable
 
 
 async def test_requests_stay_in_order_while_their_ring_grows(wire):

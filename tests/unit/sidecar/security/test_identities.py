@@ -19,7 +19,6 @@ from tests.support.waiting import PATIENCE_S, until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.brokers import broker_connection
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.credentials import identities
 
@@ -237,41 +236,6 @@ async def test_the_sidecar_logs_in_for_clients_that_do_not(tmp_path: Path) -> No
         assert (await client.ask(ApiKey.LIST_GROUPS, 3, {})).body["error_code"] == ErrorCode.NONE
         assert [request.principal for request in at.cluster.brokers[1].asked_for(ApiKey.LIST_GROUPS)] == ["tidegate"]
         assert (await client.ask(ApiKey.API_VERSIONS, 3, {})).body["error_code"] == ErrorCode.NONE
-
-
-@pytest.mark.row("5.3")
-async def test_a_lent_login_is_renewed_on_another_connection(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(broker_connection, "_REAUTHENTICATE_AFTER_S_MIN", 0.05)
-    async with scene(tmp_path, behind=False, identity="sidecar") as at:
-        broker, core = at.cluster.brokers[1], at.sidecar.app.driver.core
-        groups, asked = {"error_code": ErrorCode.NONE, "groups": []}, asyncio.Event()
-        go = asyncio.Event()
-
-        async def slow(request: FakeRequest) -> Mapping[str, Any]:
-            asked.set()
-            await go.wait()
-            return groups
-
-        broker.handlers[ApiKey.LIST_GROUPS] = slow
-        assert at.cluster.sasl is not None
-        at.cluster.sasl.lifetime_ms = 50
-        async with await StateClient.open(at.sidecar.nodes[1]) as client:
-            await client.send(ApiKey.LIST_GROUPS, 3, {})
-            await asked.wait()
-            (connection,) = core.connections.values()
-            first = connection.upstream
-            at.cluster.sasl.lifetime_ms = 0
-            await asyncio.sleep(0.2)
-            assert connection.upstream is first, "while an answer is outstanding"
-            incarnation = core.cluster.view.brokers[connection.node_id].incarnation
-            go.set()
-            await client.receive()
-            await until(lambda: connection.upstream not in (None, first))
-            assert core.cluster.view.brokers[connection.node_id].incarnation == incarnation
-            await client.ask(ApiKey.LIST_GROUPS, 3, {})
-        served = [request.connection for request in broker.asked_for(ApiKey.LIST_GROUPS)]
-        assert len(set(served)) == 2
-        assert {request.principal for request in broker.asked_for(ApiKey.LIST_GROUPS)} == {"tidegate"}
 
 
 @pytest.mark.parametrize("version", [0, 1])

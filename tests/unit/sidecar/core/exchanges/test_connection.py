@@ -253,11 +253,10 @@ def test_the_position_shown_on_a_connection_never_decreases() -> None:
     assert line.upstream.position == 7
 
 
-def test_an_undelivered_response_keeps_the_upstream_connection() -> None:
+def test_an_undelivered_response_is_waited_for() -> None:
     line = Line()
     line.plain()
     assert line.connection.upstream_responded() is not None
-    assert not line.connection.upstream_is_replaceable
     assert not line.connection.only_reads_wait
 
 

@@ -18,9 +18,9 @@ from tidegate.codec.headers import (
     response_body_offset,
 )
 from tidegate.codec.pausing import finish
-from tidegate.codec.registry import known_versions, response_table
+from tidegate.codec.registry import known_versions, request_header_version, response_table
 from tidegate.sidecar.core.messages import versions
-from tidegate.sidecar.core.messages.disposition import Disposition, UnsupportedVersion, classify, leaves_broker_state
+from tidegate.sidecar.core.messages.disposition import Disposition, UnsupportedVersion, classify
 from tidegate.sidecar.core.messages.requests import read_request
 from tidegate.sidecar.core.messages.versions import (
     LIMITED,
@@ -107,7 +107,7 @@ def test_offered_versions_are_accepted_and_others_refused(key: ApiKey) -> None:
 @pytest.mark.parametrize("key", sorted(GATED_READS))
 def test_routed_reads_never_name_their_client(key: int) -> None:
     """Reads of many clients share a connection, and a broker refuses a second client instance id there (KIP-1313)."""
-    assert not any(leaves_broker_state(key, version) for version in LIMITED[key])
+    assert all(request_header_version(key, version) <= 2 for version in LIMITED[key])
 
 
 @pytest.mark.row("4.1")

@@ -7,7 +7,7 @@ from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
-from tidegate.sidecar.core.exchanges.events import ResponseBlocked, UpstreamClosed
+from tidegate.sidecar.core.exchanges.events import ResponseBlocked
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
@@ -171,15 +171,6 @@ def test_the_limit_starts_after_the_write_ahead_was_answered() -> None:
     assert talk.respond(talk.last[-3]) == ["deliver"]
     assert talk.wait(99) == []
     assert talk.wait(1)[1:] == ["send Metadata upstream", "send CreateTopics upstream"]
-
-
-def test_the_limit_holds_while_the_upstream_connection_reopens() -> None:
-    talk, client = behind()
-    assert answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
-    talk.core.handle(UpstreamClosed(client, served=True), talk.now_ms)
-    assert talk.wait(100) == [], "nobody can be asked"
-    assert talk.open_upstream(client) == []
-    assert talk.wait(100) == ["release Metadata: stalled (broker behind)", "send Metadata upstream"]
 
 
 def test_no_read_overtakes_a_write_whose_response_is_lost() -> None:

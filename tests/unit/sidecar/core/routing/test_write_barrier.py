@@ -214,7 +214,7 @@ def test_without_a_limit_others_wait_for_the_write() -> None:
 def test_broker_that_closes_the_connection_loses_no_response() -> None:
     talk = conversation()
     client = written(talk)
-    assert talk(UpstreamClosed(client, served=True)) == []
+    assert talk(UpstreamClosed(client)) == []
     talk.shows(1, 11)
     assert talk.shows(2, 11) == [*PROVEN, "close client: broker_closed"]
 

@@ -1,0 +1,66 @@
+"""Renews the SASL session of an upstream connection that the sidecar has authenticated for its client (KIP-368).
+
+    most of the session has passed    the relay holds further requests back
+    the client sends one              wait for the responses in flight, authenticate again, release the requests
+
+Like a Java client, it waits for the next request, so the broker still closes a connection that is idle.
+"""
+
+import asyncio
+from typing import Final
+
+from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
+from tidegate.sidecar.net.credentials.sasl import Login
+from tidegate.sidecar.net.relay import Relay
+
+TIMEOUT_MS: Final = 120_000
+"""A broker that throttles the connection reads the login late; the client's own timeout is shorter."""
+_POLL_S: Final = 0.005
+
+
+class Reauthentication:
+    """The session of one upstream connection.
+
+    Args:
+        first: the connection that has authenticated first.
+    """
+
+    def __init__(self, relay: Relay, login: Login, first: BrokerConnection) -> None:
+        self._relay = relay
+        self._login = login
+        self._address, self._versions = first.address, first.versions
+        self._timer: asyncio.TimerHandle | None = None
+        self._hold_after(first.reauthenticate_after_s)
+
+    def cancel(self) -> None:
+        """Stops the timer: the connection has ended."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    async def wait_for_responses(self, connection: ClientConnection) -> None:
+        """Returns when the broker has responded to all that it was sent, or the connection has ended."""
+        relay = self._relay
+        while not relay.broker.ended and (  # noqa: ASYNC110 - an event would slow down every response
+            relay.request_left or len(connection.upstream_in_flight) + connection.relayed.count > len(relay.behind)
+        ):
+            await asyncio.sleep(_POLL_S)
+
+    async def authenticate(self, transport: asyncio.Transport, owner: asyncio.Protocol) -> None:
+        """Borrows the transport for the login, and returns it by calling the owner's ``connection_made``.
+
+        Raises:
+            BrokerUnavailable: the login has failed; the owner's ``connection_lost`` is called.
+        """
+        borrower = BrokerConnection(self._address, self._relay.frame_bytes_max)
+        borrower.versions = self._versions
+        borrower.on_lost = lambda _cause: owner.connection_lost(None)
+        transport.set_protocol(borrower)
+        borrower.connection_made(transport)
+        await borrower.log_in(self._login, TIMEOUT_MS)
+        self._hold_after(borrower.reauthenticate_after_s)
+        borrower.hand_over(owner)
+
+    def _hold_after(self, delay_s: float | None) -> None:
+        if delay_s is not None:
+            self._timer = asyncio.get_running_loop().call_later(delay_s, self._relay.hold)
