@@ -19,7 +19,7 @@ from tidegate.codec.registry import (
     response_table,
 )
 from tidegate.codec.schema import Message
-from tidegate.sidecar.core.messages.timeouts import ERROR_CODE
+from tidegate.codec.timeouts import ERROR_CODE
 from tidegate.sidecar.core.sessions.apis import TRAITS
 
 pytestmark = pytest.mark.kafka

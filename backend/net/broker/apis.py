@@ -3,7 +3,8 @@
     1  decode the request
     2  cluster id of another cluster        -> INCONSISTENT_CLUSTER_ID
     3  token above the broker's position    -> wait; STALE_METADATA on timeout
-       no token, but linearizable reads     -> wait for a high watermark confirmed after the request's arrival
+       no token, but linearizable reads     -> wait for a high watermark confirmed after the request's arrival;
+                                               on timeout, as `codec.timeouts` says
     4  build the response, then read the position, then encode the header
 
 The order of step 4 matters: the position may be newer than the response but not older, or the token would cover less
@@ -19,6 +20,7 @@ from tidegate.backend.metadata.access.cluster_access import cluster_authorizatio
 from tidegate.backend.metadata.error_responses import error_response
 from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import Batch
+from tidegate.backend.metadata.reads.cluster import describe_cluster
 from tidegate.backend.metadata.reads.dispatch import Reader, handle_read
 from tidegate.backend.metadata.writes.write import WriteRequest
 from tidegate.backend.net.broker.publication import Publication
@@ -34,7 +36,7 @@ from tidegate.backend.net.controller.active_controller import ActiveController
 from tidegate.backend.net.controller.channel import ControllerUnavailable
 from tidegate.backend.net.listener.api_versions import api_versions, unsupported_api_versions
 from tidegate.backend.net.listener.encoding import encode_body
-from tidegate.backend.net.listener.listener import CloseWithoutResponse
+from tidegate.backend.net.listener.listener import CloseWithoutResponse, ResetWithoutResponse
 from tidegate.backend.net.listener.node_info import NodeInfo, reader_for
 from tidegate.backend.net.listener.security import NO_SECURITY, Security
 from tidegate.backend.net.listener.supported_apis import SUPPORTED_APIS, HandledBy, api_version_ranges
@@ -52,6 +54,8 @@ from tidegate.codec.headers import (
     read_request_header,
 )
 from tidegate.codec.registry import request_table
+from tidegate.codec.software import Software
+from tidegate.codec.timeouts import ClusterFacts, ends_by_reset, timeout_response
 
 NO_OFFSET: Final = -1
 
@@ -106,15 +110,23 @@ class BrokerApis:
                 f"unsupported {name} v{api_version}; supported: v{api.min_version}-{api.max_version}"
             )
 
-    async def handle(self, payload: bytes, client: Client = ANONYMOUS_CLIENT, *, reads_tags: bool = True) -> bytes:
+    async def handle(
+        self,
+        payload: bytes,
+        client: Client = ANONYMOUS_CLIENT,
+        *,
+        reads_tags: bool = True,
+        software: Software = Software.OTHER,
+    ) -> bytes:
         """Handle one request; returns the payload of the response.
 
         Args:
             reads_tags: Whether the client can read tagged fields in a response header. If not, the response has a
                 ConsistencyState only if the request has one, which a sidecar has added.
+            software: Decides how a linearizable read ends that times out.
 
         Raises:
-            CloseWithoutResponse: The API or version is not supported.
+            CloseWithoutResponse: The API or version is not supported, or such a read has timed out.
             CodecError: The request is malformed.
         """
         api_key, api_version, correlation_id = peek_request(payload)
@@ -126,7 +138,10 @@ class BrokerApis:
         request, _ = decoder(request_table(api_key), api_version)(payload, at)
         arrival = asyncio.get_running_loop().time()
         offset = NO_OFFSET
-        if error := await self._wait_for_state(header, arrival):
+        error = await self._wait_for_state(header, arrival)
+        if error == ErrorCode.REQUEST_TIMED_OUT:
+            response = self._timed_out(header, request, client, software)
+        elif error:
             response = error_response(api_key, api_version, request, error, MESSAGES[error])
         else:
             try:
@@ -173,6 +188,25 @@ class BrokerApis:
         except (TimeoutError, HighWatermarkUnconfirmed):
             return ErrorCode.REQUEST_TIMED_OUT
         return ErrorCode.NONE
+
+    def _timed_out(self, header: RequestHeader, request: Body, client: Client, software: Software) -> dict[str, Any]:
+        """The response to a linearizable read that has timed out.
+
+        Raises:
+            CloseWithoutResponse: Some client would take an error for a result, such as for an empty list of topics.
+        """
+        described = describe_cluster(0, {"include_cluster_authorized_operations": False}, self._reader(client))
+        cluster = ClusterFacts(
+            cluster_id=self._node_info.cluster_id,
+            controller_id=described["controller_id"],
+            brokers=tuple((b["broker_id"], b["host"], b["port"], b["rack"]) for b in described["brokers"]),
+        )
+        reason = f"the quorum has no leader, or this broker has not caught up with it within {self._state_wait_ms} ms"
+        response = timeout_response(header.api_key, header.api_version, request, cluster, reason, software)
+        if response is None:
+            close = ResetWithoutResponse if ends_by_reset(software) else CloseWithoutResponse
+            raise close(f"a linearizable read has timed out: {reason}")
+        return response
 
     async def _reach_token(self, token: int, reached: asyncio.Future[None], deadline: float) -> bool:
         """Whether the position reaches `token` in time; False at once if the log does not contain that offset."""

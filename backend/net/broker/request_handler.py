@@ -31,6 +31,7 @@ from tidegate.codec.compiled import decoder
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import ResponseHeader, encode_response_header, peek_request, read_request_header
 from tidegate.codec.registry import request_table
+from tidegate.codec.software import Software, software_of
 from tidegate.codec.tagless_clients import TaglessClients
 
 SASL_FRAME_BYTES_MAX: Final = 512 * 1024
@@ -71,6 +72,7 @@ class BrokerRequestHandler:
         self._client = connection.client
         self._tagless_clients = tagless_clients or TaglessClients()
         self._reads_tags: bool | None = None
+        self._software = Software.UNNAMED
 
     @property
     def frame_bytes_max(self) -> int:
@@ -91,6 +93,8 @@ class BrokerRequestHandler:
             if authenticator is not None and authenticator.expects_raw_token:
                 return await self._authenticate_raw(authenticator, payload)
             api_key, api_version, correlation_id = peek_request(payload)
+            if api_key == ApiKey.API_VERSIONS:
+                self._software = software_of(payload)
             if authenticator is not None and authenticator.check_api(api_key):
                 return await self._authenticate(authenticator, payload)
         except IllegalSaslState as error:
@@ -101,7 +105,7 @@ class BrokerRequestHandler:
             return _encode(api_key, api_version, correlation_id, _UNEXPECTED_SASL)
         if self._reads_tags is None or api_key == ApiKey.API_VERSIONS:
             self._reads_tags = self._tagless_clients.reads_tags(payload)
-        return await self._apis.handle(payload, self._client, reads_tags=self._reads_tags)
+        return await self._apis.handle(payload, self._client, reads_tags=self._reads_tags, software=self._software)
 
     def _reject(self, payload: bytes, error: IllegalSaslState) -> CloseAfterResponse | CloseWithoutResponse:
         """How to close the connection after a request that is not allowed in this state."""

@@ -42,9 +42,6 @@ EFFECTIVE_APIS: Final = frozenset({ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_DELEGAT
 
 MESSAGES: Final = {
     int(ErrorCode.INCONSISTENT_CLUSTER_ID): "The ConsistencyState of the request names another cluster.",
-    int(
-        ErrorCode.REQUEST_TIMED_OUT
-    ): "This broker did not catch up in time with the records committed before the request.",
     STALE_METADATA: "This broker's metadata has not reached the request's consistency token.",
 }
 

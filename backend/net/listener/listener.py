@@ -10,6 +10,7 @@ import contextlib
 import logging
 import socket
 import ssl
+import struct
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -28,6 +29,7 @@ CONNECTIONS_MAX: Final = 10_000
 DRAIN_TIMEOUT_S: Final = 5.0
 TLS_HANDSHAKE_TIMEOUT_S: Final = 10.0
 _ACCEPT_PAUSE_S: Final = 0.1
+_NO_LINGER: Final = struct.pack("ii", 1, 0)
 """Pause in accepting connections when the process has run out of file descriptors."""
 _BACKLOG: Final = 1024
 _READ_BYTES: Final = 65_536
@@ -89,6 +91,10 @@ RequestHandlerFactory = Callable[[ConnectionInfo], RequestHandler]
 
 class CloseWithoutResponse(Exception):
     """Closes the connection, as Kafka does for this request; the text is the reason for the log."""
+
+
+class ResetWithoutResponse(CloseWithoutResponse):
+    """Closes the connection with a TCP reset, which some clients need in order to retry."""
 
 
 class CloseAfterResponse(Exception):
@@ -303,6 +309,8 @@ class _Connection:
             self._log.warning("client %s closed: %s", self._client, error)
         except CloseWithoutResponse as error:
             self._log.warning("client %s closed: %s", self._client, error)
+            if isinstance(error, ResetWithoutResponse):
+                self._reset()
         except ssl.SSLError as error:
             self._log.warning("client %s closed: %s", self._client, explain_handshake(error))
         except OSError:
@@ -314,6 +322,12 @@ class _Connection:
             self._writer.close()
             with contextlib.suppress(OSError, asyncio.CancelledError):
                 await self._writer.wait_closed()
+
+    def _reset(self) -> None:
+        if (connection := self._writer.get_extra_info("socket")) is not None:
+            with contextlib.suppress(OSError):
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+        self._writer.transport.abort()
 
     async def _serve(self, payload: bytes) -> None:
         self._handling = True

@@ -233,4 +233,8 @@ async def test_linearizable_read_times_out(cluster: Backend) -> None:
     async with Backend(settings) as impatient:
         impatient.broker(2).paused = True
         assert await create(impatient.broker(1).address, "a") == 0
-        assert await topics(impatient.broker(2).address) == (ErrorCode.REQUEST_TIMED_OUT, [])
+        async with await StateClient.open(impatient.broker(2).address) as client:
+            described = (await client.ask(ApiKey.DESCRIBE_CLUSTER, 0, {})).body
+        assert (described["error_code"], len(described["brokers"])) == (ErrorCode.REQUEST_TIMED_OUT, 2)
+        with pytest.raises(EOFError):
+            await topics(impatient.broker(2).address)

@@ -47,4 +47,4 @@ def test_gated_apis() -> None:
 
 def test_stale_metadata_code_is_private_and_errors_have_messages() -> None:
     assert max(ErrorCode) * 10 < STALE_METADATA
-    assert set(MESSAGES) == {STALE_METADATA, ErrorCode.INCONSISTENT_CLUSTER_ID, ErrorCode.REQUEST_TIMED_OUT}
+    assert set(MESSAGES) == {STALE_METADATA, ErrorCode.INCONSISTENT_CLUSTER_ID}

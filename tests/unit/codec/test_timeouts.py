@@ -11,15 +11,8 @@ from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.registry import known_versions
-from tidegate.sidecar.core.messages.software import Software
-from tidegate.sidecar.core.messages.timeouts import (
-    ERROR_CODE,
-    ON_ERROR,
-    ClusterFacts,
-    OnError,
-    ends_by_reset,
-    timeout_response,
-)
+from tidegate.codec.software import Software
+from tidegate.codec.timeouts import ERROR_CODE, ON_ERROR, ClusterFacts, OnError, ends_by_reset, timeout_response
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind
 
 CLUSTER: Final = ClusterFacts(

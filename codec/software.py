@@ -1,0 +1,35 @@
+"""The client software, by its name in ApiVersions requests (KIP-511).
+
+A client can send any name, so it only decides how a read ends that timed out (`codec.timeouts`).
+"""
+
+from enum import Enum
+from typing import Final
+
+from tidegate.codec import CodecError, decode_request
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.headers import peek_request, request_body_offset
+
+_FIRST_VERSION_WITH_NAME: Final = 3
+
+
+class Software(Enum):
+    """The clients that need different treatment."""
+
+    UNNAMED = ""
+    """No name: kafkajs, and clients from before Kafka 2.4."""
+    FRANZ_GO = "kgo"
+    OTHER = "other"
+    """Any other name."""
+
+
+def software_of(payload: bytes) -> Software:
+    """Returns the sender of an ApiVersions request. If that is malformed, the broker will refuse it."""
+    _, api_version, _ = peek_request(payload)
+    if api_version < _FIRST_VERSION_WITH_NAME:
+        return Software.UNNAMED
+    try:
+        body = decode_request(ApiKey.API_VERSIONS, api_version, payload, request_body_offset(payload))
+    except CodecError:
+        return Software.OTHER
+    return Software.FRANZ_GO if body["client_software_name"] == Software.FRANZ_GO.value else Software.OTHER
