@@ -7,8 +7,12 @@ ARG PYTHON_IMAGE=python:3.11-slim-bookworm@sha256:a83ba18aef0f865b1a4a611c2cf460
 
 FROM ${PYTHON_IMAGE} AS build
 WORKDIR /src
-# The relay is compiled where there is a compiler; an image without apt-get has to bring its own, or runs it interpreted.
+# The relay is compiled where there are a compiler and Python's headers; an image without apt-get has to bring its own.
 RUN if command -v apt-get; then apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; fi
+# Debian's Python has its headers in a package of their own. Without them the image still works, and the last step warns.
+RUN test -e "$(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))')/Python.h" \
+ || apt-get install --yes --no-install-recommends "libpython$(python3 -c 'import sysconfig; print(sysconfig.get_python_version())')-dev" \
+ || true
 RUN python3 -m venv /opt/tidegate
 COPY requirements/runtime.lock requirements/backend.lock requirements/
 ARG REQUIREMENTS=backend
@@ -34,6 +38,8 @@ ENV PATH=/opt/tidegate/bin:$PATH PYTHONUNBUFFERED=1 TIDEGATE_HEALTH_URL=http://1
 # Kubernetes can check runAsNonRoot only if this is a number.
 USER 65532:65532
 WORKDIR /tmp
+RUN version="$(tidegate --version)" && case "$version" in *"(compiled)") ;; *) \
+    echo "WARNING: $version: produce and fetch cost more CPU. Use a PYTHON_IMAGE with apt-get, or with a C compiler and Python.h." >&2 ;; esac
 # -P removes the working directory from the import path, where a yaml.py would hide the library.
 ENTRYPOINT ["/opt/tidegate/bin/python", "-P", "-m", "tidegate"]
 CMD ["--help"]

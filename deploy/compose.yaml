@@ -18,13 +18,10 @@
 #
 # All ports are published on the loopback interface only.
 x-tidegate: &tidegate
-  image: ${TIDEGATE_IMAGE:-tidegate}
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
-    args: &args
-      # From the environment, or the default of the Dockerfile.
-      PYTHON_IMAGE:
+  image: &tidegate-image ${TIDEGATE_IMAGE:-tidegate}
+  pull_policy: never
+  # The folder: a file that is mounted alone keeps its old content when an editor or `sed -i` replaces it.
+  volumes: [".:/etc/tidegate:ro"]
   restart: unless-stopped
   # limits.drain_timeout_ms, plus some seconds for responses in flight.
   stop_grace_period: 20s
@@ -42,10 +39,8 @@ x-healthcheck: &healthcheck
   retries: 3
 
 x-application: &application
-  image: ${APPLICATION_IMAGE:-tidegate-application}
-  build:
-    context: application
-    args: *args
+  image: &application-image ${APPLICATION_IMAGE:-tidegate-application}
+  pull_policy: never
   restart: unless-stopped
   init: true
   read_only: true
@@ -79,36 +74,55 @@ x-kafka-environment: &kafka-environment
   KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
 
 services:
+  # These two only build, and start no container. Services that build the same tag at once fail with "already exists",
+  # so the others depend on them instead, in every profile.
+  tidegate-image:
+    image: *tidegate-image
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      args: &args
+        # From the environment, or the default of the Dockerfile.
+        PYTHON_IMAGE:
+    scale: 0
+
+  application-image:
+    image: *application-image
+    build:
+      context: application
+      args: *args
+    scale: 0
+
   application:
     <<: *application
     environment:
       KAFKA_BOOTSTRAP_SERVERS: ${APPLICATION_BOOTSTRAP:-sidecar:29092}
     depends_on:
+      application-image: {condition: service_started}
       sidecar: {condition: service_healthy}
 
   backend:
     <<: *tidegate
     command: [backend, --config, /etc/tidegate/backend.yaml]
-    volumes: ["./backend.yaml:/etc/tidegate/backend.yaml:ro"]
+    depends_on:
+      tidegate-image: {condition: service_started}
 
   sidecar:
     <<: *tidegate
     command: [run, --config, /etc/tidegate/sidecar.yaml]
-    volumes: ["./sidecar.yaml:/etc/tidegate/sidecar.yaml:ro"]
     ports:
       - "127.0.0.1:19092:19092"
       - "127.0.0.1:19101-19103:19101-19103"
       - "127.0.0.1:9464:9464"
     depends_on:
+      tidegate-image: {condition: service_started}
       backend: {condition: service_healthy}
 
   prometheus:
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.3@sha256:ddc2493835a1509976d5e4e0c94199c4f843ce1f42dd6bcfc8231ba734a93ff7}
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus, --storage.tsdb.retention.time=1d]
     restart: unless-stopped
-    volumes:
-      - "./prometheus.yml:/etc/prometheus/prometheus.yml:ro"
-      - "./monitoring/rules.yaml:/etc/prometheus/rules.yaml:ro"
+    volumes: [".:/etc/prometheus:ro"]
     tmpfs: ["/prometheus:mode=1777"]
     ports: ["127.0.0.1:9090:9090"]
     depends_on:
@@ -129,7 +143,7 @@ services:
     volumes:
       - "./monitoring/grafana/datasources.yaml:/etc/grafana/provisioning/datasources/tidegate.yaml:ro"
       - "./monitoring/grafana/dashboards.yaml:/etc/grafana/provisioning/dashboards/tidegate.yaml:ro"
-      - "./monitoring/dashboard.json:/etc/grafana/boards/tidegate.json:ro"
+      - "./monitoring:/etc/grafana/boards:ro"
     ports: ["127.0.0.1:3000:3000"]
     depends_on:
       prometheus: {condition: service_healthy}
@@ -144,18 +158,19 @@ services:
       KAFKA_BOOTSTRAP_SERVERS: sidecar-kafka:29092
       RECORDS: "1"
     depends_on:
+      application-image: {condition: service_started}
       sidecar-kafka: {condition: service_healthy}
 
   sidecar-kafka:
     <<: *tidegate
     profiles: [kafka]
-    command: [run, --config, /etc/tidegate/sidecar.yaml]
-    volumes: ["./sidecar-kafka.yaml:/etc/tidegate/sidecar.yaml:ro"]
+    command: [run, --config, /etc/tidegate/sidecar-kafka.yaml]
     ports:
       - "127.0.0.1:39092:39092"
       - "127.0.0.1:39101-39103:39101-39103"
       - "127.0.0.1:9465:9464"
     depends_on:
+      tidegate-image: {condition: service_started}
       kafka-1: {condition: service_healthy}
       kafka-2: {condition: service_healthy}
       kafka-3: {condition: service_healthy}

@@ -3,7 +3,7 @@ global:
   scrape_interval: 2s
   evaluation_interval: 2s
 
-rule_files: [/etc/prometheus/rules.yaml]
+rule_files: [monitoring/rules.yaml]
 
 scrape_configs:
   - job_name: sidecar
@@ -12,10 +12,7 @@ scrape_configs:
   - job_name: backend
     static_configs:
       - targets: ["backend:9464"]
-  # By DNS, so that there is no failing target without the profile.
+  # Down without the profile kafka, which raises no alert. Discovery by DNS would log an error for each look-up.
   - job_name: sidecar-kafka
-    dns_sd_configs:
-      - names: [sidecar-kafka]
-        type: A
-        port: 9464
-        refresh_interval: 10s
+    static_configs:
+      - targets: ["sidecar-kafka:9464"]

@@ -19,7 +19,8 @@ from tidegate.sidecar.net.clients.drain import CLOSE_TIMEOUT_S, RESPONSES_TIMEOU
 
 DEPLOY = Path(__file__).parents[3] / "deploy"
 COMPOSE = DEPLOY / "compose.yaml"
-DEFAULT = {"application", "backend", "sidecar", "prometheus", "grafana"}
+BUILDERS = {"tidegate-image", "application-image"}
+DEFAULT = {*BUILDERS, "application", "backend", "sidecar", "prometheus", "grafana"}
 KAFKA = {"application-kafka", "sidecar-kafka", "kafka-1", "kafka-2", "kafka-3"}
 OURS = ("backend", "sidecar", "sidecar-kafka")
 SIDECARS = ("sidecar", "sidecar-kafka")
@@ -38,14 +39,18 @@ def mounts(service: dict[str, Any]) -> dict[str, Path]:
     for volume in service["volumes"]:
         source, target, mode = volume.split(":")
         assert mode == "ro"
-        assert (DEPLOY / source).is_file()
-        found[target] = DEPLOY / source
+        place = DEPLOY / source
+        assert place.exists()
+        found |= {f"{target}/{file.relative_to(place)}": file for file in place.rglob("*") if file.is_file()}
+        if place.is_file():
+            found[target] = place
     return found
 
 
 def mounted(service: dict[str, Any]) -> Path:
     """Returns the configuration file that the command of a service names."""
-    (file,) = (file for target, file in mounts(service).items() if target in " ".join(service["command"]))
+    named = {word.rpartition("=")[2] for word in service["command"]}
+    (file,) = (file for target, file in mounts(service).items() if target in named)
     return file
 
 
@@ -141,7 +146,7 @@ def test_every_service_has_a_health_check(services: dict[str, dict[str, Any]]) -
     dockerfile = (DEPLOY / "Dockerfile").read_text()
     assert "\nHEALTHCHECK " in dockerfile
     for name, service in services.items():
-        assert ("healthcheck" in service) == (name not in OURS and not name.startswith("application"))
+        assert ("healthcheck" in service) == (name not in {*OURS, *BUILDERS} and not name.startswith("application"))
     found = re.search(r"TIDEGATE_HEALTH_URL=http://127\.0\.0\.1:(\d+)/readyz", dockerfile)
     assert found is not None
     for name in OURS:
@@ -166,10 +171,31 @@ def test_podman_leaves_the_health_checks_whole(services: dict[str, dict[str, Any
 
 def test_dependencies_have_health_checks(services: dict[str, dict[str, Any]]) -> None:
     waits = {name: service["depends_on"] for name, service in services.items() if "depends_on" in service}
-    assert waits.keys() == {"application", "sidecar", "prometheus", "grafana", "application-kafka", "sidecar-kafka"}
+    assert waits.keys() == {*OURS, "application", "prometheus", "grafana", "application-kafka"}
     for conditions in waits.values():
         assert conditions.keys() <= services.keys()
-        assert all(condition == {"condition": "service_healthy"} for condition in conditions.values())
+        assert all(conditions[name] == {"condition": "service_healthy"} for name in conditions.keys() - BUILDERS)
+
+
+def test_one_service_builds_each_image_for_all_that_run_it(services: dict[str, dict[str, Any]]) -> None:
+    """Two builds of one tag collide, and `up --build SERVICE` builds only that service and its dependencies."""
+    builders = {service["image"]: name for name, service in services.items() if "build" in service}
+    assert sorted(builders.values()) == sorted(name for name, service in services.items() if "build" in service)
+    users = {name: service for name, service in services.items() if service["image"] in builders}
+    assert users.keys() == {*BUILDERS, *OURS, "application", "application-kafka"}
+    for name, service in users.items():
+        if name in BUILDERS:
+            assert service["scale"] == 0
+        else:
+            assert builders[service["image"]] in service["depends_on"]
+            assert service["pull_policy"] == "never"
+
+
+def test_what_is_reloaded_is_mounted_with_its_folder(services: dict[str, dict[str, Any]]) -> None:
+    """The mount of a single file stays with the old one when that is replaced. Grafana reads these at its start."""
+    volumes = [volume.split(":") for service in services.values() for volume in service.get("volumes", ())]
+    alone = [target for source, target, _ in volumes if not (DEPLOY / source).is_dir()]
+    assert all(target.startswith("/etc/grafana/provisioning/") for target in alone)
 
 
 def test_prometheus_scrapes_the_backend_and_every_sidecar(
@@ -177,17 +203,17 @@ def test_prometheus_scrapes_the_backend_and_every_sidecar(
 ) -> None:
     jobs = yaml.safe_load(mounted(services["prometheus"]).read_text())["scrape_configs"]
     targets = {target for job in jobs for config in job.get("static_configs", ()) for target in config["targets"]}
-    assert targets == {"sidecar:9464", "backend:9464"}
-    ((found,),) = (job["dns_sd_configs"] for job in jobs if "dns_sd_configs" in job)
-    assert (found["names"], found["port"]) == (["sidecar-kafka"], 9464)
+    assert targets == {f"{name}:9464" for name in OURS}
+    assert all(job.keys() == {"job_name", "static_configs"} for job in jobs), "discovery logs each absent service"
 
 
 def test_prometheus_has_the_rules_and_grafana_the_board(services: dict[str, dict[str, Any]]) -> None:
-    rules = mounts(services["prometheus"])[yaml.safe_load(mounted(services["prometheus"]).read_text())["rule_files"][0]]
-    assert rules == DEPLOY / "monitoring/rules.yaml"
+    (rules,) = yaml.safe_load(mounted(services["prometheus"]).read_text())["rule_files"]
+    assert mounts(services["prometheus"])[f"/etc/prometheus/{rules}"] == DEPLOY / "monitoring/rules.yaml"
     files = mounts(services["grafana"])
     (provider,) = yaml.safe_load(files["/etc/grafana/provisioning/dashboards/tidegate.yaml"].read_text())["providers"]
-    assert files[f"{provider['options']['path']}/tidegate.json"] == DEPLOY / "monitoring/dashboard.json"
+    boards = [file for at, file in files.items() if at.startswith(provider["options"]["path"]) and at.endswith(".json")]
+    assert boards == [DEPLOY / "monitoring/dashboard.json"]
     (source,) = yaml.safe_load(files["/etc/grafana/provisioning/datasources/tidegate.yaml"].read_text())["datasources"]
     assert source["url"] == "http://prometheus:9090"
 

@@ -2,7 +2,10 @@
 
 import json
 import re
+import shlex
 import shutil
+import subprocess
+import sys
 import tomllib
 
 import pytest
@@ -55,6 +58,33 @@ def test_entry_point_and_health_check_run_from_what_is_copied(tmp_path, monkeypa
         in_image("HEALTHCHECK")
     with pytest.raises(AssertionError, match="refused"):
         in_image("HEALTHCHECK")
+
+
+def run_step(word, folder, **programs):
+    """Runs the one RUN instruction that has this word, with shell scripts in the place of programs."""
+    for name, script in programs.items():
+        (folder / name.replace("_", "-")).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name.replace("_", "-")).chmod(0o755)
+    (step,) = (line for line in re.findall(r"^RUN (.*)", DOCKERFILE.replace("\\\n", ""), re.MULTILINE) if word in line)
+    return subprocess.run(
+        ["/bin/sh", "-c", step], env={"PATH": str(folder)}, capture_output=True, text=True, check=True
+    )
+
+
+def test_headers_are_installed_for_a_python_without_them(tmp_path):
+    python = f'case "$2" in *include*) echo {tmp_path} ;; *) echo 3.13 ;; esac'
+    assert run_step("sysconfig", tmp_path, python3=python).stdout == "", "without apt-get, the build goes on"
+    assert run_step("sysconfig", tmp_path, apt_get='echo "$@"').stdout.endswith(" libpython3.13-dev\n")
+    (tmp_path / "Python.h").touch()
+    assert run_step("sysconfig", tmp_path).stdout == ""
+
+
+def test_the_build_warns_of_an_interpreted_image(tmp_path):
+    assert run_step("WARNING", tmp_path, tidegate="echo 'tidegate 1.0 (compiled)'").stderr == ""
+    interpreted = f"TIDEGATE_INTERPRETED=1 exec {shlex.quote(sys.executable)} -m tidegate --version"
+    assert re.match(
+        r"WARNING: .*\(interpreted\).*PYTHON_IMAGE", run_step("WARNING", tmp_path, tidegate=interpreted).stderr
+    )
 
 
 def test_the_lock_file_satisfies_the_package_with_hashes():

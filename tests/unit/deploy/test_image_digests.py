@@ -21,7 +21,8 @@ def images() -> set[str]:
             arguments.get(name.strip("${}"), name)
             for name in re.findall(r"^FROM (\S+)", file.read_text(), re.MULTILINE)
         ]
-    named = [service["image"] for service in services if "build" not in service]
+    built = {service["image"] for service in services if "build" in service}
+    named = {service["image"] for service in services} - built
     return {*bases, *(re.sub(r"^\$\{\w+:-(.*)\}$", r"\1", image) for image in named)}
 
 
