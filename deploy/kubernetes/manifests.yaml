@@ -6,7 +6,8 @@ metadata:
   name: application
 spec:
   podSelector:
-    matchLabels: {app.kubernetes.io/instance: application}
+    matchLabels:
+      app.kubernetes.io/instance: application
   policyTypes: [Ingress, Egress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
@@ -23,6 +24,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: application-tidegate
+  annotations:
+    tidegate/network-policy: "release"
 data:
   sidecar.yaml: |
     admin:
@@ -47,6 +50,8 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/instance: application
+      annotations:
+        tidegate/restart-keys: 0d80726baec030000f6e0e4cd6d3589e0c47e3dc410009e25f871fc27c3d51d3
     spec:
       automountServiceAccountToken: false
       # The application's own time, then the sidecar's drain.
@@ -95,15 +100,3 @@ spec:
         -
           name: tidegate
           configMap: {name: application-tidegate}
-
----
-# Source: tidegate/templates/podmonitor.yaml
-apiVersion: monitoring.coreos.com/v1
-kind: PodMonitor
-metadata:
-  name: application-tidegate
-spec:
-  selector:
-    matchLabels: {app.kubernetes.io/instance: application}
-  podMetricsEndpoints:
-    - port: tidegate-admin

@@ -1,5 +1,6 @@
-"""A real Kubernetes API server accepts what the documented command installs, the PodMonitor included."""
+"""A real Kubernetes API server takes what the manual installs, and upgrades keep what the chart of 0.2.0 made."""
 
+import itertools
 import json
 import shlex
 import subprocess
@@ -10,27 +11,31 @@ from typing import Final
 
 import pytest
 
-from tests.support.kubernetes import api_server
+from tests.support.charts import CHART, FORMER_CHART, parent_chart
+from tests.support.kubernetes import api_server, request
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
+from tests.unit.deploy.test_kubernetes import HOOK_EXAMPLE, PAGE
+from tests.unit.deploy.test_kustomize import built
+from tidegate.config.load import parse_sidecar
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
 
-PAGE: Final = ROOT / "docs/deploy.md"
 OPERATOR: Final = "github.com/prometheus-operator/prometheus-operator@v0.92.1"
 DEFINITION: Final = f"{OPERATOR}/example/prometheus-operator-crd/monitoring.coreos.com_podmonitors.yaml"
-
-
-NAMESPACE: Final = """
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: shop
-  labels: {pod-security.kubernetes.io/warn: restricted}
+POLICIES: Final = "/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies"
+OWN_POLICY: Final = """
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: shop}
+spec:
+  podSelector: {matchLabels: {app.kubernetes.io/instance: shop}}
+  ingress: [{ports: [{port: 8080}]}]
 """
+NUMBERS: Final = itertools.count()
 
 
-def helm(environment: Mapping[str, str], *arguments: str) -> str:
+def helm(environment: Mapping[str, str], *arguments: str, exit_code: int = 0) -> str:
     """Returns what it prints, the server's warnings included."""
     command = [program("helm", "Helm"), *arguments]
     result = subprocess.run(
@@ -43,31 +48,172 @@ def helm(environment: Mapping[str, str], *arguments: str) -> str:
         timeout=300,
         check=False,
     )
-    assert result.returncode == 0, result.stdout
+    assert result.returncode == exit_code, result.stdout
     return result.stdout
 
 
-def prepare(environment: Mapping[str, str], folder: Path) -> None:
-    """Installs a namespace, and what the Prometheus Operator's source says of a PodMonitor."""
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    """Without the Prometheus Operator."""
+    with api_server(tmp_path_factory.mktemp("kubernetes")) as environment:
+        yield environment
+
+
+def in_new_namespace(server):
+    name = f"shop-{next(NUMBERS)}"
+    metadata = {"name": name, "labels": {"pod-security.kubernetes.io/warn": "restricted"}}
+    request(server, "/api/v1/namespaces", {"metadata": metadata})
+    return {**server, "HELM_NAMESPACE": name}
+
+
+@pytest.fixture
+def cluster(server):
+    return in_new_namespace(server)
+
+
+def policies(cluster):
+    found = request(cluster, POLICIES.format(cluster["HELM_NAMESPACE"]))["items"]
+    return {policy["metadata"]["name"]: policy["spec"] for policy in found}
+
+
+def documented_arguments():
+    (documented,) = (line for line in commands(PAGE) if line.startswith("helm install "))
+    return shlex.split(documented)[1:]
+
+
+def test_documented_command_needs_no_operator(cluster):
+    shown = helm(cluster, *documented_arguments())
+    assert "STATUS: deployed" in shown
+    assert "there is no PodMonitor" in shown
+    assert policies(cluster).keys() == {"orders"}
+    # Only the application violates the Pod Security Standard, not the sidecar.
+    assert r"runAsNonRoot != true (pod or container \"application\" must" in shown
+    assert r"\"tidegate\"" not in shown
+
+
+def install_operator(environment: Mapping[str, str], folder: Path) -> None:
+    """Installs what the Prometheus Operator's source says of a PodMonitor."""
     command = [program("go", "Go"), "mod", "download", "-json", OPERATOR]
     found = json.loads(subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, timeout=300, check=True).stdout)
-    for name in ("chart/crds", "chart/templates"):
-        (folder / name).mkdir(parents=True)
+    (folder / "chart/crds").mkdir(parents=True)
     with zipfile.ZipFile(found["Zip"]) as source:
         (folder / "chart/crds/podmonitors.yaml").write_bytes(source.read(DEFINITION))
-    (folder / "chart/templates/namespace.yaml").write_text(NAMESPACE)
     (folder / "chart/Chart.yaml").write_text("{apiVersion: v2, name: cluster, version: 1.0.0}\n")
     helm(environment, "install", "cluster", str(folder / "chart"))
 
 
-@pytest.mark.timeout(900)
-def test_api_server_accepts_the_documented_command(tmp_path: Path) -> None:
-    (documented,) = (line for line in commands(PAGE) if line.startswith("helm install "))
-    _, *arguments = shlex.split(documented)
-    with api_server(tmp_path) as environment:
-        prepare(environment, tmp_path)
-        shown = helm(environment, *arguments, "--namespace", "shop")
-    assert "STATUS: deployed" in shown
-    # Only the application violates the Pod Security Standard, not the sidecar.
-    assert r"runAsNonRoot != true (pod or container \"application\" must" in shown
-    assert r"\"tidegate\"" not in shown
+def test_with_the_operator_a_pod_monitor_is_made_and_kept(tmp_path):
+    with api_server(tmp_path) as server:
+        cluster = in_new_namespace(server)
+        install_operator(cluster, tmp_path)
+        helm(cluster, *documented_arguments())
+        helm(cluster, "install", "shop", parent_chart(tmp_path, {}, dependency=FORMER_CHART))
+        helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}))
+        found = request(cluster, "/apis/monitoring.coreos.com/v1/podmonitors")["items"]
+    assert {monitor["metadata"]["name"] for monitor in found} == {"orders-tidegate", "shop-tidegate"}
+
+
+def test_a_new_dependency_leaves_the_applications_policy_alone(cluster, tmp_path):
+    helm(cluster, "install", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
+    own = policies(cluster)
+    assert [policy["policyTypes"] for policy in own.values()] == [["Ingress"]]
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
+    assert policies(cluster) == own
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {"networkPolicy": {"kafkaPorts": [1]}}, OWN_POLICY))
+    assert policies(cluster).keys() == {"shop", "shop-tidegate"}
+    assert policies(cluster)["shop"] == own["shop"]
+
+
+@pytest.mark.parametrize("former", [None, FORMER_CHART], ids=["no dependency", "0.2.0 without its policy"])
+def test_an_upgrade_does_not_take_the_applications_policy_for_ours(former, cluster, tmp_path):
+    values = {"podMonitor": False, "networkPolicy": {"enabled": False}}
+    helm(cluster, "install", "shop", parent_chart(tmp_path, values, OWN_POLICY, dependency=former))
+    own = policies(cluster)
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
+    assert policies(cluster) == own
+
+
+@pytest.mark.parametrize(
+    "values", [{}, {"deployment": True}, {"networkPolicy": {"egress": [{"ports": [{"port": 1}]}]}}]
+)
+def test_upgrades_keep_the_policy_of_a_dependency_until_it_is_turned_off(values, cluster, tmp_path):
+    helm(cluster, "install", "shop", parent_chart(tmp_path, values | {"podMonitor": False}, dependency=FORMER_CHART))
+    before = policies(cluster)
+    assert before.keys() == {"shop"}
+    for _ in range(2):
+        helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values))
+        assert policies(cluster) == {"shop-tidegate": before["shop"]}
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values | {"networkPolicy": {"enabled": False}}))
+    assert policies(cluster) == {}
+
+
+def test_an_upgrade_keeps_our_rules_and_gives_the_application_its_policy_back(cluster, tmp_path):
+    former = parent_chart(tmp_path, {"podMonitor": False}, OWN_POLICY, dependency=FORMER_CHART)
+    helm(cluster, "install", "shop", former)
+    ours = policies(cluster)["shop"]
+    assert ours["policyTypes"] == ["Ingress", "Egress"], "it has replaced the application's"
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
+    assert policies(cluster)["shop-tidegate"] == ours
+    assert policies(cluster)["shop"]["ingress"] == [{"ports": [{"port": 8080, "protocol": "TCP"}]}]
+
+
+def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
+    def warnings(values):
+        shown = helm(cluster, "install", "shop", str(CHART), "--dry-run=server", "--set", values)
+        return [line for line in shown.splitlines() if line.startswith("WARNING: ")]
+
+    assert warnings("global.a=1,replicas=1,networkPolicy.kafkaNamespace=a") == []
+    top, below, admin = warnings("replica=1,networkPolicy.kafkaNamspace=a,config.admin.bind=127.0.0.1:9000")
+    assert "value replica is unknown" in top
+    assert ", replicas, " in top
+    assert "value networkPolicy.kafkaNamspace is unknown" in below
+    assert ", kafkaNamespace, " in below
+    assert "Use 0.0.0.0:9000" in admin
+    (brokers,) = warnings("config.cluster.bootstrap_servers=null,networkPolicy.enabled=false")
+    assert "Set config.cluster.bootstrap_servers" in brokers
+
+
+def test_upgrades_with_reused_values_replace_pods_only_for_a_restart(cluster):
+    def generation_after(value, exit_code=0):
+        helm(cluster, "upgrade", "shop", str(CHART), "--reuse-values", "--set", value, exit_code=exit_code)
+        path = f"/apis/apps/v1/namespaces/{cluster['HELM_NAMESPACE']}/deployments/shop"
+        return request(cluster, path)["metadata"]["generation"]
+
+    helm(cluster, "install", "shop", str(FORMER_CHART), "--set", "podMonitor=false")
+    before = policies(cluster)
+    first = generation_after("imagePullSecrets[0].name=registry,nodeSelector.gpu=false,podAnnotations.port=1")
+    assert policies(cluster) == before
+    assert generation_after("config.consistency.level=linearizable") == first
+    assert generation_after("config.consistency.scop=connection", exit_code=1) == first
+    assert generation_after("config.consistency.scope=connection") == first + 1
+
+
+def test_a_hook_has_its_configuration_before_the_config_map_exists(cluster, tmp_path):
+    values = {"config": {"consistency": {"level": "linearizable"}}, "secrets": [{"name": "login"}]}
+    # No node runs the Job, so Helm stops at the hook.
+    helm(cluster, "install", "shop", parent_chart(tmp_path, values, HOOK_EXAMPLE), "--timeout", "2s", exit_code=1)
+    namespace = cluster["HELM_NAMESPACE"]
+    assert request(cluster, f"/api/v1/namespaces/{namespace}/configmaps/shop-tidegate") is None
+    pod = request(cluster, f"/apis/batch/v1/namespaces/{namespace}/jobs/shop-topics")["spec"]["template"]
+    (sidecar,), (volume,) = pod["spec"]["initContainers"], pod["spec"]["volumes"]
+    own, secret = volume["projected"]["sources"]
+    (mount,), (file,) = sidecar["volumeMounts"], own["downwardAPI"]["items"]
+    assert (mount["name"], f"{mount['mountPath']}/{file['path']}") == (volume["name"], sidecar["args"][-1])
+    text = pod["metadata"]["annotations"][file["fieldRef"]["fieldPath"].split("'")[1]]
+    assert parse_sidecar(text, "hook", {}).consistency.level == "linearizable"
+    assert secret == {"secret": {"name": "login"}}
+
+
+def test_a_plain_job_outlasts_a_change_of_the_configuration(cluster, tmp_path):
+    lines = HOOK_EXAMPLE.replace("hookVolume", "volume").splitlines(keepends=True)
+    job = "".join(line for line in lines if "hook" not in line)
+    helm(cluster, "install", "shop", parent_chart(tmp_path, {}, job))
+    changed = parent_chart(tmp_path, {"config": {"consistency": {"scope": "connection"}}}, job)
+    assert "STATUS: deployed" in helm(cluster, "upgrade", "shop", changed)
+
+
+def test_server_accepts_what_the_component_has_patched(cluster, tmp_path):
+    for each in built(tmp_path).values():
+        group = "api" if each["apiVersion"] == "v1" else "apis"
+        path = f"/{group}/{each['apiVersion']}/namespaces/{cluster['HELM_NAMESPACE']}/{each['kind'].lower()}s"
+        assert request(cluster, path, each)["metadata"]["uid"]

@@ -5,13 +5,14 @@ conda-forge's packages are `kubernetes-server` and `etcd`.
 
 import contextlib
 import http.client
+import json
 import os
 import ssl
 import subprocess
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from tests.support.certificates import Authority
 from tests.support.kafka.ports import HOST, free_ports
@@ -69,6 +70,24 @@ def api_server(folder: Path) -> Iterator[Mapping[str, str]]:
             "HELM_KUBECAFILE": str(authority.ca_file),
             "HELM_KUBETOKEN": TOKEN,
         }
+
+
+def request(environment: Mapping[str, str], path: str, new: object = None) -> Any:
+    """Returns the object at a path of the server, or None if there is none; with ``new``, creates that there."""
+    address = environment["HELM_KUBEAPISERVER"].removeprefix("https://")
+    context = ssl.create_default_context(cafile=environment["HELM_KUBECAFILE"])
+    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
+    with contextlib.closing(http.client.HTTPSConnection(address, context=context)) as connection:
+        if new is None:
+            connection.request("GET", path, headers=headers)
+        else:
+            connection.request("POST", f"{path}?fieldValidation=Strict", json.dumps(new), headers)
+        response = connection.getresponse()
+        body = response.read()
+    if new is None and response.status == http.HTTPStatus.NOT_FOUND:
+        return None
+    assert response.status in (http.HTTPStatus.OK, http.HTTPStatus.CREATED), body
+    return json.loads(body)
 
 
 def _wait_ready(port: int, ca_file: Path, process: subprocess.Popen[bytes], log: Path) -> None:

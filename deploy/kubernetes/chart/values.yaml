@@ -1,6 +1,6 @@
 # The sidecar. In production, name images by digest.
 image: tidegate
-# Its configuration: docs/configuration.md. The sidecar notices changes by itself.
+# Its configuration: docs/configuration.md. The sidecar reloads it; pods are replaced only for keys that need a restart.
 config:
   cluster:
     bootstrap_servers: ["kafka-bootstrap.kafka:9092"]
@@ -35,17 +35,31 @@ serviceAccount:
   annotations: {}
   automountToken: false
 podLabels: {}
+podAnnotations: {}
+# As in any pod.
+imagePullSecrets: []
+nodeSelector: {}
+tolerations: []
+affinity: {}
+topologySpreadConstraints: []
+priorityClassName: ""
 
-# Needs the Prometheus Operator.
-podMonitor: true
+# true, false, or auto: if the cluster has the Prometheus Operator, which `helm template` cannot see.
+podMonitor: auto
 # For the whole pod: add what the application itself needs.
 networkPolicy:
-  enabled: true
+  # true, false, or auto: with `deployment`, if a value below is set, or if an upgrade finds a policy of this chart.
+  enabled: auto
+  # By default RELEASE-tidegate; RELEASE if this chart is installed by itself with `deployment`.
+  name: ""
+  # Labels that pods need besides `app.kubernetes.io/instance`; without them, `deployment: false` selects all of the release.
+  podLabels: {}
   # Where the brokers are; with neither, at any address.
   kafkaNamespace: ""
   kafkaCidrs: []
   # Their ports besides those in `config.cluster.bootstrap_servers`. A token endpoint needs a rule in `egress`.
   kafkaPorts: []
-  monitoringNamespace: monitoring
+  # From where the admin port may be scraped; by default `monitoring`.
+  monitoringNamespace: ""
   ingress: []
   egress: []

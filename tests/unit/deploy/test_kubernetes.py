@@ -1,20 +1,20 @@
 """The Helm chart renders the plain manifests, and Kubernetes accepts them."""
 
-import re
 import subprocess
 from pathlib import Path
-from textwrap import indent
 from typing import Any, Final
 
 import pytest
 import yaml
 
 from tests.support.programs import program
+from tests.support.recipes import blocks
 from tidegate.config.load import parse_sidecar
 from tidegate.config.sidecar import SidecarConfig
 
 FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
-(EXAMPLE,) = re.findall(r"```gotemplate\n(.+?)```", (FOLDER.parents[1] / "docs/deploy.md").read_text(), re.DOTALL)
+PAGE: Final = FOLDER.parents[1] / "docs/deploy.md"
+POD_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)
 VERSIONS: Final = ("1.29", "1.37")
 """The first Kubernetes with native sidecars, and the latest one whose schema is known."""
 
@@ -52,7 +52,6 @@ def test_the_manifests_are_those_of_the_chart() -> None:
 def test_kubernetes_accepts_the_manifests(version: str) -> None:
     validate = pytest.importorskip("kubernetes_validate").validate
     found = manifests()
-    assert found.pop("PodMonitor")["apiVersion"] == "monitoring.coreos.com/v1"
     for manifest in found.values():
         validate(manifest, version, strict=True)
 
@@ -76,12 +75,12 @@ def test_another_chart_includes_only_the_sidecar(tmp_path: Path) -> None:
     (tmp_path / "values.yaml").write_text(
         "tidegate: {deployment: false, podMonitor: false, networkPolicy: {enabled: false}}\n"
     )
-    (tmp_path / "templates/pod.yaml").write_text(
-        f"kind: Pod\nspec:\n{indent(EXAMPLE.replace('nindent 4', 'nindent 6'), '  ')}"
-    )
+    (tmp_path / "templates/pod.yaml").write_text(f"kind: Pod\n{POD_EXAMPLE}")
     found = manifests(helm("template", "shop", str(tmp_path)))
     assert found.keys() == {"ConfigMap", "Pod"}
     assert found["Pod"]["spec"]["initContainers"] == pod(manifests())["initContainers"]
+    template = manifests()["Deployment"]["spec"]["template"]
+    assert found["Pod"]["metadata"]["annotations"] == template["metadata"]["annotations"]
     assert found["Pod"]["spec"]["volumes"][0]["configMap"]["name"] == found["ConfigMap"]["metadata"]["name"]
 
 
@@ -126,7 +125,7 @@ def test_network_policy_can_be_narrowed(servers, ports):
 
 
 def test_pod_probes_the_admin_listener() -> None:
-    found = manifests(helm("template", "orders", "chart", "--set", "requireKafka=true"))
+    found = manifests(helm("template", "orders", "chart", "--set", "requireKafka=true,podMonitor=true"))
     config = configured(found)
     (sidecar,), (application,) = pod(found)["initContainers"], pod(found)["containers"]
     probes = {name: sidecar[name]["httpGet"] for name in ("startupProbe", "readinessProbe", "livenessProbe")}
@@ -161,7 +160,7 @@ def test_sidecar_container_has_no_privileges() -> None:
 
 
 def test_network_policy_allows_brokers_and_metrics() -> None:
-    found = manifests()
+    found = manifests(helm("template", "orders", "chart", "--set", "podMonitor=true"))
     config, policy = configured(found), found["NetworkPolicy"]["spec"]
     labels = found["Deployment"]["spec"]["template"]["metadata"]["labels"]
     assert policy["podSelector"]["matchLabels"] == labels == found["PodMonitor"]["spec"]["selector"]["matchLabels"]

@@ -1,12 +1,14 @@
 """The examples in the documentation of deployments are valid."""
 
 import re
+import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from tests.support.programs import program
 from tidegate.config.load import parse_sidecar
 
 ROOT = Path(__file__).parents[3]
@@ -25,6 +27,23 @@ def test_compose_example_uses_its_service_names() -> None:
     assert listener.advertised_host in services
     advertised = services["application"]["environment"]["KAFKA_BOOTSTRAP_SERVERS"]
     assert advertised == f"{listener.advertised_host}:{listener.bind.port}"
+
+
+def test_compose_example_mounts_a_folder_and_can_be_scraped() -> None:
+    (written,) = (document for document in DOCUMENTS if "cluster" in document)
+    (sidecar,) = (document["services"]["sidecar"] for document in DOCUMENTS if "services" in document)
+    assert parse_sidecar(yaml.safe_dump(written), "page").admin.bind.is_wildcard
+    assert [volume.split(":")[1] for volume in sidecar["volumes"]] == [str(Path(sidecar["command"][-1]).parent)]
+
+
+def test_compose_example_has_no_cycle_with_its_network_mode(tmp_path: Path) -> None:
+    (services,) = (document["services"] for document in DOCUMENTS if "services" in document)
+    ((name, mode),) = re.findall(r"give the \*(\w+)\* `(network_mode: .*?)`", PAGE.read_text())
+    shared = services | {name: services[name] | yaml.safe_load(mode)}
+    (tmp_path / "compose.yaml").write_text(yaml.safe_dump({"services": shared}))
+    command = [program("docker-compose", "Docker Compose 2 or later"), "config", "--services"]
+    started = subprocess.run(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True, check=True).stdout
+    assert sorted(started.split()) == ["application", "sidecar"]
 
 
 PAGES = sorted(

@@ -52,23 +52,30 @@ configMap: {name: {{ .Release.Name }}-tidegate}
 {{- end }}
 {{- end }}
 
-{{- define "tidegate.adminPort" -}}
-{{ .Values.config.admin.bind | splitList ":" | last }}
+{{- /* For a pod's annotations: they change, and so replace the pod, with the keys that a reload does not apply. */ -}}
+{{- define "tidegate.annotations" -}}
+{{- $reloadable := (.Files.Get "keys.json" | fromJson).reloadable }}
+{{- $keys := include "tidegate.restartKeys" (list "" (include "tidegate.config" . | fromYaml) $reloadable) -}}
+tidegate/restart-keys: {{ sha256sum $keys | quote }}
 {{- end }}
 
-{{- /* `bootstrap_servers` is a list or a text with commas, and an address may lack its port, or have it in a variable. */ -}}
-{{- define "tidegate.kafkaPorts" -}}
-{{- $ports := list }}
-{{- range .Values.config.cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
-{{- if not (hasSuffix "}" .) }}
-{{- $ports = append $ports (regexFind ":[0-9]+$" . | trimPrefix ":" | default "9092") }}
+{{- /*
+Helm runs a hook before it creates or updates the ConfigMap. So the pod of a hook carries the configuration in an
+annotation, which its volume turns into the file.
+*/ -}}
+{{- define "tidegate.hookAnnotations" -}}
+tidegate/config: {{ include "tidegate.config" . | toJson }}
 {{- end }}
-{{- end }}
-{{- range concat $ports (toStrings .Values.networkPolicy.kafkaPorts) | uniq }}
-- port: {{ . }}
-{{- else }}
-{{- fail "set networkPolicy.kafkaPorts to the ports of the brokers, since config.cluster.bootstrap_servers does not show them" }}
-{{- end }}
+
+{{- define "tidegate.hookVolume" -}}
+name: tidegate
+projected:
+  sources:
+    - downwardAPI:
+        items: [{path: sidecar.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}]
+    {{- range .Values.secrets }}
+    - secret: {{ toJson . }}
+    {{- end }}
 {{- end }}
 
 {{- define "tidegate.labels" -}}

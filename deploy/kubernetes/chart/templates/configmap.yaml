@@ -2,6 +2,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}-tidegate
+  annotations:
+    tidegate/network-policy: {{ include "tidegate.policyScope" . | quote }}
 data:
   sidecar.yaml: |
-    {{- toYaml .Values.config | nindent 4 }}
+    {{- include "tidegate.config" . | nindent 4 }}

@@ -10,14 +10,31 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge (include "tidegate.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "tidegate.labels" . | fromYaml) (include "tidegate.deploymentLabels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      annotations:
+        {{- merge (include "tidegate.annotations" . | fromYaml) (include "tidegate.texts" .Values.podAnnotations | fromYaml) | toYaml | nindent 8 }}
     spec:
       {{- if or .Values.serviceAccount.name .Values.serviceAccount.create }}
       serviceAccountName: {{ .Values.serviceAccount.name | default .Release.Name }}
       {{- end }}
       automountServiceAccountToken: {{ .Values.serviceAccount.automountToken }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- range ternary . (list .) (kindIs "slice" .) }}
+        - {{ ternary . (dict "name" (toString .)) (kindIs "map" .) | toJson }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector:
+        {{- include "tidegate.texts" . | nindent 8 }}
+      {{- end }}
+      {{- range $key := list "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" }}
+      {{- with get $.Values $key }}
+      {{- dict $key . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
       # The application's own time, then the sidecar's drain.
-      terminationGracePeriodSeconds: {{ add 35 (div .Values.config.limits.drain_timeout_ms 1000) }}
+      terminationGracePeriodSeconds: {{ add 35 (div (dig "drain_timeout_ms" 30000 (.Values.config.limits | default dict)) 1000) }}
       initContainers:
         -
           {{- include "tidegate.container" . | nindent 10 }}

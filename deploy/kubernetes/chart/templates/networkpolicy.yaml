@@ -1,15 +1,21 @@
-{{- if .Values.networkPolicy.enabled }}
+{{- $scope := include "tidegate.policyScope" . }}
+{{- if $scope }}
+{{- /* Beside other charts, the release's name may be that of the application's own policy, and only one would remain. */}}
+{{- $alone := and .Values.deployment (eq (include "tidegate.isDependency" .) "") }}
+{{- $name := .Values.networkPolicy.name | default (ternary .Release.Name (print .Release.Name "-tidegate") (not (empty $alone))) }}
+{{- $own := ternary (include "tidegate.deploymentLabels" .) "" (eq $scope "deployment") | fromYaml }}
 {{- with .Values.networkPolicy }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ $name }}
 spec:
   podSelector:
-    matchLabels: {{ include "tidegate.labels" $ }}
+    matchLabels:
+      {{- merge (include "tidegate.labels" $ | fromYaml) $own (include "tidegate.texts" .podLabels | fromYaml) | toYaml | nindent 6 }}
   policyTypes: [Ingress, Egress]
   ingress:
-    - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ .monitoringNamespace }}}}}]
+    - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ .monitoringNamespace | default "monitoring" }}}}}]
       ports: [{port: {{ include "tidegate.adminPort" $ }}}]
     {{- with .ingress }}
     {{- toYaml . | nindent 4 }}

@@ -1,4 +1,5 @@
-{{- if .Values.podMonitor }}
+{{- $hasOperator := .Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor" }}
+{{- if and .Values.podMonitor (or $hasOperator (ne (toString .Values.podMonitor) "auto")) }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

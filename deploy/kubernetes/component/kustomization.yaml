@@ -1,0 +1,9 @@
+# Adds the sidecar to the workloads that have the label `tidegate/sidecar: "true"`. Their kustomization supplies the
+# ConfigMap `tidegate` with the key sidecar.yaml, and may supply a Secret `tidegate`: docs/deploy.md.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+patches:
+  - path: workload.yaml
+    target: {group: apps|batch, kind: Deployment|StatefulSet|DaemonSet|Job, labelSelector: tidegate/sidecar=true}
+  - path: cronjob.yaml
+    target: {group: batch, kind: CronJob, labelSelector: tidegate/sidecar=true}

@@ -1,0 +1,123 @@
+"""Writes the files of the chart that follow from the configuration's models: `python deploy/kubernetes/generate.py`.
+
+`values.schema.json` refuses a `config` that would stop the next pod, and nothing that `tidegate check` accepts. So it
+is more lenient than `tidegate schema`, which shows editors one spelling of today's keys. `keys.json` tells the
+templates which keys are reloadable, and which values the chart has.
+"""
+
+import json
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import Annotated, Any, Final, TypeAlias, get_origin
+
+import yaml
+from pydantic import TypeAdapter, ValidationError
+
+from tidegate.config import retired
+from tidegate.config.changes import is_reloadable
+from tidegate.config.keys import ANY, Key, Pattern, keys_of
+from tidegate.config.sidecar import SidecarConfig
+
+Schema: TypeAlias = dict[str, Any]
+
+CHART: Final = Path(__file__).parent / "chart"
+KEYS: Final = keys_of(SidecarConfig)
+_VARIABLE: Final = r"\$\{[A-Za-z_][A-Za-z0-9_]*\}"
+_TEXT: Final[Schema] = {"minLength": 1, "if": {"type": "integer"}, "then": {"type": "string"}}
+"""For the types string and number: the sidecar reads `1.5` as text, but not `15`."""
+_FORMER_VALUES: Final[dict[str, Schema]] = {
+    "consistency.write_barrier": {"const": "committed"},
+    "consistency.wait_timeout_ms": {"type": "integer", "minimum": 1, "maximum": 99},
+}
+"""What `retired` rewrites in keys that still exist."""
+
+
+def files() -> dict[str, str]:
+    """Returns the content of each generated file, by its name in the chart."""
+    values = yaml.safe_load((CHART / "values.yaml").read_text())
+    # Helm adds `global` to a dependency's values, and `enabled` is the usual condition of one.
+    names = [*values, "global", "enabled"]
+    schema = {
+        # The latest draft that every Helm 3 knows.
+        "$schema": "http://json-schema.org/draft-07/schema#",
+        "$comment": "Written by deploy/kubernetes/generate.py. Other values get a warning from templates/NOTES.txt.",
+        "type": "object",
+        "required": ["config"],
+        "properties": {"global": {}, "config": _section(())},
+    }
+    reloadable = (key.pattern for key in KEYS.values() if not key.is_section and is_reloadable(key.pattern))
+    paths = ("".join(r"\.[0-9]+" if part == ANY else rf"\.{part}" for part in pattern) for pattern in reloadable)
+    keys = {
+        "reloadable": f"^({'|'.join(paths)})$",
+        "values": {"": names, **{name: list(values[name]) for name in ("serviceAccount", "networkPolicy")}},
+    }
+    return {"values.schema.json": _json(schema), "keys.json": _json(keys)}
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, indent=1) + "\n"
+
+
+def _section(at: Pattern) -> Schema:
+    former = (tuple(pattern.split(".")) for pattern in retired.SIDECAR)
+    properties: Schema = {pattern[-1]: {} for pattern in former if pattern[:-1] == at}
+    properties |= {name: _key(KEYS[(*at, name)]) for name in KEYS[at].entry_names}
+    return {"type": ["object", "null"], "additionalProperties": False, "properties": properties}
+
+
+def _key(key: Key) -> Schema:
+    if (*key.pattern, ANY) in KEYS:
+        return {"type": ["array", "null"], "minItems": 1, "items": _section((*key.pattern, ANY))}
+    if key.is_section:
+        return _section(key.pattern)
+    schema = _value(key, _acceptor(key))
+    former = _FORMER_VALUES.get(str(key))
+    return schema if former is None else {"if": former, "else": schema}
+
+
+def _acceptor(key: Key) -> Callable[[object], bool]:
+    """Returns whether the key's own type takes a value; its validators are functions, which can only be tried."""
+    field = KEYS[key.pattern[:-1]].kind.model_fields[key.pattern[-1]]
+    kind: Any = Annotated[field.annotation, field]
+    adapter = TypeAdapter(kind)
+
+    def accepts(value: object) -> bool:
+        try:
+            adapter.validate_python(value)
+        except ValidationError:
+            return False
+        return True
+
+    return accepts
+
+
+def _value(key: Key, accepts: Callable[[object], bool]) -> Schema:
+    null = ["null"] if accepts(None) else []
+    if get_origin(key.kind) is tuple:
+        as_text = ["string", "number"] if any(map(accepts, ("", "a"))) else []
+        entries = {"items": {"type": ["string", "number"], **_TEXT}, "minItems": 0 if accepts([]) else 1}
+        return {"type": ["array", *as_text, *null], **entries, **_TEXT, "minLength": 0 if accepts("") else 1}
+    if key.choices:
+        any_case = accepts(f" {key.choices[0].swapcase()}")
+        return {"type": ["string", *null], "pattern": _one_of(key.choices, any_case=any_case)}
+    if key.kind is bool:
+        return {"type": ["boolean", "string", *null], "pattern": _one_of(("true", "false"), any_case=True)}
+    if key.bounds:
+        bounds = dict(zip(("minimum", "maximum"), key.bounds, strict=True))
+        return {"type": ["integer", "string", *null], **bounds, "pattern": rf"^\s*[+-]?[0-9]+\s*$|{_VARIABLE}"}
+    return {"type": ["string", "number", *null], **_TEXT}
+
+
+def _one_of(words: tuple[str, ...], *, any_case: bool) -> str:
+    """Returns a pattern for these words or a variable; `(?i)` is in Helm's dialect, but not in that of editors."""
+    either = "|".join(word.replace(".", r"\.") for word in words)
+    if not any_case:
+        return f"^({either})$|{_VARIABLE}"
+    either = re.sub("[A-Za-z]", lambda letter: f"[{letter[0].upper()}{letter[0].lower()}]", either)
+    return rf"^\s*({either})\s*$|{_VARIABLE}"
+
+
+if __name__ == "__main__":
+    for file_name, content in files().items():
+        (CHART / file_name).write_text(content)

@@ -1,0 +1,51 @@
+# The sidecar. In production, name images by digest.
+image: tidegate
+# Its configuration: docs/configuration.md. The sidecar notices changes by itself.
+config:
+  cluster:
+    bootstrap_servers: ["kafka-bootstrap.kafka:9092"]
+  limits:
+    drain_timeout_ms: 10000
+  admin:
+    bind: "0.0.0.0:9464"        # probes and Prometheus come from outside the pod
+# Secrets whose keys become files in /etc/tidegate, for the sidecar alone: `- name: kafka-client`. With `items`, only
+# some keys, or under other names: ../strimzi.yaml.
+secrets: []
+# Its environment, as in any container: for `${NAME}` in `config`, and for a cloud's SDK.
+env: []
+envFrom: []
+# Whether the application starts, and the pod gets traffic, only while the sidecar reaches Kafka.
+requireKafka: false
+resources:
+  requests: {cpu: 100m, memory: 96Mi}
+  limits: {memory: 512Mi}       # no CPU limit: throttling would delay produce and fetch
+
+# Whether to deploy the application too; false if another chart includes `tidegate.container`.
+deployment: true
+# The container that uses the sidecar; any key of a container may be added.
+application:
+  image: application
+  env:
+    - {name: KAFKA_BOOTSTRAP_SERVERS, value: "127.0.0.1:19092"}
+replicas: 2
+# That of the pod, which a cloud turns into a login.
+serviceAccount:
+  create: false
+  name: ""                      # of an existing one; with `create`, by default the release's
+  annotations: {}
+  automountToken: false
+podLabels: {}
+
+# Needs the Prometheus Operator.
+podMonitor: true
+# For the whole pod: add what the application itself needs.
+networkPolicy:
+  enabled: true
+  # Where the brokers are; with neither, at any address.
+  kafkaNamespace: ""
+  kafkaCidrs: []
+  # Their ports besides those in `config.cluster.bootstrap_servers`. A token endpoint needs a rule in `egress`.
+  kafkaPorts: []
+  monitoringNamespace: monitoring
+  ingress: []
+  egress: []

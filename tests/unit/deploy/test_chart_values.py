@@ -1,0 +1,131 @@
+"""What the chart renders, alone and as a dependency; tests/integration/test_kubernetes.py upgrades it."""
+
+import json
+
+import pytest
+
+from tests.support.charts import CHART, FORMER_CHART, parent_chart
+from tests.unit.deploy.test_kubernetes import VERSIONS, helm, manifests, pod
+
+INSTANCE = {"app.kubernetes.io/instance": "shop"}
+
+
+def rendered(folder, values, *options, chart=CHART):
+    (folder / "values.json").write_text(json.dumps(values))
+    return manifests(helm("template", "shop", str(chart), "-f", str(folder / "values.json"), *options))
+
+
+def pod_metadata(found):
+    return found["Deployment"]["spec"]["template"]["metadata"]
+
+
+@pytest.mark.parametrize("policy", [{}, {"kafkaCidrs": []}, {"enabled": False, "kafkaNamespace": "kafka"}])
+def test_a_dependency_has_no_policy_unless_asked(policy, tmp_path):
+    found = manifests(helm("template", "shop", parent_chart(tmp_path, {"networkPolicy": policy})))
+    assert found.keys() == {"ConfigMap"}
+
+
+@pytest.mark.parametrize(
+    "policy", [{"enabled": True}, {"kafkaNamespace": "kafka"}, {"monitoringNamespace": "monitoring"}, {"egress": [{}]}]
+)
+def test_any_value_gives_a_dependency_its_former_policy_under_another_name(policy, tmp_path):
+    now, before = (
+        manifests(helm("template", "shop", parent_chart(tmp_path, {"networkPolicy": policy}, dependency=chart)))
+        for chart in (CHART, FORMER_CHART)
+    )
+    assert now["NetworkPolicy"] == before["NetworkPolicy"] | {"metadata": {"name": "shop-tidegate"}}
+
+
+@pytest.mark.parametrize("deployment", [False, True])
+def test_values_of_the_upgrade_steps_render_the_former_policy_and_monitor(deployment, tmp_path):
+    steps = {"deployment": deployment, "networkPolicy": {"name": "shop"}, "podMonitor": True}
+    now = manifests(helm("template", "shop", parent_chart(tmp_path, steps)))
+    before = manifests(
+        helm("template", "shop", parent_chart(tmp_path, {"deployment": deployment}, dependency=FORMER_CHART))
+    )
+    assert (now["NetworkPolicy"], now["PodMonitor"]) == (before["NetworkPolicy"], before["PodMonitor"])
+
+
+def test_the_policy_of_a_dependency_can_spare_other_pods(tmp_path):
+    chart = parent_chart(tmp_path, {"networkPolicy": {"podLabels": {"kafka": True}}})
+    selector = manifests(helm("template", "shop", chart))["NetworkPolicy"]["spec"]["podSelector"]
+    assert selector == {"matchLabels": INSTANCE | {"kafka": "true"}}
+
+
+def test_a_dependency_with_a_deployment_restricts_only_that(tmp_path):
+    found = manifests(helm("template", "shop", parent_chart(tmp_path, {"deployment": True})))
+    assert found["NetworkPolicy"]["metadata"]["name"] == "shop-tidegate"
+    assert found["NetworkPolicy"]["spec"]["podSelector"]["matchLabels"] == pod_metadata(found)["labels"] != INSTANCE
+    assert found["Deployment"]["spec"]["selector"] == {"matchLabels": INSTANCE}, "an upgrade cannot change it"
+
+
+@pytest.mark.parametrize(
+    ("value", "has_operator", "wanted"),
+    [("auto", False, False), ("auto", True, True), (True, False, True), (False, True, False), (None, True, False)],
+)
+def test_pod_monitor_follows_the_operator_unless_set(value, has_operator, wanted, tmp_path):
+    options = ["--api-versions", "monitoring.coreos.com/v1/PodMonitor"] if has_operator else []
+    assert ("PodMonitor" in rendered(tmp_path, {"podMonitor": value}, *options)) == wanted
+
+
+@pytest.mark.parametrize(
+    ("config", "replaces"),
+    [
+        ({"consistency": {"level": "linearizable"}, "logging": {"level": "debug"}, "limits": {"sessions": 5}}, False),
+        ({"cluster": {"bootstrap_servers": ["a:1", "b:1"], "security": {"ssl": {"ca_file": "/a"}}}}, False),
+        ({"listeners": [{"security": {"allowed_clients": ["a"]}}]}, False),
+        ({"consistency": {"scope": "connection"}}, True),
+        ({"consistency": {"expose_state": False}}, True),
+        ({"cluster": {"security": {"protocol": "SSL"}}}, True),
+        ({"listeners": [{"identity": "sidecar"}]}, True),
+        ({"listeners": [{}, {}]}, True),
+    ],
+)
+def test_pods_are_replaced_for_keys_that_need_a_restart(config, replaces, tmp_path):
+    before = pod_metadata(manifests())["annotations"]
+    assert (pod_metadata(rendered(tmp_path, {"config": config}))["annotations"] != before) == replaces
+
+
+def test_pod_takes_pull_secrets_annotations_and_placement(tmp_path):
+    spread = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}
+    apart = {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "host"}]}
+    values = {
+        "imagePullSecrets": [{"name": "registry"}],
+        "nodeSelector": {"pool": "kafka"},
+        "tolerations": [{"key": "dedicated", "operator": "Exists"}],
+        "affinity": {"podAntiAffinity": apart},
+        "topologySpreadConstraints": [spread],
+        "priorityClassName": "high",
+    }
+    found = rendered(tmp_path, values | {"podAnnotations": {"prometheus.io/port": 9464, "team": "a: b"}})
+    assert pod(found).items() >= values.items()
+    assert pod_metadata(found)["annotations"].items() > {"prometheus.io/port": "9464", "team": "a: b"}.items()
+    pytest.importorskip("kubernetes_validate").validate(found["Deployment"], VERSIONS[-1], strict=True)
+
+
+@pytest.mark.parametrize("secrets", [["registry"], "registry"])
+def test_a_pull_secret_may_be_just_a_name(secrets, tmp_path):
+    assert pod(rendered(tmp_path, {"imagePullSecrets": secrets}))["imagePullSecrets"] == [{"name": "registry"}]
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"global": {"registry": "a"}, "enabled": True, "nameOverride": "a", "serviceAccount": {"automount": True}},
+        {"replicas": "3", "resources": None, "secrets": None, "env": None, "podMonitor": {"enabled": True}},
+        {"networkPolicy": {"enabled": None}, "podMonitor": None, "tolerations": {}, "podAnnotations": None},
+        {"networkPolicy": {"enabled": "yes", "kafkaPorts": ["9093"], "port": 1}},
+        {"config": {"cluster": {"bootstrap_servers": "${KAFKA},a", "security": {"protocol": "ssl"}}}},
+        {"config": {"consistency": {"write_barrier": "committed", "depth": "auto", "wait_timeout_ms": 5}}},
+        {"config": {"limits": {"drain_timeout_ms": "${DRAIN}", "held_bytes": 2**40}}},
+        {
+            "config": {"cluster": {"bootstrap_servers": None, "command_config": "/etc/tidegate/client.properties"}},
+            "networkPolicy": {"kafkaPorts": [9093]},
+        },
+    ],
+)
+def test_values_of_the_former_chart_give_the_same_objects(values, tmp_path):
+    options = ("--api-versions", "monitoring.coreos.com/v1/PodMonitor")
+    now, before = (rendered(tmp_path, values, *options, chart=chart) for chart in (CHART, FORMER_CHART))
+    del now["ConfigMap"]["metadata"]["annotations"], pod_metadata(now)["annotations"]
+    assert now == before
