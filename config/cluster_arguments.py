@@ -7,8 +7,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from tidegate.config.faults import ConfigError, Fault, dotted
+from tidegate.config.faults import ConfigError, Fault, KeyPath, dotted
 from tidegate.config.files import Inline, file_error
+from tidegate.config.redaction import shown_key
 from tidegate.config.sidecar import Cluster
 from tidegate.config.validation import SECRETS, validate
 from tidegate.config.values import HostPort, parse_servers
@@ -50,8 +51,12 @@ def load_cluster(
         raise file_error(command_config, "has no bootstrap.servers; add them, or name the brokers (--bootstrap)")
     cluster, violations = validate(Cluster, keys)
     if cluster is None:
-        raise ConfigError(Fault(name=dotted(("cluster", *at)), reason=reason) for at, reason in violations)
+        raise ConfigError(Fault(name=_name(at), reason=reason) for at, reason in violations)
     return cluster
+
+
+def _name(path: KeyPath) -> str:
+    return dotted(("cluster", *(shown_key(part, has_value=True) if isinstance(part, str) else part for part in path)))
 
 
 def _keys_of(security: Mapping[str, Any]) -> dict[str, Any]:

@@ -15,8 +15,9 @@ from typing import Final, TypeAlias, final
 
 import yaml
 
-from tidegate.config.faults import Fault, KeyPath, dotted, printable
+from tidegate.config.faults import UNKNOWN_KEY, Fault, KeyPath, dotted, printable
 from tidegate.config.files import DOCUMENT_BYTES_MAX
+from tidegate.config.redaction import shown_key, shown_variable
 from tidegate.config.syntax import explain
 
 DEPTH_MAX: Final = 16
@@ -47,6 +48,7 @@ class Document:
         faults: in document order.
         faulty: the paths of faulty values; () if the whole document is unusable.
         unbraced: the values that begin with `$NAME`, which is text, each with that name.
+        suspects: the keys that may be secrets. In `{password: a,bc}` and `bc: password`, `bc` is one.
     """
 
     name: str
@@ -55,6 +57,7 @@ class Document:
     faults: tuple[Fault, ...]
     faulty: frozenset[KeyPath]
     unbraced: Mapping[KeyPath, str] = field(default_factory=dict)
+    suspects: frozenset[KeyPath] = frozenset()
 
     def line(self, path: KeyPath) -> int:
         """Return the line of a key, or of the nearest existing section around it."""
@@ -68,14 +71,16 @@ class Document:
 
     def fault(self, path: KeyPath, reason: str) -> Fault:
         """Return a fault of the key at `path`."""
-        return Fault(name=self.name, line=self.line(path), path=dotted(path), reason=reason)
+        shown = _shown(path, is_suspect=path in self.suspects and reason.startswith(UNKNOWN_KEY))
+        return Fault(name=self.name, line=self.line(path), path=shown, reason=reason)
 
     def invalid(self, path: KeyPath, reason: str) -> Fault:
         """Return the fault of an invalid value; if that begins with `$NAME`, a variable was probably meant."""
         # A text with commas is a list to the models.
         for at in (path, path[:-1]):
             if at in self.unbraced:
-                return self.fault(at, f"write `${{{self.unbraced[at]}}}`, with braces, for an environment variable")
+                name = shown_variable(self.unbraced[at], dotted(at))
+                return self.fault(at, f"write `${{{name}}}`, with braces, for an environment variable")
         return self.fault(path, reason)
 
 
@@ -112,6 +117,17 @@ def read_document(text: str, name: str, environment: Mapping[str, str]) -> Docum
         faults=tuple(reader.faults),
         faulty=frozenset(reader.faulty),
         unbraced=reader.unbraced,
+        suspects=frozenset(reader.suspects),
+    )
+
+
+def _shown(path: KeyPath, *, is_suspect: bool = False) -> str:
+    """Return a path for a fault, without what may be a secret in the place of a key."""
+    return dotted(
+        tuple(
+            part if isinstance(part, int) else shown_key(part, has_value=not (is_suspect and depth == len(path)))
+            for depth, part in enumerate(path, 1)
+        )
     )
 
 
@@ -130,10 +146,11 @@ class _Reader:
     faults: list[Fault] = field(default_factory=list)
     faulty: set[KeyPath] = field(default_factory=set)
     unbraced: dict[KeyPath, str] = field(default_factory=dict)
+    suspects: set[KeyPath] = field(default_factory=set)
     _nodes: int = 0
 
     def add_fault(self, path: KeyPath, line: int, reason: str) -> None:
-        self.faults.append(Fault(name=self.name, line=line, path=dotted(path), reason=reason))
+        self.faults.append(Fault(name=self.name, line=line, path=_shown(path), reason=reason))
         self.faulty.add(path)
 
     def document(self, events: Iterator[yaml.Event]) -> Plain:
@@ -187,6 +204,8 @@ class _Reader:
             else:
                 self.lines.setdefault(at, _line(event))
             value = self._node(at, next(events), events)
+            if value is None or (isinstance(value, str) and value.endswith(("password", "secret", "token", "_file"))):
+                self.suspects.add(at)
             if not duplicate:
                 entries[key] = value
         return entries
@@ -226,7 +245,7 @@ class _Reader:
             if variable is None or not _NAME.fullmatch(variable):
                 missing.append("`${` must be followed by a variable's name and `}`; write `$${` for the text `${`")
             elif variable not in self.environment:
-                missing.append(f"environment variable {printable(variable)} is not set")
+                missing.append(f"environment variable {printable(shown_variable(variable, dotted(path)))} is not set")
             else:
                 return self.environment[variable]
             return ""

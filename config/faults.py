@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 SHOWN_MAX: Final = 20
+UNKNOWN_KEY: Final = "unknown key"
 
 KeyPath: TypeAlias = tuple[str | int, ...]
 """A key's place in a document: `("listeners", 0, "bind")`."""
@@ -56,7 +57,7 @@ def dotted(path: KeyPath) -> str:
             text += f"[{part}]"
         else:
             name = printable(part)
-            text += ("." if text else "") + (f'"{name}"' if "." in name else name)
+            text += ("." if text else "") + (f'"{name}"' if "." in name.rstrip(".") else name)
     return text
 
 

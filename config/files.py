@@ -1,6 +1,7 @@
 """Reads configuration files and secrets.
 
-Sizes are limited, and every failure is a `ConfigError` with the name of the file, never its content.
+Sizes are limited, and every failure is a `ConfigError` with the name of the file, never its content. Nor is a name
+shown that may be the secret itself, given in the place of its file.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Final, TypeAlias, final
 
 from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.redaction import is_content, is_file_name
 
 DOCUMENT_BYTES_MAX: Final = 1 << 20
 SECRET_BYTES_MAX: Final = 65_536
@@ -50,41 +52,54 @@ def read_text(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX) -> str:
     return text_of(path, read_bytes(path, bytes_max))
 
 
-def read_secret(path: str | Source) -> str:
+def read_secret(path: str | Source, key: str = "password_file") -> str:
     """Return the password in a file of at most 64 KiB, without line ends after it; blanks may be part of it.
+
+    Args:
+        key: the setting that names the file, for errors.
 
     Raises:
         ConfigError: the file cannot be read, is empty, too large, or is not UTF-8.
     """
-    return _not_empty(path, read_text(path, SECRET_BYTES_MAX).rstrip("\r\n"))
+    return _not_empty(path, text_of(path, read_bytes(path, SECRET_BYTES_MAX, key)).rstrip("\r\n"))
 
 
 def read_token(path: str | Source) -> str:
     """Return the bearer token in a file, without blanks around it; raises as `read_secret`."""
-    return _not_empty(path, read_text(path, SECRET_BYTES_MAX).strip())
+    return _not_empty(path, text_of(path, read_bytes(path, SECRET_BYTES_MAX, "token_file")).strip())
 
 
 def read_signing_key(path: str | Path) -> str:
     """Return all of a file but its last line end: what the key has signed must stay valid. Raises as `read_secret`."""
-    content = read_bytes(path, SECRET_BYTES_MAX)
+    content = read_bytes(path, SECRET_BYTES_MAX, "delegation_token_secret_file")
     text = ("\ufeff" if content.startswith(codecs.BOM_UTF8) else "") + text_of(path, content)
     return _not_empty(path, text[:-1].removesuffix("\r") if text.endswith("\n") else text)
 
 
-def read_bytes(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX) -> bytes:
-    """Return the content of a file; raises `ConfigError` if it cannot be read, or is too large."""
+def read_bytes(path: str | Source, bytes_max: int = DOCUMENT_BYTES_MAX, key: str | None = None) -> bytes:
+    """Return the content of a file; raises `ConfigError` if it cannot be read, or is too large.
+
+    Args:
+        key: the setting that names a file with a secret. Errors have it instead of a name that may be the secret.
+    """
     if isinstance(path, Inline):
         return path.content
     try:
         with open(path, "rb") as file:
             content = file.read(bytes_max + 1)
     except OSError as error:
-        raise file_error(path, f"cannot be read: {error.strerror or type(error).__name__}") from error
-    except ValueError as error:
-        raise file_error(path, "cannot be read: not a file name") from error
-    if len(content) > bytes_max:
-        raise file_error(path, f"must be at most {bytes_max} bytes")
-    return content
+        reason = f"cannot be read: {error.strerror or type(error).__name__}"
+    except ValueError:
+        reason = "cannot be read: not a file name"
+    else:
+        if len(content) > bytes_max:
+            raise file_error(path, f"must be at most {bytes_max} bytes")
+        return content
+    # Raised outside the handlers: their errors have the name, and would appear in a traceback.
+    if is_content(str(path)) or (key is not None and not is_file_name(str(path))):
+        remedy = "it must be the name of a file, not its content, and is not shown because it may be a secret"
+        raise file_error(key or "the configuration", f"{reason}; {remedy}")
+    raise file_error(path, reason)
 
 
 def decode(content: bytes, encoding: str, errors: str = "replace") -> str:

@@ -11,8 +11,10 @@ from __future__ import annotations
 import hashlib
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
+
+from tidegate.config.faults import printable
 
 MAGICS: Final = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 """JKS and JCEKS, which differ only in how they store keys."""
@@ -25,7 +27,7 @@ _PROTECTED_KEY: Final = re.compile(
     re.DOTALL,
 )
 """The OID of KeyProtector, and the octet string after it."""
-_CONVERT: Final = (
+CONVERT: Final = (
     "keytool -importkeystore -srckeystore FILE -srcalias ALIAS -destkeystore client.p12 -deststoretype PKCS12"
 )
 
@@ -36,21 +38,26 @@ def trusted(store: bytes, password: str | None) -> list[bytes]:
         signed = password.encode("utf-16-be") + b"Mighty Aphrodite" + store[:-_DIGEST_BYTES]
         if _sha1(signed) != store[-_DIGEST_BYTES:]:
             raise PermissionError
-    return [chain[0] for _, chain in _entries(store) if chain]
+    return [chain[0] for _, _, chain in _entries(store) if chain]
 
 
 def identity(store: bytes, password: str | None) -> tuple[list[bytes], list[bytes]]:
     """Return the private key, if there is one, and its chain; the password is that of the key."""
-    match [(key, chain) for key, chain in _entries(store) if key]:
+    match [(alias, key, chain) for alias, key, chain in _entries(store) if key]:
         case []:
             return [], []
-        case [(key, chain)]:
+        case [(_, key, chain)]:
             return [_decrypted(key, (password or "").encode("utf-16-be"))], chain
-        case _:
-            raise ValueError(f"has several private keys; choose one: {_CONVERT}")
+        case several:
+            raise ValueError(f"has several private keys, {listed(each[0] for each in several)}; choose one: {CONVERT}")
 
 
-def _entries(store: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
+def listed(aliases: Iterable[str]) -> str:
+    """Return aliases for a message."""
+    return ", ".join(f"`{printable(alias)}`" if alias else "one without an alias" for alias in aliases)
+
+
+def _entries(store: bytes) -> Iterator[tuple[str, bytes, list[bytes]]]:
     stream = io.BytesIO(store)
 
     def take(size: int) -> bytes:
@@ -68,18 +75,18 @@ def _entries(store: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
 
     _magic, version, count = number(4), number(4), number(4)
     for _ in range(count):
-        tag, _alias, _time = number(4), take(number(2)), number(8)
+        tag, alias, _time = number(4), take(number(2)).decode(errors="replace"), number(8)
         if tag == _TRUSTED:
-            yield b"", [certificate()]
+            yield alias, b"", [certificate()]
         elif tag == _PRIVATE_KEY:
-            yield take(number(4)), [certificate() for _ in range(number(4))]
+            yield alias, take(number(4)), [certificate() for _ in range(number(4))]
         else:
-            raise ValueError(f"has an entry that is neither a certificate nor a private key; convert it: {_CONVERT}")
+            raise ValueError(f"has an entry that is neither a certificate nor a private key; convert it: {CONVERT}")
 
 
 def _decrypted(key: bytes, password: bytes) -> bytes:
     if (found := _PROTECTED_KEY.search(key)) is None:
-        raise ValueError(f"has a private key in the format JCEKS; convert it: {_CONVERT}")
+        raise ValueError(f"has a private key in the format JCEKS; convert it: {CONVERT}")
     block, encrypted, check = (
         found[1][:_DIGEST_BYTES],
         found[1][_DIGEST_BYTES:-_DIGEST_BYTES],

@@ -6,17 +6,26 @@ The first bytes tell the format, as in Java, where a store of the type JKS may b
 from __future__ import annotations
 
 import base64
+import logging
 import os
 import re
-import warnings
 from pathlib import Path
 from typing import Final, Literal, TypeAlias
 
 from tidegate.config import jks
 from tidegate.config.files import Source, decode, file_error, read_bytes, read_secret
 
+log = logging.getLogger("tidegate.config")
+
+_KeysAndCertificates: TypeAlias = tuple[list[bytes], list[bytes]]
 Label: TypeAlias = Literal["CERTIFICATE", "PRIVATE KEY", "X509 CRL"]
 
+_KEYS: Final = {
+    ("CERTIFICATE", False): "ca_file, or the location of the trust store",
+    ("CERTIFICATE", True): "cert_file, or the location of the key store or certificate",
+    ("PRIVATE KEY", True): "key_file, or ssl.key.location",
+    ("X509 CRL", False): "crl_file, or ssl.crl.location",
+}
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)(?=-----|\Z)(-----END \1-----)?", re.DOTALL)
 _COMMENT: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 _HEADER: Final = re.compile(r"(?:Proc-Type|DEK-Info): \S+")
@@ -43,13 +52,14 @@ def read_pem(source: Source, label: Label, password_file: Source | None = None, 
         and (files := sorted(source.glob("????????.[0-9]")))
     ):
         return "".join(read_pem(file, label) for file in files if file.is_file())
-    content = read_bytes(source)
-    password = None if password_file is None else read_secret(password_file)
+    content = read_bytes(source, key=_KEYS.get((label, own), "key_file"))
+    password_key = "key_password_file" if own else "ca_password_file"
+    password = None if password_file is None else read_secret(password_file, password_key)
     try:
         if content.startswith(jks.MAGICS):
             keys, certificates = jks.identity(content, password) if own else ([], jks.trusted(content, password))
         elif _PKCS12.match(content):
-            keys, certificates = _pkcs12(content, password)
+            keys, certificates = _pkcs12(source, content, password, label, own)
         elif der := _DER.match(content):
             return _encoded(label, content) if (der[1] == b"\x02") == (label == "PRIVATE KEY") else ""
         else:
@@ -90,16 +100,19 @@ def _block(name: str, data: str, headers: list[str]) -> str:
     return "\n".join((f"-----BEGIN {name}-----", *headers, *re.findall(".{1,64}", data), f"-----END {name}-----\n"))
 
 
-def _pkcs12(content: bytes, password: str | None) -> tuple[list[bytes], list[bytes]]:
+def _pkcs12(source: Source, content: bytes, password: str | None, label: Label, own: bool) -> _KeysAndCertificates:
     # Imported here: it takes 15 MB, and only this format needs it.
-    from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
+    from tidegate.config import pkcs12
 
-    try:
-        # It warns of BER, and of old authorities' serial numbers; OpenSSL and Java accept both.
-        with warnings.catch_warnings(action="ignore"):
-            key, first, others = pkcs12.load_key_and_certificates(content, password.encode() if password else None)
-    except (ValueError, UnsupportedAlgorithm):
-        raise PermissionError from None
-    keys = [] if key is None else [key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())]
-    return keys, [each.public_bytes(Encoding.DER) for each in (first, *others) if each is not None]
+    if not own:
+        return [], pkcs12.trusted(content, password)
+    keys, chain, aliases = pkcs12.identity(content, password)
+    if len(aliases) > 1 and label == "PRIVATE KEY":
+        log.warning(
+            "%s: has the private keys %s; the sidecar presents %s, and Java may present another; keep one: %s",
+            source,
+            jks.listed(aliases),
+            jks.listed(aliases[:1]),
+            jks.CONVERT,
+        )
+    return keys, chain

@@ -138,9 +138,10 @@ def _from_properties(path: str | Path, content: bytes) -> dict[str, Any] | None:
     """Return the keys of `cluster` for a client's properties; None if the file has something else."""
     # Imported here: a sidecar without such a file starts sooner.
     from tidegate.config.client_settings import cluster_keys
+    from tidegate.config.frameworks import client_properties
     from tidegate.config.properties import are_properties, read_properties
 
-    return cluster_keys(read_properties(content, str(path))) if are_properties(content) else None
+    return cluster_keys(client_properties(read_properties(content, str(path)))) if are_properties(content) else None
 
 
 def _with_command_config(document: Document) -> Any:

@@ -55,7 +55,7 @@ def security_faults(security: ClusterSecurity) -> Iterator[Violation]:
     """Check that a SASL mechanism has all its keys, and that no SASL key would be ignored."""
     yield from ssl_faults(security.ssl, security.protocol)
     sasl = security.sasl
-    given = [key for key, value in sasl if value]
+    given = [key for key, value in sasl if value != type(sasl).model_fields[key].default]
     if not security.protocol.startswith("SASL_"):
         for key in given:
             yield ("sasl", key), needs_sasl(security.protocol)
@@ -75,18 +75,21 @@ def security_faults(security: ClusterSecurity) -> Iterator[Violation]:
 def _keys_of_login(sasl: Sasl) -> tuple[str, tuple[str, ...], tuple[str, ...]]:
     """Return what selects the kind of login, the keys that it requires, and those that it may have."""
     mechanism = f"mechanism {sasl.mechanism}"
+    retries = ("token_retry_backoff_ms", "token_retry_backoff_max_ms")
     match sasl.mechanism:
         case "OAUTHBEARER" if sasl.token_endpoint:
-            trust = ("token_endpoint_ca_file", "token_endpoint_ca_password_file")
-            return "token_endpoint", ("client_id", "client_secret_file"), ("scope", "extensions", *trust)
+            trust = ("token_endpoint_ca_file", "token_endpoint_ca_password_file", "token_endpoint_verify_hostname")
+            request = ("scope", "token_parameters", "token_connect_timeout_ms", "token_read_timeout_ms")
+            return "token_endpoint", ("client_id", "client_secret_file"), ("extensions", *request, *trust, *retries)
         case "OAUTHBEARER" if sasl.token_command:
             return "token_command", (), ("extensions",)
         case "OAUTHBEARER":
             return mechanism, ("token_file",), ("extensions",)
         case "AWS_MSK_IAM" if sasl.aws_role_arn:
-            return "aws_role_arn", (), ("aws_region", "aws_role_session_name")
+            role = ("aws_role_session_name", "aws_role_external_id", "aws_sts_region")
+            return "aws_role_arn", (), ("aws_region", *role, *retries)
         case "AWS_MSK_IAM":
-            return mechanism, (), ("aws_region", "aws_profile")
+            return mechanism, (), ("aws_region", "aws_profile", *retries)
         case "PLAIN" if sasl.token_command:
             return "token_command", ("username",), ()
         case "PLAIN":

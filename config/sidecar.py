@@ -33,6 +33,7 @@ from tidegate.config.values import (
     Flag,
     HostPattern,
     HostPort,
+    Parameter,
     PortRange,
     Ports,
     ReachableHost,
@@ -114,12 +115,24 @@ class Sasl(Section):
     """Authorities that are trusted for `token_endpoint`; null: those of the system."""
     token_endpoint_ca_password_file: FileOrInline | None = None
     """File with the password of `token_endpoint_ca_file`, if that is PKCS12 or JKS."""
+    token_endpoint_verify_hostname: Flag = True
+    """Whether the certificate of `token_endpoint` must match its host name."""
+    token_connect_timeout_ms: Annotated[int, Whole(1, HOUR_MS)] = 20_000
+    """Timeout for connecting to `token_endpoint`."""
+    token_read_timeout_ms: Annotated[int, Whole(1, HOUR_MS)] = 20_000
+    """Timeout for the response of `token_endpoint`."""
+    token_retry_backoff_ms: Annotated[int, Whole(1, HOUR_MS)] = 100
+    """Pause before a failed request to `token_endpoint` or AWS is repeated; it doubles each time."""
+    token_retry_backoff_max_ms: Annotated[int, Whole(0, HOUR_MS)] = 10_000
+    """Time after which such a request is no longer repeated, and logins without a token fail."""
     client_id: Text | None = None
     """Client id at `token_endpoint`."""
     client_secret_file: FileOrInline | None = None
     """File with the client secret at `token_endpoint`."""
     scope: Text | None = None
     """Scope that is requested at `token_endpoint`."""
+    token_parameters: Annotated[tuple[Parameter, ...], Entries(0, 100)] = ()
+    """Further parameters of the request to `token_endpoint`, such as `audience=kafka`."""
     extensions: Annotated[tuple[Extension, ...], Entries(0, 100), SPLIT_AT_COMMAS] = ()
     """SASL extensions of OAUTHBEARER or SCRAM, such as `logicalCluster=lkc-1` or `tokenauth=true`."""
     aws_region: Text | None = None
@@ -130,11 +143,31 @@ class Sasl(Section):
     """Role that is assumed for AWS_MSK_IAM, with the default credentials."""
     aws_role_session_name: Text | None = None
     """Name of the session of `aws_role_arn`; null: `tidegate`."""
+    aws_role_external_id: Text | None = None
+    """External id with which `aws_role_arn` is assumed."""
+    aws_sts_region: Text | None = None
+    """Region at which `aws_role_arn` is assumed; null: that of AWS's own configuration."""
+
+    @property
+    def extra_token_wait_s(self) -> float:
+        """How much longer than by default the first token may take; whoever waits for a login adds it."""
+        keys = ("token_connect_timeout_ms", "token_read_timeout_ms", "token_retry_backoff_max_ms")
+        return float(sum(max(0, getattr(self, key) - Sasl.model_fields[key].default) for key in keys)) / 1000
 
     @field_serializer("token_command", when_used="json")
     def _without_arguments(self, command: tuple[str, ...]) -> tuple[str, ...]:
         """They may have secrets, which /config must not show."""
         return command[:1]
+
+    @field_serializer("token_parameters", when_used="json")
+    def _without_values(self, parameters: tuple[str, ...]) -> tuple[str, ...]:
+        """Some issuers take a secret as a parameter."""
+        return tuple(f"{parameter.partition('=')[0]}=..." for parameter in parameters)
+
+    @field_serializer("token_endpoint", when_used="json")
+    def _without_query(self, url: str | None) -> str | None:
+        """Some issuers take a secret in the query."""
+        return url and re.sub(r"\?.*", "?...", url)
 
 
 class ClusterSecurity(Section):

@@ -21,6 +21,8 @@ _MISTAKES: Final = (
 )
 """What a line with a mistake looks like."""
 _COMMENT: Final = re.compile(r"""("[^"]*"|'[^']*')|(?:^| )#.*""")
+_QUOTED: Final = re.compile(r""",?(?: but (?:found|got))? ['"](?![-:?,\[\]{}]'|<[ a-z]+>').*""", re.DOTALL)
+"""Where PyYAML quotes the text, which may be a secret, and not just a token of YAML."""
 _LINE_LENGTH_MAX: Final = 5000
 """The patterns take quadratic time; no valid line is longer."""
 _CONTEXTS: Final = {
@@ -44,5 +46,5 @@ def explain(error: yaml.MarkedYAMLError, text: str) -> tuple[int, str]:
                 return number, reason
     context = error.context or ""
     opened = error.context_mark if "flow" in context else None
-    reason = _CONTEXTS.get(context, printable(error.problem or context or "the text ends too early"))
+    reason = _CONTEXTS.get(context, printable(_QUOTED.sub("", error.problem or context or "the text ends too early")))
     return opened.line + 1 if opened else last, reason

@@ -129,7 +129,7 @@ def _load_certificate(context: TlsContext, cert_file: Source, files: Ssl) -> Non
     key_file = files.key_file or cert_file
     certificates = _pem(cert_file, "CERTIFICATE", "certificate", files.key_password_file, own=True)
     key = _pem(key_file, "PRIVATE KEY", "private key", files.key_password_file, own=True)
-    password = None if files.key_password_file is None else read_secret(files.key_password_file)
+    password = None if files.key_password_file is None else read_secret(files.key_password_file, "key_password_file")
     is_encrypted = False
 
     def password_callback() -> str:

@@ -21,7 +21,7 @@ def read_users(path: str | Path) -> dict[str, str]:
         ConfigError: the file cannot be read, or a line is invalid.
     """
     users: dict[str, str] = {}
-    for number, line in enumerate(read_secret(path).splitlines(), 1):
+    for number, line in enumerate(read_secret(path, "users_file").splitlines(), 1):
         if not line.strip() or line.startswith("#"):
             continue
         name, colon, password = line.partition(":")

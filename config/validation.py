@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -10,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
 from tidegate.config import rules
-from tidegate.config.faults import KeyPath
+from tidegate.config.faults import UNKNOWN_KEY, KeyPath
 from tidegate.config.keys import ANY, Pattern, format_pattern, key_at, keys_of
 from tidegate.config.rules import Violation
 
@@ -84,14 +85,16 @@ def _unknown(model: type[BaseModel], path: KeyPath) -> str:
 
     name, section = str(path[-1]), key_at(model, path[:-1])
     assert section is not None, "only sections have keys"
+    if re.match(r"\w+[:=]", name):
+        return f"{UNKNOWN_KEY}; write `key: value`, with a space after the colon"
     if f"{name}_file" in section.entry_names and name in SECRETS:
-        return f"unknown key; secrets are read from files: use `{name}_file`"
+        return f"{UNKNOWN_KEY}; secrets are read from files: use `{name}_file`"
     named = _keys_by_letters(model).get(_letters(name), [])
     below = [pattern for pattern in named if pattern[: len(section.pattern)] == section.pattern]
     similar = [(*section.pattern, close) for close in get_close_matches(name, section.entry_names, n=1)]
     if meant := [f"`{format_pattern(pattern)}`" for pattern in below or named or similar]:
-        return f"unknown key; did you mean {_listed(meant, 'or')}?"
-    return f"unknown key; there are {_listed(section.entry_names, 'and')}"
+        return f"{UNKNOWN_KEY}; did you mean {_listed(meant, 'or')}?"
+    return f"{UNKNOWN_KEY}; there are {_listed(section.entry_names, 'and')}"
 
 
 @cache

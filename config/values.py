@@ -20,11 +20,13 @@ from pydantic import (
     GetJsonSchemaHandler,
     PlainSerializer,
     PlainValidator,
+    SerializationInfo,
     WithJsonSchema,
 )
 from pydantic_core import CoreSchema, core_schema
 
 from tidegate.config.files import Inline, Source
+from tidegate.config.redaction import HIDDEN, is_file_name
 
 PORT_MAX = 65535
 BROKER_PORT = 9092
@@ -301,6 +303,13 @@ def _source(value: object) -> Source:
     return value if isinstance(value, Inline) else _file(value)
 
 
+def _dumped(source: Source, info: SerializationInfo) -> Any:
+    """A reload dumps and validates again, and must keep the content; JSON, as at /config, must have no secret."""
+    if info.mode == "python":
+        return source if isinstance(source, Inline) else str(source)
+    return str(source) if isinstance(source, Inline) or is_file_name(str(source)) else HIDDEN
+
+
 def _url(text: str) -> str:
     if not (url := re.fullmatch(r"https?://([^/@]+)(/[!-~]*)?", text)):
         raise ValueError("must be https://HOST[:PORT]/PATH, without user and password")
@@ -311,6 +320,12 @@ def _url(text: str) -> str:
 def _extension(text: str) -> str:
     if not re.fullmatch(r"(?!auth=)[A-Za-z]+=[ -~]+", text):
         raise ValueError("must be NAME=VALUE, with a name of letters other than `auth`")
+    return text
+
+
+def _parameter(text: str) -> str:
+    if not re.match("[^=]+=", text):
+        raise ValueError("must be NAME=VALUE")
     return text
 
 
@@ -344,14 +359,12 @@ File: TypeAlias = Annotated[
 FileOrInline: TypeAlias = Annotated[
     Source,
     PlainValidator(_source),
-    # A reload dumps and validates again, and must keep the content; JSON, as at /config, must not have it.
-    PlainSerializer(
-        lambda source, info: source if isinstance(source, Inline) and info.mode == "python" else str(source)
-    ),
+    PlainSerializer(_dumped),
     WithJsonSchema({"type": "string", "minLength": 1}),
 ]
 Url: TypeAlias = Annotated[Text, AfterValidator(_url)]
 Extension: TypeAlias = Annotated[Text, AfterValidator(_extension)]
+Parameter: TypeAlias = Annotated[Text, AfterValidator(_parameter)]
 Server: TypeAlias = Annotated[
     HostPort, PlainValidator(_server), PlainSerializer(str), WithJsonSchema({"type": "string", "minLength": 1})
 ]

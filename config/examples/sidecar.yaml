@@ -26,14 +26,22 @@ cluster:
       token_endpoint: null                # URL for tokens, with OAuth's client credentials
       token_endpoint_ca_file: null        # CAs that are trusted for it; null: those of the system
       token_endpoint_ca_password_file: null # file with their password, for PKCS12 and JKS
+      token_endpoint_verify_hostname: true # whether its certificate must match its host name
+      token_connect_timeout_ms: 20000     # for connecting to it
+      token_read_timeout_ms: 20000        # for its response
+      token_retry_backoff_ms: 100         # first pause before a failed request is repeated; it doubles
+      token_retry_backoff_max_ms: 10000   # no request is repeated after this time
       client_id: null                     # at token_endpoint
       client_secret_file: null            # file with the secret of client_id
       scope: null                         # requested at token_endpoint
+      token_parameters: []                # further parameters of that request: NAME=VALUE
       extensions: []                      # of OAUTHBEARER or SCRAM: NAME=VALUE
       aws_region: null                    # for AWS_MSK_IAM; null: that in bootstrap_servers, or AWS_REGION
       aws_profile: null                   # null: AWS's default credentials
       aws_role_arn: null                  # role to assume
       aws_role_session_name: null         # name of its session; null: tidegate
+      aws_role_external_id: null          # external id that the role requires
+      aws_sts_region: null                # where it is assumed; null: as AWS's own configuration says
   probe:
     idle_interval_ms: 1000                # time between probes of a broker while no read waits
     min_interval_ms: 2                    # minimum time between probes of a broker while reads wait

@@ -146,8 +146,8 @@ def test_alias_bomb_is_rejected() -> None:
     assert len(document.faults) == 39 * 9
 
 
-def test_control_characters_in_keys_are_escaped() -> None:
-    assert faults('"a\\e[31m": ${GONE}') == ["f.yaml:1: a\\x1b[31m: environment variable GONE is not set"]
+def test_control_characters_in_keys_are_not_printed() -> None:
+    assert faults('"a\\e[31m": ${GONE}') == ["f.yaml:1: ...: environment variable GONE is not set"]
 
 
 @given(text=st.text(st.sampled_from("ab:-[]{},#&*!|>'\"%@`$ \n\t0123~?"), max_size=60))

@@ -1,0 +1,95 @@
+"""The security options of clients that no step of `client_settings` takes: those without effect, and those refused.
+
+They are from Kafka's client 4.4, librdkafka 2.15, Strimzi's OAuth client and MSK's IAM library. An option of the login
+module is named `sasl.jaas.config NAME`.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+OTHER_TOKENS: Final = "for tokens from elsewhere, use YAML with sasl.token_command or sasl.token_file"
+
+_WITHOUT_EFFECT: Final = re.compile(
+    r"""(sasl\.jaas\.config\ (oauth\.)?)?ssl\.(
+        protocol | (key|trust)manager\.algorithm | secure\.random\.implementation | ca\.certificate\.stores
+        | (key|keystore|truststore)\.password | (key|trust)store\.type | engine\.id
+        # Kafka's client checks the host name of an issuer whatever this says.
+        | endpoint\.identification\.algorithm
+    )
+    # Those of brokers, in files that serve both.
+    | ssl\.(client\.auth|principal\.mapping\.rules) | sasl\.(enabled\.mechanisms|mechanism\..*|server\..*)
+    | sasl\.oauthbearer\.(jwks\..*|expected\..*|allow\..*|clock\.skew\.seconds)
+    # How a client reads its own token, and when it renews it.
+    | sasl\.oauthbearer\.(\w+\.claim\.name|jwt\.validator\.class) | sasl\.login\.refresh\..*
+    | sasl\.jaas\.config\ oauth\.(
+        (fallback\.)?username\.(claim|prefix) | force\.jsonpath\.username\.extraction
+        | access\.token\.is\.jwt | tokens\.not\.jwt | max\.token\.expiry\.seconds | config\.id | enable\.metrics
+    )
+    # Those of a kind of login that is not in use.
+    | sasl\.(username|password|kerberos\..*|login\.(retry|connect|read)\..*)
+    | sasl\.oauthbearer\.(config|header\.urlencode|assertion\.(algorithm|claim\.(\w+\.seconds|jti\.include)))
+    | sasl\.jaas\.config\ (serviceName|debug|user_.*|oauth\.(\w+\.timeout\.seconds|http\..*|client\.assertion\.type))
+    # The sidecar never falls back to other credentials, and leaves FIPS to AWS_USE_FIPS_ENDPOINT, as Java does.
+    | sasl\.jaas\.config\ aws(
+        AddDefaultProviders|DebugCreds|ShouldUseFips|MaxRetries|MaxBackOffTimeMs|StsRegion|Role(SessionName|ExternalId)
+    )""",
+    re.VERBOSE,
+)
+_DEFAULTS: Final = re.compile(
+    r"""ssl\.provider=SunJSSE | ssl\.providers=((default|legacy|base)[ ,]*)+
+    | ssl\.engine\.factory\.class=org\.apache\.kafka\.common\.security\.ssl\.DefaultSslEngineFactory
+    | sasl\.login\.class=org\.apache\.kafka\.[\w.]+\.(DefaultLogin|OAuthBearerRefreshingLogin)
+    | sasl\.oauthbearer\.metadata\.authentication\.type=none""",
+    re.VERBOSE,
+)
+"""Options that are refused below, with a value that says what the sidecar does anyway."""
+_REFUSED: Final = (
+    (
+        r"ssl\.(provider|engine\.factory\.class)|security\.providers|sasl\.login\.class",
+        "names Java code, which the sidecar cannot run; leave it out if the JDK's own would do",
+    ),
+    (
+        r"ssl\.(providers|engine\.location)",
+        "Python cannot load providers or engines of OpenSSL; name them in the file that OPENSSL_CONF names",
+    ),
+    (
+        r"ssl\.(curves|sigalgs)\.list",
+        "Python cannot restrict them; set Groups or SignatureAlgorithms in the file that OPENSSL_CONF names",
+    ),
+    (
+        r"sasl\.oauthbearer\.assertion\..*|sasl\.jaas\.config oauth\.client\.assertion(\.location)?",
+        f"the sidecar sends a client secret, not a JWT assertion; {OTHER_TOKENS}",
+    ),
+    (
+        r"sasl\.jaas\.config oauth\.(refresh\.token(\.location)?|password\.grant\.\w+)",
+        f"the sidecar logs in as a client, not for a user; {OTHER_TOKENS}",
+    ),
+    (
+        r"sasl\.oauthbearer\.metadata\.authentication\.type",
+        f"the sidecar does not ask a cloud's metadata service; {OTHER_TOKENS}",
+    ),
+    (r"sasl\.jaas\.config unsecuredLogin.*", f"the sidecar makes no unsigned tokens; {OTHER_TOKENS}"),
+    (
+        r"sasl\.jaas\.config ssl\.(keystore\..*|cipher\.suites|enabled\.protocols)",
+        f"towards an issuer the sidecar has no certificate, and OpenSSL's versions and cipher suites; {OTHER_TOKENS}",
+    ),
+    (
+        r"sasl\.jaas\.config awsRole(AccessKeyId|SecretAccessKey|SessionToken)",
+        "a role is assumed with AWS's default credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+    ),
+    (r"sasl\.jaas\.config awsMskRegionProvider", "names Java code, which the sidecar cannot run; set AWS_REGION"),
+)
+
+
+def why_not_followed(name: str, value: str) -> str | None:
+    """Return the reason for a documented option that the sidecar cannot follow; None for any other."""
+    if not value or is_without_effect(name, value):
+        return None
+    return next((reason for pattern, reason in _REFUSED if re.fullmatch(pattern, name)), None)
+
+
+def is_without_effect(name: str, value: str) -> bool:
+    """Whether brokers and issuers see no difference if the option is ignored."""
+    return bool(not value or _WITHOUT_EFFECT.fullmatch(name) or _DEFAULTS.fullmatch(f"{name}={value}"))

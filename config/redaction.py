@@ -1,0 +1,86 @@
+"""Decides which of the user's words an error may repeat.
+
+No error quotes a value. But a slip turns a secret into a name: of a file (`password_file: ${PASSWORD}`), of a key
+(`{password:abc}`), or of a variable (`${abc}`). So a name is shown only as far as it is evidently no secret.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import string
+from pathlib import PurePath
+from typing import Final
+
+HIDDEN: Final = "..."
+
+_WORDS: Final = frozenset(
+    """
+    accept access add admin advertised algorithm allow allowed allowlist arn assertion aud audience audit auth
+    authentication aws back backoff barrier bind bootstrap broker buffer bundle bytes ca callback cb cert certificate
+    chain cipher claim class client cluster command config configuration connect connections consistency credentials
+    creds crl curves data debug default dir directory enable enabled endpoint engine env exp expiry extension external
+    factory fallback file fips format frame grant handler header held host hostname http https id identification
+    identity idle include interval is iss jaas jks jti jwt kafka kerberos key keymanager keystore level limits list
+    listener location logging login manager max mechanism metadata method metrics millis min module ms msk name nbf node
+    oauth oauthbearer off on param parameters pass passphrase passwd password path pattern pause pem ports prefix
+    principal private probe profile protocol provider random read refresh region retries retriever retry role sasl scope
+    seconds secret secure security server service session sigalgs ssl stall state store string sts sub suites template
+    time timeout tls token trust trustmanager truststore type unsecure unsecured uri url urlencode use user username
+    validator verification verify version wait write
+    """.split()  # noqa: SIM905 - as a list it would take 170 lines
+)
+"""What the names of settings are made of, in Tidegate and in Kafka's clients."""
+_WORD: Final = re.compile(r"([A-Z]?[a-z]+|[A-Z]+)(?:[._-]|(?<=[a-z])(?=[A-Z])|$|(?=[\s:=]))")
+_ORDINARY_KEY: Final = re.compile(r"[0-9]{1,10}|[a-z]{1,20}(?:[._-][a-z]{1,20}|[A-Z][a-z]{1,20}){0,8}")
+_ORDINARY_VARIABLE: Final = re.compile(r"[A-Z][A-Z0-9]{0,19}(?:_[A-Z0-9]{1,20}){1,8}")
+_NEAR_SECRETS: Final = re.compile(r"pass|secret|token|key|jaas", re.IGNORECASE)
+_CONTENT: Final = re.compile(r"[\r\n=]|-----")
+_PATH_OF_WORDS: Final = re.compile(r"(/[a-z][a-z_.-]*){2,}")
+_SUFFIX: Final = re.compile(r"\.(pem|crt|cer|der|crl|key|jks|p12|pfx|(key|trust)store|txt|jwt|token|password|secret)")
+
+
+def shown_key(key: str, *, has_value: bool = False) -> str:
+    """Return a key up to its first word that is neither a known one nor a misspelling of one.
+
+    Args:
+        has_value: it stands before a value, as a secret that has slipped into the place of a key rarely does. Then any
+            key of plain words is shown.
+    """
+    if has_value and (_ORDINARY_KEY.fullmatch(key) or key.rstrip(string.digits) in _WORDS):
+        return key
+    end = 0
+    while (word := _WORD.match(key, end, 200)) and _is_known(word[1].lower()):
+        end = word.end()
+    return key if end == len(key) else key[:end].rstrip("._-") + HIDDEN
+
+
+def _is_known(word: str) -> bool:
+    if word in _WORDS:
+        return True
+    # Imported here: a sidecar with a valid configuration does without it.
+    from difflib import get_close_matches
+
+    return bool(get_close_matches(word, [known for known in _WORDS if abs(len(known) - len(word)) <= 2], 1, 0.8))
+
+
+def shown_variable(name: str, key: str) -> str:
+    """Return the name of a variable in the value of `key`: one like `DB_PASSWORD`, or far from secrets like `DB`."""
+    is_ordinary = _ORDINARY_VARIABLE.fullmatch(name) or (name.isupper() and not _NEAR_SECRETS.search(key))
+    return name if is_ordinary or shown_key(name) == name else HIDDEN
+
+
+def is_content(name: str) -> bool:
+    """Whether a text in the place of a file's name is rather what the file should hold."""
+    return _CONTENT.search(name) is not None and not os.path.lexists(name)
+
+
+def is_file_name(name: str) -> bool:
+    """Whether a text is evidently the name of a file: it or its first directory exists, or it has a usual form."""
+    if os.path.lexists(name):
+        return True
+    if is_content(name) or " " in name:
+        return False
+    path = PurePath(name)
+    first = path.parts[: 2 if path.is_absolute() else 1]
+    return bool(_SUFFIX.fullmatch(path.suffix) or _PATH_OF_WORDS.fullmatch(name)) or os.path.isdir(PurePath(*first))

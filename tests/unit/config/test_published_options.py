@@ -1,0 +1,233 @@
+"""The documented login options of four client libraries, and the files of two frameworks: none is dropped silently."""
+
+from pathlib import Path
+
+import pytest
+
+from tidegate.config.cluster_arguments import load_cluster
+from tidegate.config.faults import ConfigError
+from tidegate.config.files import Inline
+
+SASL = "security.protocol=SASL_SSL\nsasl.mechanism="
+KAFKA = (
+    f"{SASL}OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=https://h/t\n"
+    "sasl.jaas.config=a.OAuthBearerLoginModule required clientId=a clientSecret=b <>;\n"
+)
+LIBRDKAFKA = (
+    f"{SASL}OAUTHBEARER\nsasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url=https://h/t\n"
+    "sasl.oauthbearer.client.id=a\nsasl.oauthbearer.client.secret=b\n"
+)
+STRIMZI = (
+    f"{SASL}OAUTHBEARER\nsasl.login.callback.handler.class=a.JaasClientOauthLoginCallbackHandler\nsasl.jaas.config="
+    "a.OAuthBearerLoginModule required oauth.client.id=a oauth.client.secret=b oauth.token.endpoint.uri='https://h' <>;"
+)
+MSK = f"{SASL}AWS_MSK_IAM\nsasl.jaas.config=a.IAMLoginModule required awsRoleArn=role <>;"
+LOGIN = 'a.PlainLoginModule required username="app" password="{}";'
+PLAIN = f"{SASL}PLAIN\nsasl.jaas.config={LOGIN}\n"
+PROVIDER = "config.providers=p\nconfig.providers.p.class=a.{}ConfigProvider\nconfig.providers.p.param."
+SECRET = Inline("", "hunter2")
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KAFKA_PASSWORD", "hunter2")
+
+
+def read(text, option="", bootstrap="h"):
+    """Returns all keys; the option is one of the login module if it is in quotes."""
+    is_of_module = option.endswith("'")
+    Path("f").write_text(text.replace("<>", option if is_of_module else "") + ("" if is_of_module else f"\n{option}"))
+    cluster = load_cluster(bootstrap, "f")
+    keys = dict(cluster.security.ssl) | dict(cluster.security.sasl)
+    return keys | {"protocol": cluster.security.protocol, "servers": ",".join(map(str, cluster.bootstrap_servers))}
+
+
+def each(text, options):
+    return [pytest.param(text, option, id=option) for option in options.split()]
+
+
+@pytest.mark.parametrize(
+    ("text", "option", "expected"),
+    [
+        (KAFKA, "sasl.login.connect.timeout.ms=5", {"token_connect_timeout_ms": 5}),
+        (KAFKA, "sasl.login.read.timeout.ms=0", {"token_read_timeout_ms": 3_600_000}),
+        (LIBRDKAFKA, "https.ca.location=probe", {"token_endpoint_ca_file": None}),
+        (
+            LIBRDKAFKA,
+            "sasl.oauthbearer.token.endpoint.url=localhost:14293",
+            {"token_endpoint": "http://localhost:14293"},
+        ),
+        (STRIMZI, "oauth.read.timeout.seconds='90'", {"token_read_timeout_ms": 90_000}),
+        (STRIMZI, "oauth.sasl.extension.poolId='p'", {"extensions": ("poolId=p",)}),
+        (STRIMZI, "oauth.access.token='hunter2'", {"token_file": SECRET, "token_endpoint": None}),
+        (STRIMZI, "oauth.ssl.endpoint.identification.algorithm='HTTPS'", {"token_endpoint_verify_hostname": True}),
+        (STRIMZI, "oauth.http.retries='3' oauth.http.retry.pause.millis='500'", {"token_retry_backoff_ms": 500}),
+        (
+            STRIMZI,
+            "oauth.http.retries='9' oauth.http.retry.pause.millis='5000'",
+            {"token_retry_backoff_max_ms": 45_000},
+        ),
+    ],
+)
+def test_honoured(text, option, expected, caplog):
+    assert read(text, option).items() >= expected.items()
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    ("text", "option"),
+    [
+        *each(
+            KAFKA,
+            """sasl.login.refresh.window.factor=0.8 sasl.oauthbearer.jwt.validator.class=a.ClientJwtValidator
+            sasl.oauthbearer.assertion.algorithm=RS256 sasl.oauthbearer.assertion.claim.exp.seconds=300
+            sasl.oauthbearer.sub.claim.name=oid sasl.kerberos.service.name=kafka ssl.provider=SunJSSE
+            sasl.login.class=org.apache.kafka.common.security.authenticator.DefaultLogin
+            sasl.client.callback.handler.class=a.OAuthBearerSaslClientCallbackHandler ssl.protocol='TLSv1.3'""",
+        ),
+        *each(
+            LIBRDKAFKA,
+            """ssl.providers=default,legacy ssl.engine.id=dynamic sasl.oauthbearer.config=principal=a
+            sasl.oauthbearer.metadata.authentication.type=none enable.sasl.oauthbearer.unsecure.jwt=false""",
+        ),
+        *each(
+            STRIMZI,
+            """oauth.max.token.expiry.seconds='600' oauth.http.retries='3' oauth.username.prefix='a'
+            oauth.fallback.username.claim='b' oauth.config.id='c' oauth.enable.metrics='true'
+            oauth.include.accept.header='true' oauth.ssl.secure.random.implementation='d'""",
+        ),
+        *each(MSK, "awsAddDefaultProviders='false' awsDebugCreds='true' awsMaxRetries='7' awsShouldUseFips='true'"),
+    ],
+)
+def test_without_effect(text, option, caplog):
+    assert read(text, option) == read(text)
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    ("text", "option"),
+    [
+        *each(
+            KAFKA,
+            """ssl.provider=Conscrypt ssl.engine.factory.class=a.Own security.providers=a.Own sasl.login.class=a.Own
+            sasl.oauthbearer.assertion.file=a sasl.oauthbearer.assertion.private.key.file=a
+            ssl.keystore.location='a' unsecuredLoginStringClaim_sub='a'""",
+        ),
+        *each(
+            LIBRDKAFKA,
+            """ssl.curves.list=X25519 ssl.sigalgs.list=a ssl.providers=fips ssl.engine.location=a
+            sasl.oauthbearer.metadata.authentication.type=azure_imds""",
+        ),
+        *each(
+            STRIMZI.replace("oauth.client.secret=b", ""),
+            "oauth.refresh.token='a' oauth.password.grant.username='a' oauth.client.assertion.location='a'",
+        ),
+        *each(MSK, "awsRoleAccessKeyId='a' awsMskRegionProvider='a'"),
+    ],
+)
+def test_refused_with_its_own_reason(text, option):
+    with pytest.raises(ConfigError) as caught:
+        read(text, option)
+    (fault,) = caught.value.faults
+    assert fault.path.endswith(option.partition("=")[0])
+    assert "misspelt" not in fault.reason
+
+
+@pytest.mark.parametrize(
+    ("text", "option", "remedy"),
+    [
+        (KAFKA, "sasl.login.read.timeout.ms=20s", "must be a whole number"),
+        (LIBRDKAFKA, "sasl.oauthbearer.token.endpoint.url=h/t", "begin it with https://"),
+        (STRIMZI, "oauth.include.accept.header='false'", "use sasl.token_command"),
+        (STRIMZI, "oauth.client.secret='a+b'", "set sasl.oauthbearer.header.urlencode=true"),
+        (MSK, "awsProfileName='ops'", "leave awsProfileName out"),
+        ("spring.kafka.ssl.trust-store-location=classpath:a", "", "set security.protocol"),
+        ("spring.kafka.bootstrap-servers=${NOT_SET}", "", "has a value for ${NOT_SET}"),
+        ("kafka.bootstrap.servers=@servers@", "", "must have a host name"),
+        ("kafka.security.protocol=PLAINTEXT\nmp.messaging.incoming.a.security.protocol=SSL", "", "its own file"),
+    ],
+)
+def test_doubtful_with_one_warning(text, option, remedy, caplog):
+    read(text, option)
+    (warning,) = caplog.messages
+    assert remedy in warning
+
+
+def test_strimzi_takes_what_is_missing_from_the_environment(monkeypatch, caplog):
+    monkeypatch.setenv("OAUTH_CLIENT_SECRET", "hunter2")
+    assert read(STRIMZI.replace("oauth.client.secret=b", ""))["client_secret_file"] == SECRET
+    assert read(STRIMZI)["client_secret_file"] == read(KAFKA)["client_secret_file"] == Inline("", "b")
+    (warning,) = caplog.messages
+    assert "prefers $OAUTH_CLIENT_SECRET" in warning
+
+
+def test_a_provider_reads_only_what_it_is_allowed_to(tmp_path):
+    Path("in").mkdir()
+    Path("in/password").write_text("hunter2")
+    Path("in/all").write_text("password=hunter2")
+    for kind, variable, allowing, forbidding in (
+        ("EnvVar", "KAFKA_PASSWORD", "allowlist.pattern=^KAFKA_.*", "allowlist.pattern=KAFKA_"),
+        ("Directory", f"{tmp_path}/in:password", f"allowed.paths=/x,{tmp_path}/in", f"allowed.paths={tmp_path}/i"),
+        ("File", f"{tmp_path}/x/../in/all:password", f"allowed.paths={tmp_path}", f"allowed.paths={tmp_path}/x"),
+    ):
+        Path("x").mkdir(exist_ok=True)
+        text = PLAIN.format(f"${{p:{variable}}}") + PROVIDER.format(kind)
+        assert read(text + allowing)["password_file"] == SECRET
+        with pytest.raises(ConfigError, match=r"f:3: sasl\.jaas\.config: has a variable that line 6 does not allow"):
+            read(text + forbidding)
+
+
+def prefixed(prefix, written="hunter2"):
+    return "".join(f"{prefix}{line}\n" for line in PLAIN.format(written).splitlines())
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "spring.kafka.bootstrap-servers=a:1,b:2\nserver.ssl.key-store=x\n" + prefixed("spring.kafka.properties."),
+        "spring.kafka.bootstrapServers[0]=a:1\nspring.kafka.bootstrapServers[1]=${NOT_SET:b:2}\n"
+        + prefixed("spring.kafka.producer.properties.", "${kafka.password}"),
+        "spring.kafka.consumer.bootstrap-servers=a:1,b:2\nspring.kafka.security.protocol=SASL_SSL\n"
+        "spring.kafka.properties[sasl.mechanism]=PLAIN\nspring.kafka.jaas.enabled=true\n"
+        "spring.kafka.jaas.login-module=a.PlainLoginModule\nspring.kafka.jaas.options.username=app\n"
+        "spring.kafka.jaas.options.password=${NOT_SET:${KAFKA_PASSWORD}}",
+        f"spring.kafka.bootstrap-servers=a:1,b:2\n{prefixed('spring.kafka.properties.')}#---\n"
+        "spring.config.activate.on-profile=test\nspring.kafka.properties.security.protocol=PLAINTEXT",
+        "spring:\n  kafka:\n    bootstrap-servers: [a:1, b:2]\n    security:\n      protocol: SASL_SSL\n"
+        "    properties:\n      sasl.mechanism: PLAIN\n"
+        f"      '[sasl.jaas.config]': >\n        {LOGIN.format('hunter2')}",
+        "spring.cloud.stream.kafka.binder.brokers=a:1,b:2\n"
+        + prefixed("spring.cloud.stream.kafka.binder.configuration."),
+        "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("kafka.", "${KAFKA_PASSWORD}"),
+        "%prod.kafka.bootstrap.servers=a:1,b:2\n%dev.kafka.security.protocol=PLAINTEXT\n" + prefixed("%prod.kafka."),
+        "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("mp.messaging.connector.smallrye-kafka."),
+        "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("mp.messaging.outgoing.orders."),
+    ],
+)
+def test_a_frameworks_file_is_the_same_settings_without_the_prefix(text, caplog):
+    assert read(text, bootstrap=None) == read(PLAIN.format("hunter2"), bootstrap="a:1,b:2")
+    assert caplog.messages == []
+
+
+def test_springs_names_of_stores():
+    ssl = "spring.kafka.security.protocol=SSL\nspring.kafka.ssl."
+    keys = read(f"{ssl}trust-store-location=file:/ca.jks\nspring.kafka.ssl.trustStorePassword=hunter2")
+    assert (keys["ca_file"], keys["ca_password_file"]) == (Path("/ca.jks"), SECRET)
+    for setting, reason in (
+        ("key-store-location=classpath:a.jks", "f:2: ssl.keystore.location: is on the application's class path"),
+        ("bundle=kafka", "f:2: ssl.bundle: refers to the framework's own stores"),
+        ("key-password=${a}\na=${a}${a}", "f:2: ssl.key.password: has placeholders that refer to each other"),
+    ):
+        with pytest.raises(ConfigError, match=reason):
+            read(ssl + setting)
+
+
+def test_kafkas_own_names_come_before_a_prefix():
+    assert read("security.protocol=SSL\n" + prefixed("kafka."))["protocol"] == "SSL"
+
+
+def test_a_start_waits_longer_for_an_issuer_that_is_given_longer():
+    for option, extra_s in (("", 0), ("sasl.login.read.timeout.ms=5", 0), ("sasl.login.read.timeout.ms=60000", 40)):
+        read(KAFKA, option)
+        assert load_cluster("h", "f").security.sasl.extra_token_wait_s == extra_s
