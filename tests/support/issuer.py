@@ -22,7 +22,10 @@ class Issuer(HTTPServer):
 
     Attributes:
         forms: of the requests for tokens.
+        bodies: of the same, as they were sent.
         response: status and body instead of a token, if set.
+        faults: for the next requests, each a status, "close", "cut" (within the body), or an event to wait for.
+        subjects: of the next tokens; then alice.
     """
 
     def __init__(self, tls=None):
@@ -33,12 +36,18 @@ class Issuer(HTTPServer):
         self.key = rsa.generate_private_key(65537, 2048)
         self.lifetime_s = 3600
         self.forms = []
+        self.bodies = []
         self.response = None
+        self.faults = []
+        self.subjects = iter(())
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
     def __exit__(self, *_):
         self.shutdown()
         self.server_close()
+
+    def handle_error(self, *_):
+        """A client may have given up."""
 
     def jwks(self):
         modulus = encoded(self.key.public_key().public_numbers().n.to_bytes(256))
@@ -46,7 +55,8 @@ class Issuer(HTTPServer):
 
     def token(self):
         now_s = int(time.time())
-        claims = {"iss": "issuer", "aud": "kafka", "sub": "alice", "iat": now_s, "exp": now_s + self.lifetime_s}
+        claims = {"iss": "issuer", "aud": "kafka", "iat": now_s, "exp": now_s + self.lifetime_s}
+        claims["sub"] = next(self.subjects, "alice")
         signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "1"}, claims))
         return f"{signed}.{encoded(self.key.sign(signed.encode(), padding.PKCS1v15(), SHA256()))}"
 
@@ -57,8 +67,16 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         issuer = self.server
-        issuer.forms.append(dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode())))
-        if issuer.response is not None:
+        issuer.bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
+        issuer.forms.append(dict(parse_qsl(issuer.bodies[-1])))
+        fault = issuer.faults.pop(0) if issuer.faults else None
+        if isinstance(fault, threading.Event):
+            fault.wait()
+        if fault in ("close", "cut"):
+            self.wfile.write(b'HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n{"access_' if fault == "cut" else b"")
+        elif isinstance(fault, int):
+            self._respond(fault, {})
+        elif issuer.response is not None:
             self._respond(*issuer.response)
         elif self.headers["Authorization"] != LOGIN:
             self._respond(401, {"error": "invalid_client", "error_description": self.headers["Authorization"]})

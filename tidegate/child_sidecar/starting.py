@@ -42,6 +42,7 @@ async def start(
     """
     free = _addresses(first_port)
     config = configure(free)  # Only once: its file may be a pipe.
+    timeout_s += config.cluster.security.sasl.extra_token_wait_s
     for _ in range(TRIES):
         app = App(config, lambda _line: None)
         running = asyncio.create_task(app.run())

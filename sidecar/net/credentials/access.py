@@ -8,9 +8,11 @@ import asyncio
 import logging
 import ssl
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from tidegate.config.faults import ConfigError
+from tidegate.config.files import read_secret
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity, Sasl
 from tidegate.config.tls import TlsContext, client_context
@@ -81,10 +83,22 @@ def _token_renewal(sasl: Sasl) -> "TokenRenewal | None":
     if not (sasl.token_endpoint or sasl.token_command or sasl.mechanism == "AWS_MSK_IAM"):
         return None
     # Imported here: other sidecars do without a client of HTTP.
-    from tidegate.sidecar.net.credentials.token_renewal import TokenRenewal
+    from tidegate.sidecar.net.credentials.token_renewal import Retries, TokenRenewal
     from tidegate.sidecar.net.credentials.token_sources import token_source
 
-    return TokenRenewal(token_source(sasl))
+    retries = Retries(
+        backoff_s=sasl.token_retry_backoff_ms / 1000,
+        backoff_max_s=sasl.token_retry_backoff_max_ms / 1000,
+        attempt_s=(sasl.token_connect_timeout_ms + sasl.token_read_timeout_ms) / 1000 if sasl.token_endpoint else 0,
+    )
+    return TokenRenewal(token_source(sasl), retries=retries)
+
+
+def _warn_of_blanks(sasl: Sasl) -> None:
+    """Editors add them unseen, and a broker says only that the password is wrong."""
+    for key, file in (("password_file", sasl.password_file), ("client_secret_file", sasl.client_secret_file)):
+        if isinstance(file, Path) and (secret := read_secret(file, key)) != secret.strip():
+            log.warning("%s: blanks around the secret count as part of it; remove them unless they are", file)
 
 
 class Access:
@@ -107,6 +121,7 @@ class Access:
         """
         context = client_context(security.ssl) if is_tls(security.protocol) else None
         tokens = _token_renewal(security.sasl)
+        _warn_of_blanks(security.sasl)
         return LoadedSecurity(
             security=security, context=context, credentials=Credentials.of(security, tokens), tokens=tokens
         )

@@ -23,6 +23,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.files import read_secret, read_token
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.sidecar.core.cluster.error_names import error_name
+from tidegate.sidecar.net.credentials.jwt import have_same_principal
 
 ITERATIONS_MIN: Final = 4096
 """Kafka's minimum; with fewer, who poses as a broker could guess the password more cheaply."""
@@ -86,7 +87,7 @@ class Credentials:
             # The same port of MSK takes IAM's signature as a bearer token.
             mechanism="OAUTHBEARER" if sasl.mechanism == "AWS_MSK_IAM" else sasl.mechanism,
             username=sasl.username or "",
-            password="" if sasl.password_file is None else read_secret(sasl.password_file),
+            password="" if sasl.password_file is None else read_secret(sasl.password_file, "password_file"),
             token="" if sasl.token_file is None else read_token(sasl.token_file),
             extensions=sasl.extensions,
             tokens=tokens,
@@ -141,6 +142,14 @@ async def with_token(source: Login) -> Credentials | ReplayableLogin:
         return credentials
     token = await credentials.tokens.token()
     return replace(credentials, token=token, password=token)
+
+
+def may_reauthenticate(former: Credentials | ReplayableLogin, current: Credentials | ReplayableLogin) -> bool:
+    """Returns whether a connection may log in again: brokers refuse another mechanism or principal (KIP-368)."""
+    if isinstance(former, ReplayableLogin) or isinstance(current, ReplayableLogin):
+        return former == current
+    who = [(each.mechanism, each.username, each.extensions) for each in (former, current)]
+    return who[0] == who[1] and have_same_principal(former.token, current.token)
 
 
 async def login(connection: SaslConnection, credentials: Credentials | ReplayableLogin) -> int:

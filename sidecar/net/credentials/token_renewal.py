@@ -1,7 +1,8 @@
 """Keeps a token fresh, from the first login on. Where it comes from is in `token_sources`.
 
     half of its lifetime has passed, or a broker has refused it   fetch the next one, in a thread
-    that fails                                                    log it once, and try again after 1, 2, 4 ... 30 s
+    that fails in a way that may pass                             retry as Kafka's client does
+    that fails too                                                log it once, and try again after 1, 2, 4 ... 30 s
 
 Logins take the token in hand while it lasts. Connections log in again after three quarters of a session, which ends
 with its token at the latest: by then the next one is there.
@@ -40,7 +41,33 @@ class Token:
 
 
 class NoToken(Exception):
-    """A source gave no token; the message has no secret."""
+    """A source gave no token; the message has no secret.
+
+    Attributes:
+        is_retriable: whether the same request may succeed in a moment.
+    """
+
+    def __init__(self, message: str, *, is_retriable: bool = False) -> None:
+        super().__init__(message)
+        self.is_retriable = is_retriable
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Retries:
+    """Kafka's `sasl.login.retry.backoff.ms` and `sasl.login.retry.backoff.max.ms`.
+
+    Attributes:
+        backoff_s: the first pause; each further one is twice as long.
+        backoff_max_s: the time after which no attempt begins.
+        attempt_s: how long an attempt may take by its own timeouts; it gets `FETCH_TIMEOUT_S` at least.
+    """
+
+    backoff_s: float = 0.0
+    backoff_max_s: float = 0.0
+    attempt_s: float = 0.0
+
+
+_NO_RETRIES: Final = Retries()
 
 
 class TokenRenewal:
@@ -51,8 +78,11 @@ class TokenRenewal:
         now_s: the wall clock: unlike timers, it goes on while a laptop sleeps.
     """
 
-    def __init__(self, fetch: Callable[[], Token], now_s: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self, fetch: Callable[[], Token], now_s: Callable[[], float] = time.time, retries: Retries = _NO_RETRIES
+    ) -> None:
         self._fetch = fetch
+        self._retries = retries
         self._now_s = now_s
         self._token = Token("", -math.inf)
         self._fault = ""
@@ -95,17 +125,34 @@ class TokenRenewal:
 
     async def _renew(self) -> None:
         try:
-            async with asyncio.timeout(FETCH_TIMEOUT_S):
-                delay_s = self._accept(await _in_thread(self._fetch))
-        except (NoToken, ConfigError, TimeoutError) as error:
-            fault = str(error) or f"none came within {FETCH_TIMEOUT_S:.0f} s"
+            delay_s = self._accept(await self._fetch_with_retries())
+        except (NoToken, ConfigError) as error:
+            fault = str(error)
             if fault != self._fault and self._token.value:
                 log.warning("the token cannot be renewed, and remains in use until it expires: %s", fault)
-            self._fault, delay_s = fault, self._retry_s
+            self._fault, delay_s = fault, max(self._retry_s, self._retries.backoff_s)
             self._retry_s = min(2 * delay_s, RETRY_S_MAX)
         self._fetching, self._fetched_s = None, self._now_s()
         self._due_s = self._fetched_s + delay_s
         self._timer = asyncio.get_running_loop().call_later(delay_s, self._start)
+
+    async def _fetch_with_retries(self) -> Token:
+        """A source that is known to fail gets one attempt: its retries have their own, longer pauses."""
+        retries, loop = self._retries, asyncio.get_running_loop()
+        ends_s, pause_s = loop.time() + retries.backoff_max_s, retries.backoff_s
+        limit_s = max(FETCH_TIMEOUT_S, retries.attempt_s)
+        while True:
+            try:
+                async with asyncio.timeout(limit_s):
+                    return await _in_thread(self._fetch)
+            except TimeoutError:
+                raise NoToken(f"none came within {limit_s:.0f} s") from None
+            except NoToken as error:
+                if self._fault or not error.is_retriable or loop.time() >= ends_s:
+                    raise
+                log.debug("no token yet: %s", error)
+            await asyncio.sleep(min(pause_s, ends_s - loop.time()))
+            pause_s *= 2
 
     def _accept(self, token: Token) -> float:
         """Returns the time until the next renewal."""

@@ -27,6 +27,8 @@ from tidegate.sidecar.net.credentials.token_renewal import NoToken, Token, Token
 from tidegate.sidecar.net.credentials.token_sources import read_token_response, token_source
 
 JWT = "a." + encoded(b'{"exp": 500}') + ".c"
+BEHIND, AHEAD = (f"a.{encoded(claims)}.c" for claims in (b'{"exp": 50}', b'{"iat": 900, "exp": 960}'))
+"""From issuers whose clocks differ from ours."""
 
 
 class Source:
@@ -156,7 +158,10 @@ async def test_a_login_has_scope_and_extensions_and_a_reload_keeps_the_token(iss
     [
         ("\ufeffya29.t \r\n", Token("ya29.t", math.inf)),
         (JWT, Token(JWT, 500)),
-        (f'{{"access_token": "{JWT}", "expires_in": "60"}}', Token(JWT, 160)),
+        (f'{{"access_token": "{JWT}", "expires_in": "60"}}', Token(JWT, 500)),
+        (f'{{"access_token": "{JWT}", "expires_in": 3600}}', Token(JWT, 500)),
+        (f'{{"access_token": "{BEHIND}", "expires_in": "60"}}', Token(BEHIND, 160)),
+        (f'{{"access_token": "{AHEAD}", "expires_in": 3600}}', Token(AHEAD, 160)),
         (f'{{"access_token": "{JWT}", "expires_in": NaN}}', Token(JWT, 500)),
         ('{"accessToken": "t", "expires_on": 700}', Token("t", 700)),
         ('{"status": {"token": "t", "expirationTimestamp": "1970-01-01T01:00:00Z"}}', Token("t", 3600)),
