@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from confluent_kafka import admin as rdkafka
 
 import tidegate
-from tests.support.aws import use_made_up_credentials
+from tests.support.aws import Sts, use_made_up_credentials
 from tests.support.certificates import encrypted
 from tests.support.issuer import Issuer
 from tests.support.kafka import KafkaCluster
@@ -32,6 +32,9 @@ from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
 from tidegate.sidecar.connections import Connector
+from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.credentials.sasl import Credentials
 
 pytestmark = pytest.mark.kafka
 
@@ -61,6 +64,9 @@ OF_JAVA = {
     "trust store without password": STARTS["jks"].replace("ssl.truststore.password=store-secret", ""),
     "cipher suites": STARTS["jks"] + "ssl.enabled.protocols=TLSv1.2,TLSv1.1\nssl.endpoint.identification.algorithm=\n"
     "ssl.cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+    "store with authorities": STARTS["strimzi"].replace("user.p12", "crowded.p12"),
+    "allowed paths": STARTS["strimzi"].replace("dir:.:", "dir:<folder>:")
+    + "config.providers.dir.param.allowed.paths=<folder>",
     "oauth of 4.1": STARTS["oauth"].partition("\\")[0] + ";\nsasl.oauthbearer.client.credentials.client.id=alice\n"
     "sasl.oauthbearer.client.credentials.client.secret=alice-secret",
 }
@@ -72,6 +78,7 @@ OF_LIBRDKAFKA = {
     "sasl.oauthbearer.method=oidc\nsasl.oauthbearer.client.id=alice\nsasl.oauthbearer.client.secret=alice-secret\n"
     "sasl.oauthbearer.token.endpoint.url=https://login.example/token\nsasl.oauthbearer.extensions=a=1,b=2",
 }
+OF_LIBRDKAFKA["no scheme"] = OF_LIBRDKAFKA["oidc"].replace("https://login.example/token", "<issuer>")
 PROVISION = """import os, uuid
 from confluent_kafka.admin import AdminClient, NewTopic
 admin, name = AdminClient({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}), uuid.uuid4().hex
@@ -126,9 +133,13 @@ def write_stores(authority):
         Path(name).write_bytes(file.read_bytes())
     encrypted(Path("user.key"), "key-secret")
     Path("user.password").write_text("store-secret")
+    others = [authority.sign(f"other{number}").cert_file for number in range(11)]
+    Path("others.crt").write_text("".join(file.read_text() for file in (*others, authority.ca_file)))
     trust = "keytool -importcert -noprompt -file ca.crt -storepass store-secret"
     for line in (
         "openssl pkcs12 -export -in user.crt -inkey user.key -name user -out user.p12 -passout file:user.password",
+        "openssl pkcs12 -export -in user.crt -inkey user.key -certfile others.crt -name user -out crowded.p12 "
+        "-passout file:user.password",
         f"{trust} -storetype JKS -keystore truststore.jks",
         f"{trust} -storetype PKCS12 -keystore truststore.p12",
         "keytool -importkeystore -srckeystore user.p12 -srcstorepass store-secret -srcalias user "
@@ -163,12 +174,19 @@ def write(secured, issuer):
     def write(text):
         servers = secured.sasl_tls_bootstrap if "sasl" in text else secured.tls_bootstrap
         text = re.sub(r"bootstrap\.servers=.*", "", text).replace("https://login.example/token", issuer.url)
+        text = text.replace("<folder>", str(Path.cwd())).replace("<issuer>", f"127.0.0.1:{issuer.server_port}")
         text = re.sub(r"<(.*)>", lambda name: Path(name[1]).read_text().strip().replace("\n", " \\\n  "), text)
         file = Path("client.properties")
         file.write_bytes(f"bootstrap.servers={secured.sasl_bootstrap if 'IAM' in text else servers}\n{text}\n".encode())
         return file
 
     return write
+
+
+def cluster_id_by(java, file):
+    java.stdin.write(f"{file}\n")
+    java.stdin.flush()
+    return java.stdout.readline().strip()
 
 
 def as_options(file):
@@ -194,9 +212,7 @@ def test_other_commands_of_the_page(secured, write, tmp_path):
 @pytest.mark.parametrize("name", [name for name in STARTS | OF_JAVA if name not in ("iam", "librdkafka")])
 def test_file_of_java(name, secured, write, java):
     file = write((STARTS | OF_JAVA)[name])
-    java.stdin.write(f"{file}\n")
-    java.stdin.flush()
-    assert java.stdout.readline().strip() == secured.cluster_id
+    assert cluster_id_by(java, file) == secured.cluster_id
     assert list(tidegate.wait(command_config=file).brokers) == [1]
 
 
@@ -206,6 +222,57 @@ def test_file_of_librdkafka(name, secured, write):
     assert rdkafka.AdminClient(as_options(file)).list_topics(timeout=PATIENCE_S).cluster_id == secured.cluster_id
     assert list(tidegate.wait(command_config=file).brokers) == [1]
     assert list(tidegate.wait(security=as_options(file)).brokers) == [1]
+
+
+@pytest.mark.parametrize("fault", [503, 429, "close"])
+def test_a_passing_fault_of_the_issuer(fault, secured, issuer, write, java):
+    file = write(STARTS["oauth"].replace("'kafka'", "'read%20write'"))
+    issuer.bodies.clear()
+    issuer.faults.append(fault)
+    assert cluster_id_by(java, file) == secured.cluster_id
+    for arguments in (["wait"], ["lag"]):
+        issuer.faults.append(fault)
+        result = CliRunner().invoke(group, [*arguments, "--command-config", str(file)])
+        assert (result.exit_code, issuer.faults) == (0, []), result.output
+    issuer.faults.append(fault)
+    run = [sys.executable, "-m", "tidegate", "run", "--command-config", file, "--", "true"]
+    assert (subprocess.run(run, check=False, timeout=PATIENCE_S).returncode, issuer.faults) == (0, [])
+    assert set(issuer.bodies) == {"grant_type=client_credentials&scope=read%20write"}
+
+
+def test_files_of_strimzis_handler_and_of_frameworks(secured, write):
+    strimzi = (
+        "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class="
+        "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler\n"
+        f'sasl.jaas.config={SECURITY}.oauthbearer.OAuthBearerLoginModule required oauth.client.id="alice" '
+        'oauth.client.secret="alice-secret" oauth.token.endpoint.uri="https://login.example/token" '
+        'oauth.audience="kafka" oauth.http.retries="3" oauth.http.retry.pause.millis="500";'
+    )
+    for text, prefix in ((strimzi, ""), (STARTS["scram"], "spring.kafka.properties."), (STARTS["jks"], "%prod.kafka.")):
+        file = write(text)
+        file.write_text(re.sub("(?m)^(?=.)", prefix, file.read_text()))
+        assert list(tidegate.wait(command_config=file).brokers) == [1]
+
+
+def test_a_role_of_iam(secured, write, monkeypatch):
+    options = 'awsRoleArn="arn:aws:iam::123456789012:role/a" awsRoleExternalId="made-up" awsAddDefaultProviders="false"'
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "only the role has the right one")
+    with Sts(monkeypatch):
+        file = write(STARTS["iam"].replace("required;", f"required {options};"))
+        assert list(tidegate.wait(command_config=file).brokers) == [1]
+
+
+async def test_a_connection_outlives_its_principal(secured, issuer, tmp_path, monkeypatch):
+    monkeypatch.setattr(issuer, "subjects", iter(["first", "second", "third"]))
+    (file := tmp_path / "token").write_text(issuer.token())
+    security = {"protocol": "SASL_SSL", "sasl": {"mechanism": "OAUTHBEARER", "token_file": file}}
+    cluster = load_cluster(secured.sasl_tls_bootstrap, security=security)
+    connection = await Connector(cluster.security).connect(cluster.bootstrap_servers[0])
+    file.write_text(issuer.token())
+    await connection.log_in_again()
+    assert (await connection.call(ApiKey.METADATA, 12, NO_TOPICS))["cluster_id"] == secured.cluster_id
+    with pytest.raises(BrokerUnavailable, match="Cannot change principals"):
+        await connection.log_in(Credentials(mechanism="OAUTHBEARER", token=issuer.token()), 60_000)
 
 
 def test_factory_lends_a_certificate_only_on_request(secured, write):
@@ -267,7 +334,7 @@ def test_a_wrong_password_or_a_cut_store_is_named(secured, store, tmp_path):
 
 def test_a_client_outlives_tokens_and_an_outage_of_the_issuer(secured, issuer, write, monkeypatch):
     monkeypatch.setattr(issuer, "lifetime_s", 12)
-    settings = {"cluster": {"command_config": str(write(STARTS["oauth"]))}}
+    settings = {"cluster": {"command_config": str(write(STARTS["oauth"] + "sasl.login.retry.backoff.max.ms=100"))}}
     with SidecarProcess(secured.sasl_tls_bootstrap, settings=settings, listener={"identity": "sidecar"}) as sidecar:
         first_expired_s = time.monotonic() + issuer.lifetime_s
         options = {"bootstrap.servers": str(sidecar.bootstrap)}

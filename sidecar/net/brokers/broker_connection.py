@@ -4,7 +4,8 @@
     send, relay    send a request and pass the response to a callback; `call` and `api_versions` await it
     close          closes it; the owner receives the cause, whichever side closed it
 
-It authenticates again before its session expires (KIP-368); requests wait meanwhile. Clients' own requests use
+It authenticates again before its session expires (KIP-368); requests wait meanwhile. Brokers refuse that to another
+principal, so then it moves to a new socket, and its owner does not notice. Clients' own requests use
 `sidecar.net.brokers.upstream` instead.
 """
 
@@ -18,7 +19,7 @@ import time
 from collections.abc import Callable, Mapping
 from importlib import metadata as packages
 from types import MappingProxyType
-from typing import Any, Final, cast
+from typing import Any, Final, NamedTuple, cast
 
 from tidegate.codec import CodecError, encode_request
 from tidegate.codec.api_keys import ApiKey
@@ -51,8 +52,16 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     connect_error,
     in_time,
 )
-from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls, resolved_address_of, tls_arguments
-from tidegate.sidecar.net.credentials.sasl import Login, LoginFailed, login, with_token
+from tidegate.sidecar.net.credentials.access import Access, ClientTls, explain_tls, resolved_address_of, tls_arguments
+from tidegate.sidecar.net.credentials.sasl import (
+    Credentials,
+    Login,
+    LoginFailed,
+    ReplayableLogin,
+    login,
+    may_reauthenticate,
+    with_token,
+)
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
 
 log = logging.getLogger("tidegate.connection")
@@ -81,6 +90,19 @@ class LongResponse(Exception):
     """To decode a response would delay the clients, which share the event loop."""
 
 
+class Session(NamedTuple):
+    """What a connection needs to authenticate again.
+
+    Attributes:
+        credentials: those that `login` had at the last authentication.
+    """
+
+    login: Login
+    credentials: Credentials | ReplayableLogin
+    timeout_ms: int
+    tls: ClientTls | None
+
+
 class BrokerConnection(asyncio.Protocol):
     """A connection to one broker; created by `connect`.
 
@@ -90,6 +112,7 @@ class BrokerConnection(asyncio.Protocol):
         versions: the broker's supported versions, (lowest, highest) by API key.
         position: the offset of its metadata image when the connection was opened; -1 if it reports none.
         reauthenticate_after_s: time between authentications; None if the session does not expire.
+        session: how it has authenticated; None if it has not.
         round_trip_s: how long the last call of `api_versions` took.
     """
 
@@ -99,6 +122,8 @@ class BrokerConnection(asyncio.Protocol):
         self.versions: Mapping[int, tuple[int, int]] = MappingProxyType({})
         self.position = UNKNOWN_OFFSET
         self.reauthenticate_after_s: float | None = None
+        self.session: Session | None = None
+        self._frame_bytes_max = frame_bytes_max
         self._frames = FrameReader(frame_bytes_max)
         self._client_id = client_id
         self._api_versions_version = API_VERSIONS_VERSION
@@ -116,8 +141,7 @@ class BrokerConnection(asyncio.Protocol):
         self._unauthenticated = True
         self._cause: str | None = None
         self._is_tls = False
-        self._login: Login | None = None
-        self._timeout_ms = 0
+        self._tls: ClientTls | None = None
         self._reauthentication_timer: asyncio.TimerHandle | None = None
         self._reauthentication: asyncio.Task[None] | None = None
         self._queued_requests: list[tuple[bytes, int, OnResponse]] | None = None
@@ -343,7 +367,7 @@ class BrokerConnection(asyncio.Protocol):
         Raises:
             OSError: it fails.
         """
-        host, port = self.address.host, self.address.port
+        host, port, self._tls = self.address.host, self.address.port, tls
         await asyncio.get_running_loop().create_connection(lambda: self, host, port, **tls_arguments(tls, timeout_ms))
 
     async def log_in(self, credentials: Login | None, timeout_ms: int) -> None:
@@ -354,19 +378,19 @@ class BrokerConnection(asyncio.Protocol):
         """
         if credentials is not None:
             self._unauthenticated = False
-            self._login, self._timeout_ms = credentials, timeout_ms
             try:
-                await self._log_in(credentials)
+                await self._log_in(credentials, await _current(credentials), timeout_ms, self._tls)
             except BaseException:
                 self.close("negotiation")
                 raise
         self.ensure_open()
 
-    async def _log_in(self, credentials: Login) -> None:
+    async def _log_in(
+        self, source: Login, current: Credentials | ReplayableLogin, timeout_ms: int, tls: ClientTls | None
+    ) -> None:
+        began_s = time.monotonic()
         try:
-            current = await with_token(credentials)
-            began_s = time.monotonic()
-            async with in_time(self._timeout_ms, f"no response within {self._timeout_ms} ms"):
+            async with in_time(timeout_ms, f"no response within {timeout_ms} ms"):
                 lifetime_ms = await login(self, current)
         except LoginFailed as error:
             raise BrokerUnavailable("login", str(error)) from error
@@ -374,7 +398,7 @@ class BrokerConnection(asyncio.Protocol):
             if error.cause != "closed":
                 raise
             raise BrokerUnavailable("closed", CLOSED_IN_LOGIN) from error
-        self._login_s = time.monotonic() - began_s
+        self.session, self._login_s = Session(source, current, timeout_ms, tls), time.monotonic() - began_s
         self._session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
         self.reauthenticate_after_s = None
         if lifetime_ms > 0 and self.is_open:
@@ -382,6 +406,10 @@ class BrokerConnection(asyncio.Protocol):
             self.reauthenticate_after_s = max(
                 lifetime_ms / 1000 * random.uniform(0.75, 0.85), _REAUTHENTICATE_AFTER_S_MIN
             )
+        self._plan_reauthentication()
+
+    def _plan_reauthentication(self) -> None:
+        if self.reauthenticate_after_s is not None:
             self._reauthentication_timer = asyncio.get_running_loop().call_later(
                 self.reauthenticate_after_s, self._start_reauthentication
             )
@@ -390,23 +418,97 @@ class BrokerConnection(asyncio.Protocol):
         self._reauthentication = asyncio.get_running_loop().create_task(self._reauthenticate())
 
     async def _reauthenticate(self) -> None:
-        """Authenticates again; other requests are queued, because brokers reject them during SASL authentication."""
-        assert self._login is not None, "it has authenticated before"
+        try:
+            await self.log_in_again()
+        except BrokerUnavailable as error:
+            if self._cause != "ours":
+                # A rejected probe connection is logged once for all brokers, with the guarantee.
+                level = logging.WARNING if self._on_delay is None else logging.INFO
+                log.log(level, "re-authentication failed, the connection is closed: %s", error)
+
+    async def log_in_again(self) -> None:
+        """Renews `session`; other requests are queued, because brokers reject them during SASL authentication.
+
+        Raises:
+            BrokerUnavailable: with the cause; the connection is closed.
+        """
+        session = self.session
+        assert session is not None, "it has authenticated before"
+        try:
+            current = await _current(session.login)
+            self.ensure_open()
+            is_same = may_reauthenticate(session.credentials, current)
+            if successor := None if is_same else await self._successor(session, current):
+                await self._move_to(successor, session.login)
+            else:
+                self._queue_requests()
+                await self._log_in(session.login, current, session.timeout_ms, session.tls)
+        except BrokerUnavailable as error:
+            self._fault = error
+            self.close(error.cause)
+            raise
+        waiting, self._queued_requests = self._queued_requests, None
+        for framed, correlation_id, on_response in waiting or ():
+            self._send(framed, correlation_id, on_response)
+
+    def _queue_requests(self) -> None:
         self._queued_requests = []
         if self._on_delay is not None:
             self._on_delay((self._login_s + max(0.0, self._muted_until_s - time.monotonic())) * 1000, False)
+
+    async def _successor(self, session: Session, current: Credentials | ReplayableLogin) -> "BrokerConnection | None":
+        """Logs in on a new connection, while this one still serves.
+
+        Returns:
+            None if the broker takes no further connection: it may yet see the same principal in the new credentials.
+        """
+        tls = session.tls
+        if tls is not None and isinstance(session.login, Access):
+            tls = session.login.tls(tls.server_hostname)  # A reload may have replaced the certificates.
         try:
-            await self._log_in(self._login)
+            return await connect(
+                self.address.host,
+                self.address.port,
+                credentials=current,
+                timeout_ms=session.timeout_ms,
+                frame_bytes_max=self._frame_bytes_max,
+                tls=tls,
+            )
         except BrokerUnavailable as error:
-            # A rejected probe connection is logged once for all brokers, with the guarantee.
-            level = logging.WARNING if self._on_delay is None else logging.INFO
-            log.log(level, "re-authentication failed, the connection is closed: %s", error)
-            self._fault = error
-            self.close(error.cause)
-            return
-        waiting, self._queued_requests = self._queued_requests, None
-        for framed, correlation_id, on_response in waiting:
-            self._send(framed, correlation_id, on_response)
+            if error.cause == "login":
+                raise
+        return None
+
+    async def _move_to(self, successor: "BrokerConnection", source: Login) -> None:
+        """Takes over the successor's socket and session, after a last ApiVersions request on the old socket.
+
+        Its response comes after all others. It also proves that the broker has not restarted since the old socket was
+        opened, which the owner would otherwise miss.
+        """
+        assert successor.session is not None, "it has authenticated"
+        self._api_versions_version = successor._api_versions_version
+        last: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        try:
+            self.ensure_open()
+            self._calls.add(last)
+            self.send_api_versions(lambda _: None if last.done() else last.set_result(b""))
+            self._queue_requests()
+            async with in_time(successor.session.timeout_ms):
+                await last
+            self.ensure_open()
+            successor.ensure_open()
+        except BaseException:
+            successor.close()
+            raise
+        finally:
+            self._calls.discard(last)
+        assert self._transport is not None, "it is open"
+        self._transport.set_protocol(asyncio.Protocol())
+        self._transport.abort()
+        successor.hand_over(self)
+        self.session, self._muted_until_s = successor.session._replace(login=source), successor._muted_until_s
+        self._session_ends_s, self.reauthenticate_after_s = successor._session_ends_s, successor.reauthenticate_after_s
+        self._plan_reauthentication()
 
     def _cancel_reauthentication(self) -> None:
         if self._reauthentication_timer is not None:
@@ -469,6 +571,13 @@ class BrokerConnection(asyncio.Protocol):
         if cause == "closed" and not self._negotiates:
             return BrokerUnavailable(cause, CLOSED)
         return closed_error(cause, self._responses, is_tls=self._is_tls, unauthenticated=self._unauthenticated)
+
+
+async def _current(credentials: Login) -> Credentials | ReplayableLogin:
+    try:
+        return await with_token(credentials)
+    except LoginFailed as error:
+        raise BrokerUnavailable("login", str(error)) from error
 
 
 def _leading_throttle_ms(payload: bytes, api_key: int, api_version: int) -> int:

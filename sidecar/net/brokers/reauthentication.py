@@ -11,7 +11,6 @@ from typing import Final
 
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
-from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.relay import Relay
 
 TIMEOUT_MS: Final = 120_000
@@ -26,9 +25,10 @@ class Reauthentication:
         first: the connection that has authenticated first.
     """
 
-    def __init__(self, relay: Relay, login: Login, first: BrokerConnection) -> None:
+    def __init__(self, relay: Relay, first: BrokerConnection) -> None:
         self._relay = relay
-        self._login = login
+        assert first.session is not None, "it has authenticated"
+        self._session = first.session._replace(timeout_ms=TIMEOUT_MS)
         self._address, self._versions = first.address, first.versions
         self._timer: asyncio.TimerHandle | None = None
         self._hold_after(first.reauthenticate_after_s)
@@ -49,15 +49,19 @@ class Reauthentication:
     async def authenticate(self, transport: asyncio.Transport, owner: asyncio.Protocol) -> None:
         """Borrows the transport for the login, and returns it by calling the owner's ``connection_made``.
 
+        If the login has another principal by now, the owner gets a new transport to the same broker instead.
+
         Raises:
             BrokerUnavailable: the login has failed; the owner's ``connection_lost`` is called.
         """
         borrower = BrokerConnection(self._address, self._relay.frame_bytes_max)
-        borrower.versions = self._versions
+        borrower.versions, borrower.session = self._versions, self._session
         borrower.on_lost = lambda _cause: owner.connection_lost(None)
         transport.set_protocol(borrower)
         borrower.connection_made(transport)
-        await borrower.log_in(self._login, TIMEOUT_MS)
+        await borrower.log_in_again()
+        borrower.ensure_open()
+        self._session = borrower.session
         self._hold_after(borrower.reauthenticate_after_s)
         borrower.hand_over(owner)
 

@@ -190,7 +190,7 @@ class Upstream(asyncio.Protocol):
         )
         connection.hand_over(self)
         if connection.reauthenticate_after_s is not None and not self._side.ended:
-            self._session = Reauthentication(self._relay, login, connection)
+            self._session = Reauthentication(self._relay, connection)
 
     def reauthenticate(self) -> None:
         """Authenticates again, unless it has begun to: a request waits because the relay is `Relay.held`."""
@@ -230,6 +230,10 @@ class Upstream(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Sends the buffered requests."""
         if self._is_lent:
+            if transport is not self._transport:
+                self._transport = transport  # type: ignore[assignment]  # a stream has a Transport
+                self._side.open(transport)  # type: ignore[arg-type]  # the same
+                self._side.settle(self._driver.burst)
             self._reauthenticated()
             return
         if self._side.ended:

@@ -1,0 +1,137 @@
+"""Brokers refuse a re-authentication as another principal, so the sidecar's connections move to a new socket."""
+
+import asyncio
+import json
+
+import pytest
+
+from tests.support.certificates import Authority
+from tests.support.fake_broker import FakeCluster
+from tests.support.fake_login import FakeSasl
+from tests.support.issuer import encoded
+from tests.support.raw_client import RawConnection
+from tests.support.sidecar_app import serving
+from tests.support.waiting import until
+from tests.unit.sidecar.net.test_wire import request
+from tidegate.codec.api_keys import ApiKey
+from tidegate.config.sidecar import ClusterSecurity, Ssl
+from tidegate.config.tls import server_context
+from tidegate.sidecar.net.brokers import broker_connection
+from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, connect
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.credentials.access import Access
+
+
+def jwt(**claims):
+    return f"a.{encoded(json.dumps(claims).encode())}.c"
+
+
+FIRST, RENEWED, OTHER = jwt(sub="a", exp=1, jti="x"), jwt(sub="a", exp=2, jti="y"), jwt(sub="b", exp=2)
+TOKENS = {FIRST: "a", RENEWED: "a", OTHER: "b", "opaque": "c"}
+
+
+class Session:
+    def __init__(self, broker, connection, file):
+        self.broker, self.connection, self.file, self.lost = broker, connection, file, []
+        connection.on_lost = self.lost.append
+
+    def renew(self, token):
+        """Does what the timer would do."""
+        self.file.write_text(token)
+        self.connection._cancel_reauthentication()
+        return asyncio.create_task(self.connection._reauthenticate())
+
+
+@pytest.fixture(params=["SASL_PLAINTEXT", "SASL_SSL"])
+async def session(request, tmp_path):
+    (file := tmp_path / "token").write_text(FIRST)
+    tls, trust = None, {}
+    if request.param == "SASL_SSL":
+        authority = Authority(tmp_path)
+        tls, trust = (
+            server_context(Ssl(cert_file=authority.sign("b").both_file), "none"),
+            {"ca_file": authority.ca_file},
+        )
+    sasl = {"mechanism": "OAUTHBEARER", "token_file": file}
+    access = Access(ClusterSecurity(protocol=request.param, ssl=trust, sasl=sasl))
+    async with FakeCluster(1, tls=tls, sasl=FakeSasl(tokens=TOKENS, lifetime_ms=3_600_000)) as cluster:
+        host, port = cluster.brokers[1].address
+        connection = await connect(
+            host, port, credentials=access, timeout_ms=60_000, frame_bytes_max=99_999, tls=access.tls(host)
+        )
+        yield Session(cluster.brokers[1], connection, file)
+        connection.close()
+
+
+async def test_only_another_principal_costs_a_socket(session):
+    for token, sockets in ((FIRST, 1), (RENEWED, 1), (OTHER, 2), (OTHER, 2), ("opaque", 3)):
+        await session.renew(token)
+        assert (await session.connection.call(ApiKey.METADATA, 12, NO_TOPICS))["brokers"]
+        assert (session.broker.accepted, session.lost) == (sockets, [])
+        assert not session.connection._reauthentication_timer.cancelled()
+
+
+async def test_requests_keep_their_order_across_the_move(session):
+    connection, responses, release = session.connection, [], asyncio.Event()
+
+    async def late(asked):
+        await release.wait()
+        return metadata(asked)
+
+    metadata, session.broker.handlers[ApiKey.METADATA] = session.broker.handlers[ApiKey.METADATA], late
+    connection.send(ApiKey.METADATA, 12, NO_TOPICS, lambda _: responses.append("before"))
+    moving = session.renew(OTHER)
+    await until(lambda: connection._queued_requests is not None)
+    connection.send(ApiKey.METADATA, 12, NO_TOPICS, lambda _: responses.append("during"))
+    release.set()
+    await moving
+    await until(lambda: len(responses) == 2)
+    assert (responses, session.lost) == (["before", "during"], [])
+
+
+async def test_the_loss_of_the_old_socket_is_not_hidden(session):
+    """The broker may have restarted, and then the owner must discard its position."""
+    connection, successor = session.connection, session.connection._successor
+
+    async def with_a_restart(*arguments):
+        found = await successor(*arguments)
+        connection._transport.write(b"\0\0\0\1?")  # The broker closes a connection that sends this.
+        return found
+
+    connection._successor = with_a_restart
+    await session.renew(OTHER)
+    await until(lambda: session.lost)
+    assert session.lost == ["closed"]
+
+
+async def test_a_refused_token_ends_the_connection(session):
+    await session.renew("wrong")
+    await until(lambda: session.lost)
+    assert session.lost == ["login"]
+    with pytest.raises(BrokerUnavailable, match="login failed"):
+        session.connection.ensure_open()
+
+
+async def test_neither_readiness_nor_a_client_notices(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(broker_connection, "_REAUTHENTICATE_AFTER_S_MIN", 0.0)
+    (file := tmp_path / "token").write_text(FIRST)
+    security = {"protocol": "SASL_PLAINTEXT", "sasl": {"mechanism": "OAUTHBEARER", "token_file": str(file)}}
+    async with FakeCluster(1, sasl=FakeSasl(tokens=TOKENS, lifetime_ms=40)) as cluster:
+        broker = cluster.brokers[1]
+        broker.handlers[ApiKey.FETCH] = lambda _: {}
+        async with (
+            serving(str(broker.address), listener={"identity": "sidecar"}, cluster={"security": security}) as sidecar,
+            await RawConnection.open(sidecar.nodes[1]) as client,
+        ):
+            probed = sidecar.app.driver.links.link(1).probe_connection
+            caplog.clear()
+            for token in (FIRST, OTHER, "opaque"):
+                file.write_text(token)
+                principal = None
+                while principal != TOKENS[token] or probed.session.credentials.token != token:
+                    await client.send_bytes(request(ApiKey.FETCH, 12, {}))
+                    await client.receive_frame()
+                    principal = broker.asked_for(ApiKey.FETCH)[-1].principal
+                    assert probed.is_open
+                    assert sidecar.app.readiness().ready
+            assert [record.message for record in caplog.records if record.levelname == "WARNING"] == []
