@@ -1,13 +1,15 @@
-"""`python -m tests.soak [--minutes 30] [--seed N]`: the sidecar under mixed load for a long time.
+"""`python -m tests.soak [--minutes 30] [--seed N] [--tls]`: the sidecar under mixed load for a long time.
 
 A producer and a consumer, an application that creates topics and reads them at once, clients that misbehave, reloads,
 and brokers that are shut down, killed and suspended in turn, all on real Kafka. No record may be lost, and after all
-clients have disconnected, the sidecar must not have leaked memory, sockets or ports. Otherwise the exit code is 1.
+clients have disconnected, the sidecar must not have leaked memory, sockets or ports. In a run of 20 minutes or more,
+its memory must also be level at the end. Otherwise the exit code is 1.
 """
 
 import argparse
 import os
 import signal
+import ssl
 import sys
 import time
 from collections.abc import Iterator
@@ -15,7 +17,7 @@ from typing import Any, Final
 
 from tests.soak.applications import Application, SteadyClient
 from tests.soak.churn import Churn
-from tests.soak.samples import GROWTH_MAX, Sample, Sampler, growth, look, table
+from tests.soak.samples import GROWTH_MAX, Sample, Sampler, growth, level_at_end, look, table
 from tests.support import raw_topics
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import SidecarProcess
@@ -50,23 +52,37 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=30.0)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--tls", action="store_true", help="with TLS on both sides of the sidecar")
     options = parser.parse_args()
-    with KafkaCluster() as kafka, SidecarProcess(kafka.bootstrap, patient=False) as sidecar:
-        faults = soak(kafka, sidecar, options.minutes * 60, options.seed)
+    with KafkaCluster() as kafka, start_sidecar(kafka, tls=options.tls) as sidecar:
+        faults = soak(kafka, sidecar, options.minutes * 60, options.seed, tls=options.tls)
     say("\n".join(faults) or "clean")
     return 1 if faults else 0
 
 
-def soak(kafka: KafkaCluster, sidecar: SidecarProcess, seconds: float, seed: int) -> list[str]:
+def start_sidecar(kafka: KafkaCluster, *, tls: bool) -> SidecarProcess:
+    """Returns a sidecar with its defaults; its certificate is of the same CA as the brokers'."""
+    if not tls:
+        return SidecarProcess(kafka.bootstrap, patient=False)
+    to_brokers = {"protocol": "SSL", "ssl": {"ca_file": str(kafka.authority.ca_file)}}
+    to_clients = {"protocol": "SSL", "ssl": {"cert_file": str(kafka.authority.sign("sidecar").both_file)}}
+    settings = {"cluster": {"security": to_brokers}}
+    return SidecarProcess(kafka.tls_bootstrap, settings=settings, listener={"security": to_clients}, patient=False)
+
+
+def soak(kafka: KafkaCluster, sidecar: SidecarProcess, seconds: float, seed: int, *, tls: bool) -> list[str]:
     """Runs the load for so long, then stops it; returns the errors."""
     admin = SidecarAdmin(sidecar.admin)
     raw_topics.create(kafka.brokers[1], TOPIC, sorted(kafka.brokers))
     kafka.wait_caught_up()
     before = look(sidecar.pid, admin)
     sampler = Sampler(sidecar.pid, admin, SAMPLE_INTERVAL_S)
-    churn = Churn([sidecar.bootstrap, *sidecar.nodes.values()], seed)
-    application = Application(str(sidecar.bootstrap), TOPIC)
-    with SteadyClient(str(sidecar.bootstrap), TOPIC) as steady:
+    ca_file = str(kafka.authority.ca_file)
+    settings = {"security.protocol": "SSL", "ssl.ca.location": ca_file} if tls else {}
+    context = ssl.create_default_context(cafile=ca_file) if tls else None
+    churn = Churn([sidecar.bootstrap, *sidecar.nodes.values()], seed, context)
+    application = Application(str(sidecar.bootstrap), TOPIC, settings)
+    with SteadyClient(str(sidecar.bootstrap), TOPIC, settings) as steady:
         reloads = bounces = 0
         start_s = time.monotonic()
         while (passed_s := time.monotonic() - start_s) < seconds:
@@ -87,8 +103,11 @@ def soak(kafka: KafkaCluster, sidecar: SidecarProcess, seconds: float, seed: int
     say(f"before {before}\nafter  {after}")
     say(f"visits {churn.visits}, reloads {reloads}, bounces {bounces}")
     say(f"reads {application.reads}, stale {application.stale}, errors {len(application.errors)}; records {result}")
+    level, verdict = level_at_end([sample.rss_bytes for sample in sampler.samples], seconds)
+    say(verdict)
     sidecar.terminate()
     return [
+        *([verdict] if level is False else []),
         *_leaks(before, after, sampler.samples),
         *(f"{count} {what}" for what, count in _losses(result, application).items() if count),
         *([] if sidecar.wait() == 0 else ["the sidecar did not exit with code 0"]),

@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 import threading
+from collections.abc import Mapping
 from types import TracebackType
 from typing import Any, Final, Self, final
 
@@ -30,10 +31,10 @@ class Application:
         errors: of failed calls; brokers are killed meanwhile.
     """
 
-    def __init__(self, bootstrap: str, prefix: str) -> None:
+    def __init__(self, bootstrap: str, prefix: str, settings: Mapping[str, str]) -> None:
         self.reads = self.stale = 0
         self.errors: list[str] = []
-        self._bootstrap = bootstrap
+        self._settings = {"bootstrap.servers": bootstrap, **settings}
         self._prefix = prefix
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._run, name="application")
@@ -50,7 +51,7 @@ class Application:
         names = (f"{self._prefix}-{number}" for number in itertools.count())
         while not self._over.wait(PAUSE_S):
             # A new client every few topics: applications restart as well.
-            admin = AdminClient({"bootstrap.servers": self._bootstrap})
+            admin = AdminClient(self._settings)
             for name in itertools.islice(names, TOPICS_A_CLIENT):
                 try:
                     self._create_and_read(admin, name)
@@ -71,10 +72,11 @@ class Application:
 class SteadyClient:
     """A producer and a consumer in a process of their own, see `tests.support.steady_client`."""
 
-    def __init__(self, bootstrap: str, topic: str) -> None:
+    def __init__(self, bootstrap: str, topic: str, settings: Mapping[str, str]) -> None:
+        words = (f"{key}={value}" for key, value in settings.items())
         self._last_line = ""
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "tests.support.steady_client", bootstrap, topic],
+            [sys.executable, "-m", "tests.support.steady_client", bootstrap, topic, *words],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,

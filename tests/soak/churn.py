@@ -6,9 +6,11 @@ seed.
 
 import random
 import socket
+import ssl
 import struct
 import threading
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, final
 
 from tests.support.address import Address
@@ -19,58 +21,59 @@ API_VERSIONS: Final = struct.pack(">ihhih", 10, 18, 0, 1, -1)
 """A complete ApiVersions v0 request."""
 TLS_HELLO: Final = bytes.fromhex("16030100c8010000c40303") + bytes(32)
 
-Act = Callable[[Address, random.Random], None]
+Connect = Callable[[], socket.socket]
+Act = Callable[[Connect, random.Random], None]
 
 
-def come_and_go(address: Address, chance: random.Random) -> None:
+def come_and_go(connect: Connect, chance: random.Random) -> None:
     """Connects and disconnects."""
-    _connect(address).close()
+    connect().close()
 
 
-def half_a_frame(address: Address, chance: random.Random) -> None:
+def half_a_frame(connect: Connect, chance: random.Random) -> None:
     """Disconnects in the middle of a request."""
-    with _connect(address) as visitor:
+    with connect() as visitor:
         visitor.sendall(API_VERSIONS[: chance.randrange(1, len(API_VERSIONS))])
 
 
-def ask_and_reset(address: Address, chance: random.Random) -> None:
+def ask_and_reset(connect: Connect, chance: random.Random) -> None:
     """Sends a request, and resets the connection without reading the response."""
-    with _connect(address) as visitor:
+    with connect() as visitor:
         visitor.sendall(API_VERSIONS * chance.randrange(1, 5))
         visitor.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
-def ask_and_read(address: Address, chance: random.Random) -> None:
+def ask_and_read(connect: Connect, chance: random.Random) -> None:
     """Sends a request and reads the response."""
-    with _connect(address) as visitor:
+    with connect() as visitor:
         visitor.sendall(API_VERSIONS)
         visitor.recv(4)
 
 
-def stay_silent(address: Address, chance: random.Random) -> None:
+def stay_silent(connect: Connect, chance: random.Random) -> None:
     """Connects and sends nothing for a while."""
-    with _connect(address) as visitor:
+    with connect() as visitor:
         visitor.settimeout(chance.uniform(0, VISIT_S_MAX))
         visitor.recv(1)
 
 
-def speak_tls(address: Address, chance: random.Random) -> None:
-    """Starts a TLS handshake on a plaintext port."""
-    with _connect(address) as visitor:
+def speak_tls(connect: Connect, chance: random.Random) -> None:
+    """Starts a TLS handshake, and does not finish it."""
+    with connect() as visitor:
         visitor.sendall(TLS_HELLO)
         visitor.recv(64)
 
 
-def speak_http(address: Address, chance: random.Random) -> None:
+def speak_http(connect: Connect, chance: random.Random) -> None:
     """Sends an HTTP request."""
-    with _connect(address) as visitor:
+    with connect() as visitor:
         visitor.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
         visitor.recv(64)
 
 
-def burst(address: Address, chance: random.Random) -> None:
+def burst(connect: Connect, chance: random.Random) -> None:
     """Connects many times at once."""
-    visitors = [_connect(address) for _ in range(BURST)]
+    visitors = [connect() for _ in range(BURST)]
     for visitor in visitors:
         visitor.close()
 
@@ -95,7 +98,11 @@ class Churn:
         visits: the number of connections of each kind.
     """
 
-    def __init__(self, addresses: Sequence[Address], seed: int, pause_s: float = 0.02) -> None:
+    def __init__(
+        self, addresses: Sequence[Address], seed: int, tls: ssl.SSLContext | None, pause_s: float = 0.02
+    ) -> None:
+        """Starts. With `tls`, every other visitor completes a handshake before it misbehaves."""
+        self._tls = tls
         self.visits = {act.__name__: 0 for act in ACTS}
         self._addresses = addresses
         self._chance = random.Random(seed)
@@ -112,8 +119,9 @@ class Churn:
     def _run(self) -> None:
         while not self._over.wait(self._pause_s):
             act = self._chance.choice(ACTS)
+            address, tls = self._chance.choice(self._addresses), self._chance.choice((None, self._tls))
             try:
-                act(self._chance.choice(self._addresses), self._chance)
+                act(partial(_connect, address, tls), self._chance)
             except OSError:
                 # Refusals, timeouts and resets are expected.
                 continue
@@ -121,5 +129,6 @@ class Churn:
                 self.visits[act.__name__] += 1
 
 
-def _connect(address: Address) -> socket.socket:
-    return socket.create_connection((address.host, address.port), timeout=VISIT_S_MAX)
+def _connect(address: Address, tls: ssl.SSLContext | None) -> socket.socket:
+    plain = socket.create_connection((address.host, address.port), timeout=VISIT_S_MAX)
+    return plain if tls is None else tls.wrap_socket(plain, server_hostname=address.host)

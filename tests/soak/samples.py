@@ -14,6 +14,10 @@ from tests.support.sidecar_admin import SidecarAdmin
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 GROWTH_MAX: Final = 0.10
 """Growth of the median of memory from the second quarter of the run to the last; the first is for warming up."""
+LEVEL_GROWTH_MAX: Final = 0.01
+"""The same from the third quarter to the last, if memory is level at the end."""
+LEVEL_AFTER_S: Final = 20 * 60
+"""In a shorter run, the third quarter is still part of warming up."""
 
 
 @final
@@ -81,13 +85,23 @@ class Sampler:
             self.samples.append(look(self._pid, self._admin))
 
 
-def growth(values: Sequence[int]) -> float:
-    """Returns the growth of the median from the second quarter to the last, as a fraction."""
+def growth(values: Sequence[int], *, since_quarter: int = 2) -> float:
+    """Returns the growth of the median from this quarter to the last, as a fraction."""
     quarter = len(values) // 4
     if quarter == 0:
         raise ValueError("a run needs four samples or more to show growth")
-    warm, last = statistics.median(values[quarter : 2 * quarter]), statistics.median(values[-quarter:])
-    return last / warm - 1
+    earlier = values[(since_quarter - 1) * quarter : since_quarter * quarter]
+    return statistics.median(values[-quarter:]) / statistics.median(earlier) - 1
+
+
+def level_at_end(rss_bytes: Sequence[int], seconds: float) -> tuple[bool | None, str]:
+    """Returns whether memory has stopped growing in a run of this length, None if that is too short; and a sentence."""
+    grown = growth(rss_bytes, since_quarter=3)
+    figures = f"{grown:+.1%} from the third quarter to the last, {rss_bytes[-1] / 1e6:.1f} MB at the end"
+    if seconds < LEVEL_AFTER_S:
+        return None, f"too short to tell whether memory is level: {figures}"
+    level = grown <= LEVEL_GROWTH_MAX
+    return level, f"memory is {'level' if level else 'still growing'}: {figures}"
 
 
 def table(samples: Sequence[Sample], rows: int = 12) -> str:

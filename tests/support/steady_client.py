@@ -1,5 +1,7 @@
 """`python -m tests.support.steady_client BOOTSTRAP TOPIC [GROUP_PROTOCOL]`: a producer and consumer with librdkafka.
 
+Further arguments `KEY=VALUE` are settings of both.
+
 Consumes in the group `TOPIC-group`, and prints `progress N` after every hundred records. At the end of standard input
 it stops producing, consumes the rest and prints a JSON object: `sent`, `acknowledged`, `consumed` (without duplicates),
 `repeated` (records consumed more than once), `lost` (acknowledged, but not consumed), `out_of_order`, the `errors`
@@ -37,7 +39,9 @@ class Connects(logging.Handler):
 
 def main() -> None:
     """Produces and consumes until the end of standard input."""
-    bootstrap, topic, *protocol = sys.argv[1:]
+    bootstrap, topic, *more = sys.argv[1:]
+    protocol = [word for word in more if "=" not in word]
+    settings = dict(word.split("=", 1) for word in more if "=" in word)
     tally = Tally()
 
     def on_delivery(error: Any, message: Any) -> None:
@@ -51,7 +55,7 @@ def main() -> None:
     log.setLevel(logging.DEBUG)
     log.addHandler(connects)
     log.propagate = False
-    common = {"bootstrap.servers": bootstrap, "debug": "broker"}
+    common = {"bootstrap.servers": bootstrap, "debug": "broker", **settings}
     producer = KafkaProducer({**common, "enable.idempotence": True, "linger.ms": 1}, logger=log)
     reading = {**common, "group.id": f"{topic}-group", "auto.offset.reset": "earliest"}
     if protocol:
