@@ -2,6 +2,7 @@
 // an end (steady.go); with `late-`, a topic that no broker knows of yet (late.go); with `fresh-`, new clients for
 // new topics and users (fresh.go), which take no TOPIC. `clients judge` is no client (judge.go).
 // With `admin-`, also before kafka-go, metadata alone (admin.go); `dial-kafka-go` is in segmentio.go.
+// `clients driven franz-go|sarama|kafka-go` obeys the comparison of records (driven.go).
 //
 // Prints `NAME = VALUE` for everything that the client has seen, `settle` where the next read shall show the last write,
 // and `spread` where every broker shall know of it: it waits for a line then.
@@ -76,6 +77,9 @@ func main() {
 		return
 	case "fresh-franz-go":
 		freshFranz(strings.Split(os.Args[2], ","))
+		return
+	case "driven":
+		obey(libraries[os.Args[2]])
 		return
 	case "dial-kafka-go":
 		dialLeaders(os.Args[2])

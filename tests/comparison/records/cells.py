@@ -1,0 +1,58 @@
+"""The cells of an event: each library in each mode, with TLS at each place. Pure."""
+
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from typing import Final, Self, final
+
+LIBRARIES: Final = ("librdkafka", "java", "franz-go", "sarama", "kafka-go", "kafkajs", "kafka-python", "aiokafka")
+
+ACKS_0: Final = "acks=0"
+ACKS_ALL: Final = "acks=all"
+IDEMPOTENT: Final = "idempotent"
+TRANSACTIONAL: Final = "transactional"
+MODES: Final = (ACKS_0, ACKS_ALL, IDEMPOTENT, TRANSACTIONAL)
+MISSING: Final = {("kafka-go", IDEMPOTENT), ("kafka-go", TRANSACTIONAL)}
+
+NO_TLS: Final = "none"
+TLS_TO_BROKERS: Final = "brokers"
+TLS_LISTENER: Final = "listener"
+TLS: Final = (NO_TLS, TLS_TO_BROKERS, TLS_LISTENER)
+
+
+@final
+@dataclass(frozen=True, slots=True, order=True)
+class Cell:
+    """A kind of client, and its route.
+
+    Attributes:
+        library: one of `LIBRARIES`, with its default timeouts and retries.
+        mode: of its producer, one of `MODES`.
+        tls: which side of the sidecar has TLS, one of `TLS`.
+        direct: whether it goes past the sidecar.
+    """
+
+    library: str
+    mode: str
+    tls: str
+    direct: bool = False
+
+    @property
+    def baseline(self) -> Self:
+        """The direct client that it is compared with; that has TLS if either side of the sidecar has."""
+        return replace(self, tls=NO_TLS if self.tls == NO_TLS else TLS_TO_BROKERS, direct=True)
+
+    @property
+    def consumes(self) -> bool:
+        """Whether a group reads its topic. One mode is enough, and every library has this one."""
+        return self.mode == ACKS_ALL
+
+    def __str__(self) -> str:
+        return f"{self.library}, {self.mode}, TLS: {self.tls}"
+
+
+def cells(
+    libraries: Collection[str] = LIBRARIES, modes: Collection[str] = MODES, tls: Collection[str] = TLS
+) -> list[Cell]:
+    """Returns the combinations that exist, through the sidecar."""
+    pairs = [(library, mode) for library in libraries for mode in modes if (library, mode) not in MISSING]
+    return [Cell(library, mode, side) for library, mode in pairs for side in tls]

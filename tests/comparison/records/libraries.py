@@ -1,0 +1,180 @@
+"""The processes of the client libraries: one for each, with any number of clients that only obey and report.
+
+So pace, events and counting are written once, in Python. Each line in either direction starts with the name of a
+client, which is also its topic, client id, group and transactional id.
+
+| Order | Meaning |
+|---|---|
+| `open BOOTSTRAP CA_FILE MODE` | a new client; `-` as the file for plaintext. Its first `send` makes its producer |
+| `consume` | it joins its group, and reads its topic from the start |
+| `send FIRST COUNT SIZE` | records whose values are their numbers, padded with spaces; in that mode one transaction |
+| `close` | it flushes and closes its producer |
+
+The reports are `acknowledged NUMBER`, `failed NUMBER ERROR`, `consumed NUMBER` and `joined`. After a failed
+transaction, the next one has a new producer.
+"""
+
+import contextlib
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections import deque
+from pathlib import Path
+from types import TracebackType
+from typing import Final, Self, final
+
+from tests.comparison.records.cells import Cell
+from tests.support.kafka import KafkaCluster
+from tests.support.kafka.java import end_group
+from tests.support.steady_work import GO, JAVA, JS, LOG_LINES, start_program
+
+NICER: Final = 7
+_PYTHON: Final = (sys.executable, "-m")
+COMMANDS: Final = {
+    "librdkafka": (*_PYTHON, "tests.comparison.records.programs.with_librdkafka"),
+    "kafka-python": (*_PYTHON, "tests.comparison.records.programs.with_kafka_python"),
+    "aiokafka": (*_PYTHON, "tests.comparison.records.programs.with_aiokafka"),
+    "kafkajs": ("node", str(JS / "driven.mjs")),
+    **{name: (str(GO / "build" / "clients"), "driven", name) for name in ("franz-go", "sarama", "kafka-go")},
+}
+"""All but Java. Those of Go and Node need `build_others`."""
+
+
+class LibraryError(Exception):
+    """The process of a library has ended, or its clients do not start."""
+
+
+def _lower_priority(pid: int) -> None:
+    """Some libraries spin while no broker is there, and would keep the brokers from starting."""
+    os.setpriority(os.PRIO_PGRP, pid, os.nice(0) + NICER)
+    # Linux may share the processors among sessions first, see sched(7); each of these processes has its own.
+    with contextlib.suppress(OSError):
+        Path(f"/proc/{pid}/autogroup").write_text(str(NICER))
+
+
+@final
+class Library:
+    """The process of one library; the end of its block kills it."""
+
+    def __init__(self, kafka: KafkaCluster, name: str) -> None:
+        self._name = name
+        self._process: subprocess.Popen[str] = (
+            kafka.start_java(JAVA / "DrivenClients.java") if name == "java" else start_program(*COMMANDS[name])
+        )
+        _lower_priority(self._process.pid)
+        self._clients: dict[str, DrivenClient] = {}
+        self._log: deque[str] = deque(maxlen=LOG_LINES)
+        self._readers = [
+            threading.Thread(target=self._read_reports, name=f"reports of {name}"),
+            threading.Thread(target=self._read_log, name=f"log of {name}"),
+        ]
+        for reader in self._readers:
+            reader.start()
+
+    def open(self, cell: Cell, name: str, bootstrap: str, ca_file: str | None) -> "DrivenClient":
+        """Returns a new client, which does not connect yet."""
+        client = self._clients[name] = DrivenClient(self, cell, name)
+        self.order(name, "open", bootstrap, ca_file or "-", cell.mode)
+        return client
+
+    def order(self, *words: object) -> None:
+        """Sends a line; raises as `check`."""
+        self.check()
+        print(*words, file=self._process.stdin, flush=True)
+
+    def check(self) -> None:
+        """Raises LibraryError if the process has ended: its records would count as failed on both routes alike."""
+        if self._process.poll() is not None:
+            raise LibraryError(f"{self._name} ended with {self._process.returncode}:\n{self.log_tail()}")
+
+    def log_tail(self) -> str:
+        """Returns the last lines of its standard error."""
+        return "".join(self._log.copy())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        end_group(self._process)
+        for reader in self._readers:
+            reader.join()
+        self._process.__exit__(kind, error, trace)
+
+    def _read_reports(self) -> None:
+        for line in self._process.stdout or ():
+            # The last line of a killed process may be cut off.
+            if line.endswith("\n"):
+                name, *report = line.split()
+                self._clients[name].take(report)
+
+    def _read_log(self) -> None:
+        for line in self._process.stderr or ():
+            self._log.append(line)
+
+
+@final
+class DrivenClient:
+    """One client of a library, and what it has reported.
+
+    Attributes:
+        waited_s: for each acknowledged record, how long that took.
+        errors: of each failed record.
+        consumed: the records that its group got.
+        joins: how often it has joined that group.
+    """
+
+    def __init__(self, library: Library, cell: Cell, name: str) -> None:
+        self.library, self.cell, self.name = library, cell, name
+        self.waited_s: dict[int, float] = {}
+        self.errors: dict[int, str] = {}
+        self.consumed: set[int] = set()
+        self.joins = 0
+        self._sent_s: list[float] = []
+        self._closing = self._given_up = False
+
+    @property
+    def sent(self) -> int:
+        """The number of records so far."""
+        return len(self._sent_s)
+
+    @property
+    def settled(self) -> bool:
+        """Whether every record so far is acknowledged or has failed."""
+        return len(self.waited_s) + len(self.errors) >= self.sent
+
+    def send(self, count: int, size: int) -> None:
+        """Orders so many records of so many bytes. With the first, it also starts to consume if its cell does."""
+        first = self.sent
+        if first == 0 and self.cell.consumes:
+            self.library.order(self.name, "consume")
+        self._sent_s += [time.monotonic()] * count
+        self.library.order(self.name, "send", first, count, size)
+
+    def close(self) -> None:
+        """Orders the producer to flush and close, unless that was done."""
+        if not self._closing:
+            self._closing = True
+            self.library.order(self.name, "close")
+
+    def give_up(self) -> None:
+        """Counts no further acknowledgement: its record could come after the log was read, and seem lost."""
+        self._given_up = True
+
+    def take(self, report: list[str]) -> None:
+        """Notes a report, without the name."""
+        match report:
+            case ["acknowledged", number]:
+                if not self._given_up:
+                    self.waited_s[int(number)] = time.monotonic() - self._sent_s[int(number)]
+            case ["failed", number, *error]:
+                self.errors[int(number)] = " ".join(error)
+            case ["consumed", number]:
+                self.consumed.add(int(number))
+            case ["joined"]:
+                self.joins += 1
+            case _:
+                raise LibraryError(f"{self.name} reports {report}")

@@ -1,0 +1,106 @@
+"""What the programs of the Python libraries share: they obey the orders that `records/libraries.py` describes."""
+
+import os
+import queue
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Protocol, final
+
+_saying = threading.Lock()
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Client:
+    """The words of an order `open`, and the reports under that name."""
+
+    name: str
+    bootstrap: str
+    ca_file: str | None
+    mode: str
+
+    def say(self, *words: object) -> None:
+        """Prints a report."""
+        with _saying:
+            sys.stdout.write(" ".join(map(str, (self.name, *words))) + "\n")
+            sys.stdout.flush()
+
+    def settle(self, number: int, error: object = None) -> None:
+        """Reports what the library says about a record."""
+        if error is None:
+            self.say("acknowledged", number)
+        else:
+            self.say("failed", number, *repr(error).split())
+
+
+class Producer(Protocol):
+    """A producer of one library. Records map their numbers to their values."""
+
+    def send(self, number: int, value: bytes) -> None:
+        """Hands a record to the library, which settles it later."""
+
+    def commit(self, records: Mapping[int, bytes]) -> None:
+        """Writes the records in one transaction, or raises."""
+
+    def close(self) -> None:
+        """Flushes and closes."""
+
+
+def obey(open_producer: Callable[[Client], Producer], consume: Callable[[Client], None]) -> None:
+    """Gives each client a thread for its orders; ends the process at the end of standard input."""
+    queues: dict[str, queue.SimpleQueue[list[str]]] = {}
+    for line in sys.stdin:
+        name, *order = line.split()
+        if order[0] == "open":
+            _, bootstrap, ca_file, mode = order
+            client = Client(name, bootstrap, None if ca_file == "-" else ca_file, mode)
+            queues[name] = queue.SimpleQueue()
+            threading.Thread(target=_work, args=(client, queues[name], open_producer, consume)).start()
+        else:
+            queues[name].put(order)
+    os._exit(0)
+
+
+def _consume(client: Client, consume: Callable[[Client], None]) -> None:
+    while True:
+        try:
+            consume(client)
+        except Exception:  # noqa: BLE001 - an application would be restarted, and join its group again
+            traceback.print_exc()
+            time.sleep(1)
+
+
+def _work(
+    client: Client,
+    orders: "queue.SimpleQueue[list[str]]",
+    open_producer: Callable[[Client], Producer],
+    consume: Callable[[Client], None],
+) -> None:
+    producer = None
+    while (order := orders.get())[0] != "close":
+        if order[0] == "consume":
+            threading.Thread(target=_consume, args=(client, consume)).start()
+            continue
+        first, count, size = map(int, order[1:])
+        records = {number: str(number).encode().ljust(size) for number in range(first, first + count)}
+        try:
+            producer = producer or open_producer(client)
+            if client.mode == "transactional":
+                producer.commit(records)
+            for number in list(records):
+                if client.mode == "transactional":
+                    client.settle(number)
+                else:
+                    producer.send(number, records[number])
+                del records[number]
+        except Exception as error:  # noqa: BLE001 - whatever a library raises, the application's records have failed
+            for number in records:
+                client.settle(number, error)
+            if client.mode == "transactional":
+                producer = None
+    if producer is not None:
+        producer.close()

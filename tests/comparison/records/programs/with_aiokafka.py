@@ -1,0 +1,88 @@
+"""The program of aiokafka, see `records/libraries.py`. All clients share one event loop."""
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Coroutine, Mapping
+from typing import Any, Final
+
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener
+from aiokafka.errors import KafkaError
+from aiokafka.helpers import create_ssl_context
+
+from tests.comparison.records.programs.orders import Client, obey
+
+LOOP: Final = asyncio.new_event_loop()
+
+
+def run(work: Coroutine[Any, Any, Any]) -> Any:
+    """Returns the result of a coroutine; called from the thread of a client."""
+    return asyncio.run_coroutine_threadsafe(work, LOOP).result()
+
+
+def settings(client: Client) -> dict[str, Any]:
+    """Returns what producer and consumer have in common."""
+    common = {"bootstrap_servers": client.bootstrap, "client_id": client.name}
+    if client.ca_file is None:
+        return common
+    return common | {"security_protocol": "SSL", "ssl_context": create_ssl_context(cafile=client.ca_file)}
+
+
+class Producer:
+    """See `orders.Producer`."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._producer = run(self._start())
+
+    def send(self, number: int, value: bytes) -> None:
+        run(self._send(number, value))
+
+    def commit(self, records: Mapping[int, bytes]) -> None:
+        run(self._commit(records))
+
+    def close(self) -> None:
+        run(self._producer.stop())
+
+    async def _start(self) -> AIOKafkaProducer:
+        modes: dict[str, dict[str, Any]] = {
+            "acks=0": {"acks": 0},
+            "acks=all": {"acks": "all"},
+            "idempotent": {"enable_idempotence": True},
+            "transactional": {"transactional_id": self._client.name},
+        }
+        producer = AIOKafkaProducer(**settings(self._client), **modes[self._client.mode])
+        await producer.start()
+        return producer
+
+    async def _send(self, number: int, value: bytes) -> None:
+        written = await self._producer.send(self._client.name, value)
+        written.add_done_callback(lambda done: self._client.settle(number, done.exception()))
+
+    async def _commit(self, records: Mapping[int, bytes]) -> None:
+        async with self._producer.transaction():
+            # The commit does not fail for a record that has.
+            await asyncio.gather(*[await self._producer.send(self._client.name, value) for value in records.values()])
+
+
+async def consume(client: Client) -> None:
+    """Consumes for ever."""
+
+    class Listener(ConsumerRebalanceListener):
+        def on_partitions_revoked(self, revoked: object) -> None:
+            pass
+
+        def on_partitions_assigned(self, assigned: object) -> None:
+            client.say("joined")
+
+    consumer = AIOKafkaConsumer(**settings(client), group_id=client.name, auto_offset_reset="earliest")
+    consumer.subscribe([client.name], listener=Listener())
+    await consumer.start()
+    while True:
+        with contextlib.suppress(KafkaError):
+            client.say("consumed", int((await consumer.getone()).value))
+
+
+if __name__ == "__main__":
+    threading.Thread(target=LOOP.run_forever).start()
+    obey(Producer, lambda client: run(consume(client)))

@@ -1,0 +1,69 @@
+"""The program of kafka-python, see `records/libraries.py`."""
+
+import contextlib
+from collections.abc import Mapping
+from typing import Any
+
+from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer
+from kafka.errors import KafkaError
+
+from tests.comparison.records.programs.orders import Client, obey
+
+
+def settings(client: Client) -> dict[str, Any]:
+    """Returns what producer and consumer have in common."""
+    tls = {"security_protocol": "SSL", "ssl_cafile": client.ca_file} if client.ca_file else {}
+    return {"bootstrap_servers": client.bootstrap.split(","), "client_id": client.name, **tls}
+
+
+class Producer:
+    """See `orders.Producer`."""
+
+    def __init__(self, client: Client) -> None:
+        modes: dict[str, dict[str, Any]] = {
+            "acks=0": {"acks": 0, "enable_idempotence": False},
+            "acks=all": {"acks": "all", "enable_idempotence": False},
+            "idempotent": {"enable_idempotence": True},
+            "transactional": {"transactional_id": client.name},
+        }
+        self._client = client
+        self._producer = KafkaProducer(**settings(client), **modes[client.mode])
+        if client.mode == "transactional":
+            self._producer.init_transactions()
+
+    def send(self, number: int, value: bytes) -> None:
+        written = self._producer.send(self._client.name, value)
+        written.add_callback(lambda _: self._client.settle(number)).add_errback(self._client.settle, number)
+
+    def commit(self, records: Mapping[int, bytes]) -> None:
+        self._producer.begin_transaction()
+        for value in records.values():
+            self._producer.send(self._client.name, value)
+        self._producer.commit_transaction()
+
+    def close(self) -> None:
+        self._producer.flush()
+        self._producer.close()
+
+
+def consume(client: Client) -> None:
+    """Consumes for ever."""
+
+    class Listener(ConsumerRebalanceListener):
+        def on_partitions_revoked(self, revoked: object) -> None:
+            pass
+
+        def on_partitions_assigned(self, assigned: object) -> None:
+            client.say("joined")
+
+    consumer = KafkaConsumer(**settings(client), group_id=client.name, auto_offset_reset="earliest")
+    consumer.subscribe([client.name], listener=Listener())
+    while True:
+        with contextlib.suppress(KafkaError):
+            for messages in consumer.poll(timeout_ms=1000).values():
+                for message in messages:
+                    client.say("consumed", int(message.value))
+
+
+if __name__ == "__main__":
+    obey(Producer, consume)

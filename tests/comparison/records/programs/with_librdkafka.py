@@ -1,0 +1,73 @@
+"""The program of librdkafka, see `records/libraries.py`."""
+
+import threading
+from collections.abc import Mapping
+from typing import Any, Final
+
+import confluent_kafka
+
+from tests.comparison.records.programs.orders import Client, obey
+
+POLL_S: Final = 0.2
+
+
+def settings(client: Client) -> dict[str, Any]:
+    """Returns what producer and consumer have in common."""
+    tls = {"security.protocol": "SSL", "ssl.ca.location": client.ca_file} if client.ca_file else {}
+    return {"bootstrap.servers": client.bootstrap, "client.id": client.name, **tls}
+
+
+class Producer:
+    """See `orders.Producer`."""
+
+    def __init__(self, client: Client) -> None:
+        modes: dict[str, dict[str, Any]] = {
+            "acks=0": {"acks": 0},
+            "acks=all": {"acks": "all"},
+            "idempotent": {"enable.idempotence": True},
+            "transactional": {"transactional.id": client.name},
+        }
+        self._client = client
+        self._producer = confluent_kafka.Producer(settings(client) | modes[client.mode])
+        self._closing = threading.Event()
+        self._polling = threading.Thread(target=self._poll)
+        if client.mode == "transactional":
+            self._producer.init_transactions()
+        else:
+            self._polling.start()
+
+    def send(self, number: int, value: bytes) -> None:
+        self._producer.produce(
+            self._client.name, value, on_delivery=lambda error, _: self._client.settle(number, error)
+        )
+
+    def commit(self, records: Mapping[int, bytes]) -> None:
+        self._producer.begin_transaction()
+        for value in records.values():
+            self._producer.produce(self._client.name, value)
+        self._producer.commit_transaction()
+
+    def close(self) -> None:
+        self._closing.set()
+        if self._polling.is_alive():
+            self._polling.join()
+        self._producer.flush()
+        del self._producer
+
+    def _poll(self) -> None:
+        while not self._closing.is_set():
+            self._producer.poll(POLL_S)
+
+
+def consume(client: Client) -> None:
+    """Consumes for ever."""
+    consumer = confluent_kafka.Consumer(settings(client) | {"group.id": client.name, "auto.offset.reset": "earliest"})
+    consumer.subscribe([client.name], on_assign=lambda *_: client.say("joined"))
+    while True:
+        message = consumer.poll(1)
+        if message is not None and message.error() is None:
+            client.say("consumed", int(message.value()))
+
+
+if __name__ == "__main__":
+    obey(Producer, consume)

@@ -1,0 +1,191 @@
+"""Runs an event on a running cluster: all cells side by side, directly and through new sidecars with their defaults."""
+
+import time
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Final, final
+
+from tests.comparison.records.cells import NO_TLS, TLS_LISTENER, TLS_TO_BROKERS, Cell
+from tests.comparison.records.counts import Counts, excesses
+from tests.comparison.records.events import RECORD_BYTES, Event, Scene
+from tests.comparison.records.libraries import DrivenClient, Library, LibraryError
+from tests.comparison.records.topics import read_logs, topics_for
+from tests.support.kafka import KafkaCluster
+from tests.support.sidecar import SidecarProcess
+
+START_S_MAX: Final = 120.0
+STARTING_MAX: Final = 30
+"""Clients that start at the same time. The TLS handshakes of all would stall a broker for seconds."""
+SETTLE_S_MAX: Final = 30.0
+"""A record that is not acknowledged so long after the event has failed."""
+CATCH_UP_S_MAX: Final = 60.0
+"""Longer than the session timeout of a group, which a member may have to wait for when it has lost its id."""
+COPIES: Final = 5
+"""Of each suspect cell on each route, in the repetition. Chance puts all of one route last once in 252 times."""
+SUSPECTS_MAX: Final = 20
+"""So many are repeated at a time: more clients would overload two processors."""
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Run:
+    """One run of an event.
+
+    Attributes:
+        counts: of each copy of each cell, and of its baseline.
+        failures: what went wrong besides.
+    """
+
+    counts: Mapping[Cell, Sequence[Counts]]
+    failures: Sequence[str]
+
+    def excesses(self, event: Event) -> dict[Cell, dict[str, str]]:
+        """Returns the cells that are worse than their baselines, each with the figures of its harms."""
+        found = {}
+        for cell, copies in self.counts.items():
+            if cell.direct:
+                continue
+            harms = excesses(self.counts[cell.baseline], copies, by_chance=event.by_chance)
+            if (pause_s := max(each.pause_s for each in copies)) >= event.pause_s_max:
+                harms["pause"] = f"acknowledgements paused for {pause_s:.1f} s"
+            if harms:
+                found[cell] = harms
+        return found
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Verdict:
+    """The result of an event.
+
+    Attributes:
+        first: the run of all cells.
+        suspects: the cells that were worse than direct in it.
+        worse: those that were so again in the same way, with the figures of the repetition.
+        failures: of both runs.
+    """
+
+    first: Run
+    suspects: Mapping[Cell, Mapping[str, str]]
+    worse: Mapping[Cell, Mapping[str, str]]
+    failures: Sequence[str]
+
+
+def small_cluster() -> KafkaCluster:
+    """Starts the smallest cluster in which one broker can take over from another."""
+    return KafkaCluster(controllers=1, brokers=2)
+
+
+def judge(kafka: KafkaCluster, event: Event, cells: Sequence[Cell]) -> Verdict:
+    """Runs the event. Among hundreds of counts some are high by chance, so it is repeated for the suspect cells."""
+    first = run(kafka, event, cells)
+    suspects = first.excesses(event)
+    if first.failures:
+        return Verdict(first=first, suspects=suspects, worse=suspects, failures=first.failures)
+    worse, failures = {}, []
+    for start in range(0, len(suspects), SUSPECTS_MAX):
+        again = run(kafka, event, list(suspects)[start : start + SUSPECTS_MAX], copies=COPIES)
+        failures += again.failures
+        for cell, harms in again.excesses(event).items():
+            if same := {harm: figures for harm, figures in harms.items() if harm in suspects[cell]}:
+                worse[cell] = same
+    return Verdict(first=first, suspects=suspects, worse=worse, failures=failures)
+
+
+def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int = 1) -> Run:
+    """Runs the event once, with so many clients for each cell and for each baseline.
+
+    Raises:
+        LibraryError: if a client does not work before the event, or the process of a library ends.
+    """
+    every = sorted({*cells, *(cell.baseline for cell in cells)}) * copies
+    with topics_for(kafka, every) as names, ExitStack() as stack:
+        libraries = {name: stack.enter_context(Library(kafka, name)) for name in {cell.library for cell in cells}}
+        sidecars = {tls: stack.enter_context(_sidecar(kafka, tls)) for tls in sorted({cell.tls for cell in cells})}
+        for sidecar in sidecars.values():
+            sidecar.wait_ready()
+        clients = [
+            libraries[cell.library].open(cell, name, *_route(kafka, sidecars, cell))
+            for cell, name in zip(every, names, strict=True)
+        ]
+        if not event.cold:
+            _start(clients)
+        before = {client: (client.sent, client.joins) for client in clients}
+        scene = Scene(kafka=kafka, sidecars=sidecars.values(), clients=clients)
+        event.story(scene)
+        logs = _finish(kafka, clients, quiet_s=5 if "lost" in event.by_chance else 15)
+    counts = defaultdict(list)
+    for client, (sent, joins) in before.items():
+        counts[client.cell].append(
+            Counts.of(
+                sent=range(sent, client.sent),
+                waited_s=client.waited_s,
+                log=logs[client.name],
+                consumed=client.consumed if client.cell.consumes else None,
+                joins=client.joins - joins,
+                error=next((error for number, error in client.errors.items() if number >= sent), ""),
+            )
+        )
+    errors = [line for sidecar in sidecars.values() for line in sidecar.log if "Traceback" in line]
+    return Run(counts=dict(counts), failures=[*scene.failures, *errors])
+
+
+def _sidecar(kafka: KafkaCluster, tls: str) -> SidecarProcess:
+    brokers, settings, listener = kafka.bootstrap, {}, {}
+    if tls == TLS_TO_BROKERS:
+        brokers = kafka.tls_bootstrap
+        settings = {"cluster": {"security": {"protocol": "SSL", "ssl": {"ca_file": str(kafka.authority.ca_file)}}}}
+    if tls == TLS_LISTENER:
+        listener = {"security": {"protocol": "SSL", "ssl": {"cert_file": str(kafka.authority.sign("own").both_file)}}}
+    return SidecarProcess(brokers, settings=settings, listener=listener, patient=False, wait=False)
+
+
+def _route(kafka: KafkaCluster, sidecars: Mapping[str, SidecarProcess], cell: Cell) -> tuple[str, str | None]:
+    """Returns the bootstrap servers of a client, and its CA file if it uses TLS."""
+    ca_file = str(kafka.authority.ca_file)
+    if cell.direct:
+        return (kafka.bootstrap, None) if cell.tls == NO_TLS else (kafka.tls_bootstrap, ca_file)
+    return str(sidecars[cell.tls].bootstrap), ca_file if cell.tls == TLS_LISTENER else None
+
+
+def _start(clients: Sequence[DrivenClient]) -> None:
+    """Returns when each client has had a record acknowledged, and its group has got one."""
+    starting: set[DrivenClient] = set()
+
+    def works(client: DrivenClient) -> bool:
+        may_start = client in starting or len(starting) < STARTING_MAX
+        if may_start and client.settled and not client.waited_s:
+            starting.add(client)
+            client.send(1, RECORD_BYTES)
+        if client.waited_s and (client.consumed or not client.cell.consumes):
+            starting.discard(client)
+            return True
+        return False
+
+    for client in _wait(clients, works, START_S_MAX):
+        raise LibraryError(f"{client.cell!r} does not start: {client.errors}\n{client.library.log_tail()}")
+
+
+def _finish(kafka: KafkaCluster, clients: Sequence[DrivenClient], *, quiet_s: float) -> dict[str, list[int]]:
+    """Closes the producers and lets the groups catch up; returns the log of each client."""
+    for client in clients:
+        client.close()
+    _wait(clients, lambda client: client.settled, SETTLE_S_MAX)
+    for client in clients:
+        client.give_up()
+    logs = read_logs(kafka, {client.name: set(client.waited_s) for client in clients}, quiet_s=quiet_s)
+    consumers = [client for client in clients if client.cell.consumes]
+    _wait(consumers, lambda client: client.consumed.issuperset(logs[client.name]), CATCH_UP_S_MAX)
+    return logs
+
+
+def _wait(clients: Sequence[DrivenClient], done: Callable[[DrivenClient], bool], seconds: float) -> list[DrivenClient]:
+    """Returns the clients that are not done after so long."""
+    deadline_s = time.monotonic() + seconds
+    while (left := [client for client in clients if not done(client)]) and time.monotonic() < deadline_s:
+        for client in left:
+            client.library.check()
+        time.sleep(0.1)
+    return left

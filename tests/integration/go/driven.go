@@ -1,0 +1,132 @@
+package main
+
+import (
+	"bufio"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+)
+
+// driven is a client of the comparison of records: see `tests/comparison/records/libraries.py`.
+type driven struct {
+	name      string
+	bootstrap []string
+	tls       *tls.Config // nil for plaintext
+	mode      string
+}
+
+// drivenProducer is a producer of one library.
+type drivenProducer interface {
+	// send hands a record to the library, which settles it later.
+	send(value []byte)
+	// commit writes the records in one transaction.
+	commit(values [][]byte) error
+	// close flushes and closes.
+	close()
+}
+
+type library struct {
+	open    func(*driven) (drivenProducer, error)
+	consume func(*driven)
+}
+
+var libraries = map[string]library{
+	"franz-go": {openFranz, consumeFranz},
+	"sarama":   {openSarama, consumeSarama},
+	"kafka-go": {openKafkaGo, consumeKafkaGo},
+}
+
+func (d *driven) say(words ...any) {
+	fmt.Println(append([]any{d.name}, words...)...)
+}
+
+func (d *driven) settle(value []byte, err error) {
+	if err != nil {
+		d.say("failed", numberOf(value), strings.ReplaceAll(err.Error(), "\n", " "))
+		return
+	}
+	d.say("acknowledged", numberOf(value))
+}
+
+func numberOf(value []byte) int {
+	number, err := strconv.Atoi(strings.TrimSpace(string(value)))
+	check(err)
+	return number
+}
+
+// obey gives each client a goroutine for its orders, until the end of standard input.
+func obey(with library) {
+	queues := map[string]chan []string{}
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		words := strings.Fields(lines.Text())
+		name, order := words[0], words[1:]
+		if order[0] != "open" {
+			queues[name] <- order
+			continue
+		}
+		client := &driven{name: name, bootstrap: strings.Split(order[1], ","), tls: trusting(order[2]), mode: order[3]}
+		queues[name] = make(chan []string, 10_000)
+		go client.work(with, queues[name])
+	}
+}
+
+func trusting(caFile string) *tls.Config {
+	if caFile == "-" {
+		return nil
+	}
+	pem, err := os.ReadFile(caFile)
+	check(err)
+	authorities := x509.NewCertPool()
+	authorities.AppendCertsFromPEM(pem)
+	return &tls.Config{RootCAs: authorities}
+}
+
+func (d *driven) work(with library, queue <-chan []string) {
+	var producer drivenProducer
+	for order := range queue {
+		switch order[0] {
+		case "consume":
+			go with.consume(d)
+		case "send":
+			first, count, size := numberOf([]byte(order[1])), numberOf([]byte(order[2])), numberOf([]byte(order[3]))
+			values := make([][]byte, count)
+			for index := range values {
+				values[index] = fmt.Appendf(nil, "%-*d", size, first+index)
+			}
+			producer = d.send(with, producer, values)
+		case "close":
+			if producer != nil {
+				producer.close()
+			}
+		}
+	}
+}
+
+// send returns the producer for the next records; nil if a new one is needed.
+func (d *driven) send(with library, producer drivenProducer, values [][]byte) drivenProducer {
+	var err error
+	if producer == nil {
+		producer, err = with.open(d)
+	}
+	if err == nil && d.mode != "transactional" {
+		for _, value := range values {
+			producer.send(value)
+		}
+		return producer
+	}
+	if err == nil {
+		if err = producer.commit(values); err != nil {
+			go producer.close()
+		}
+	}
+	for _, value := range values {
+		d.settle(value, err)
+	}
+	if err != nil {
+		return nil
+	}
+	return producer
+}

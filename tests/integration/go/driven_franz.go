@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+type franzProducer struct {
+	*driven
+	client *kgo.Client
+}
+
+func franzClient(d *driven, options ...kgo.Opt) (*kgo.Client, error) {
+	options = append(options, kgo.SeedBrokers(d.bootstrap...), kgo.ClientID(d.name))
+	if d.tls != nil {
+		options = append(options, kgo.DialTLSConfig(d.tls))
+	}
+	return kgo.NewClient(options...)
+}
+
+func openFranz(d *driven) (drivenProducer, error) {
+	options := map[string][]kgo.Opt{
+		"acks=0":        {kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()},
+		"acks=all":      {kgo.DisableIdempotentWrite()},
+		"transactional": {kgo.TransactionalID(d.name)},
+	}[d.mode]
+	// Compressed, the padding of the records would fill no buffer and no quota.
+	options = append(options, kgo.DefaultProduceTopic(d.name), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	client, err := franzClient(d, options...)
+	return franzProducer{d, client}, err
+}
+
+func (p franzProducer) send(value []byte) {
+	p.client.Produce(context.Background(), kgo.SliceRecord(value), func(_ *kgo.Record, err error) { p.settle(value, err) })
+}
+
+func (p franzProducer) commit(values [][]byte) error {
+	if err := p.client.BeginTransaction(); err != nil {
+		return err
+	}
+	records := make([]*kgo.Record, len(values))
+	for index, value := range values {
+		records[index] = kgo.SliceRecord(value)
+	}
+	if err := p.client.ProduceSync(context.Background(), records...).FirstErr(); err != nil {
+		return err
+	}
+	return p.client.EndTransaction(context.Background(), kgo.TryCommit)
+}
+
+func (p franzProducer) close() {
+	check(p.client.Flush(context.Background()))
+	p.client.Close()
+}
+
+func consumeFranz(d *driven) {
+	client, err := franzClient(d, kgo.ConsumeTopics(d.name), kgo.ConsumerGroup(d.name),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { d.say("joined") }))
+	check(err)
+	for {
+		client.PollFetches(context.Background()).EachRecord(func(record *kgo.Record) {
+			d.say("consumed", numberOf(record.Value))
+		})
+	}
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/IBM/sarama"
+)
+
+// saramaProducer has `transactions` in that mode, and `records` in the others.
+type saramaProducer struct {
+	*driven
+	records      sarama.AsyncProducer
+	transactions sarama.SyncProducer
+	settling     sync.WaitGroup
+}
+
+func saramaConfig(d *driven) *sarama.Config {
+	config := sarama.NewConfig()
+	config.ClientID = d.name
+	config.Net.TLS.Enable, config.Net.TLS.Config = d.tls != nil, d.tls
+	return config
+}
+
+func openSarama(d *driven) (_ drivenProducer, err error) {
+	p, config := &saramaProducer{driven: d}, saramaConfig(d)
+	config.Producer.Return.Successes = true
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	switch d.mode {
+	case "acks=0":
+		config.Producer.RequiredAcks = sarama.NoResponse
+	case "idempotent", "transactional":
+		config.Producer.Idempotent, config.Net.MaxOpenRequests = true, 1
+	}
+	if d.mode == "transactional" {
+		config.Producer.Transaction.ID = d.name
+		p.transactions, err = sarama.NewSyncProducer(d.bootstrap, config)
+		return p, err
+	}
+	if p.records, err = sarama.NewAsyncProducer(d.bootstrap, config); err != nil {
+		return nil, err
+	}
+	p.settling.Go(func() {
+		for message := range p.records.Successes() {
+			d.settle(message.Value.(sarama.ByteEncoder), nil)
+		}
+	})
+	p.settling.Go(func() {
+		for failure := range p.records.Errors() {
+			d.settle(failure.Msg.Value.(sarama.ByteEncoder), failure.Err)
+		}
+	})
+	return p, nil
+}
+
+func (p *saramaProducer) message(value []byte) *sarama.ProducerMessage {
+	return &sarama.ProducerMessage{Topic: p.name, Value: sarama.ByteEncoder(value)}
+}
+
+func (p *saramaProducer) send(value []byte) {
+	p.records.Input() <- p.message(value)
+}
+
+func (p *saramaProducer) commit(values [][]byte) error {
+	if err := p.transactions.BeginTxn(); err != nil {
+		return err
+	}
+	messages := make([]*sarama.ProducerMessage, len(values))
+	for index, value := range values {
+		messages[index] = p.message(value)
+	}
+	if err := p.transactions.SendMessages(messages); err != nil {
+		return err
+	}
+	return p.transactions.CommitTxn()
+}
+
+func (p *saramaProducer) close() {
+	if p.transactions != nil {
+		_ = p.transactions.Close()
+		return
+	}
+	p.records.AsyncClose()
+	p.settling.Wait()
+}
+
+type saramaMember struct{ *driven }
+
+func (m saramaMember) Setup(sarama.ConsumerGroupSession) error { m.say("joined"); return nil }
+func (saramaMember) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+func (m saramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for message := range claim.Messages() {
+		m.say("consumed", numberOf(message.Value))
+		session.MarkMessage(message, "")
+	}
+	return nil
+}
+
+func consumeSarama(d *driven) {
+	config := saramaConfig(d)
+	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	group, err := sarama.NewConsumerGroup(d.bootstrap, d.name, config)
+	for err != nil {
+		group, err = sarama.NewConsumerGroup(d.bootstrap, d.name, config)
+	}
+	// An application has to call Consume again whenever a session has ended.
+	for ; ; time.Sleep(100 * time.Millisecond) {
+		_ = group.Consume(context.Background(), []string{d.name}, saramaMember{d})
+	}
+}

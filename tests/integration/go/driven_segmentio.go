@@ -1,0 +1,67 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/segmentio/kafka-go"
+)
+
+type kafkaGoProducer struct {
+	*driven
+	writer    *kafka.Writer
+	transport *kafka.Transport
+}
+
+func openKafkaGo(d *driven) (drivenProducer, error) {
+	transport := &kafka.Transport{ClientID: d.name, TLS: d.tls}
+	acks := map[string]kafka.RequiredAcks{"acks=0": kafka.RequireNone, "acks=all": kafka.RequireAll}[d.mode]
+	writer := &kafka.Writer{
+		Addr: kafka.TCP(d.bootstrap...), Topic: d.name, Transport: transport, RequiredAcks: acks, Async: true,
+		Completion: func(messages []kafka.Message, err error) {
+			for _, message := range messages {
+				d.settle(message.Value, err)
+			}
+		},
+	}
+	return kafkaGoProducer{d, writer, transport}, nil
+}
+
+func (p kafkaGoProducer) send(value []byte) {
+	if err := p.writer.WriteMessages(context.Background(), kafka.Message{Value: value}); err != nil {
+		p.settle(value, err)
+	}
+}
+
+func (kafkaGoProducer) commit([][]byte) error {
+	return errors.New("kafka-go's Writer has no transactions")
+}
+
+func (p kafkaGoProducer) close() {
+	_ = p.writer.Close()
+	p.transport.CloseIdleConnections()
+}
+
+func consumeKafkaGo(d *driven) {
+	dialer := *kafka.DefaultDialer
+	dialer.ClientID, dialer.TLS = d.name, d.tls
+	// A Reader has no callback for a new generation, and its count of rebalances includes new leaders.
+	logger := kafka.LoggerFunc(func(format string, _ ...any) {
+		if strings.HasPrefix(format, "subscribed to topics") {
+			d.say("joined")
+		}
+	})
+	member := kafka.NewReader(kafka.ReaderConfig{
+		Brokers: d.bootstrap, GroupID: d.name, Topic: d.name, Dialer: &dialer, Logger: logger,
+	})
+	for {
+		message, err := member.ReadMessage(context.Background())
+		if err != nil {
+			time.Sleep(100 * time.Millisecond)
+			continue
+		}
+		d.say("consumed", numberOf(message.Value))
+	}
+}

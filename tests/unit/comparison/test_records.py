@@ -1,0 +1,82 @@
+"""The counts, verdicts and tables of the comparison of records."""
+
+import pytest
+
+from tests.comparison.records import run
+from tests.comparison.records.cells import ACKS_ALL, NO_TLS, TLS_LISTENER, TLS_TO_BROKERS, Cell, cells
+from tests.comparison.records.counts import HARMS, Counts, excesses
+from tests.comparison.records.events import EVENTS
+from tests.comparison.records.run import Run, judge
+from tests.comparison.records.table import findings, tables
+
+FRANZ = Cell("franz-go", ACKS_ALL, NO_TLS)
+JAVA = Cell("java", ACKS_ALL, NO_TLS)
+
+
+def test_each_harm_is_counted_among_the_measured_records() -> None:
+    counts = Counts.of(
+        sent=range(2, 10),
+        waited_s={0: 9.0, 1: 9.0, 2: 0.1, 3: 0.1, 4: 1.5, 5: 0.1, 6: 0.1, 7: 0.1},
+        log=[1, 1, 2, 4, 3, 2, 4, 2, 7, 8],
+        consumed={2, 3, 4},
+        joins=1,
+    )
+    assert counts == Counts(
+        sent=8, lost=2, duplicated=3, reordered=1, failed=2, unread=1, memberships_lost=1, pause_s=1.5
+    )
+
+
+@pytest.mark.parametrize("harm", HARMS)
+def test_one_harm_among_many_clients_counts_where_chance_has_no_part(harm: str) -> None:
+    found = excesses([Counts()] * 4, [Counts(**{harm: 1}), Counts(), Counts(), Counts()], by_chance=())
+    assert list(found.values()) == [f"{harm.replace('_', ' ')} 0 → 0.25"]
+
+
+@pytest.mark.parametrize(
+    ("harm", "direct", "sidecar", "worse"),
+    [
+        ("failed", [0], [4], False),
+        ("failed", [0], [5], True),
+        ("failed", [40], [64], False),
+        ("failed", [40], [65], True),
+        ("memberships_lost", [0], [1], True),
+        ("memberships_lost", [0, 0, 0, 0], [1, 1, 0, 0], False),
+        ("memberships_lost", [0, 1, 0, 0], [2, 2, 2, 3], True),
+        ("lost", [6, 6, 200], [200, 200, 200], False),
+    ],
+)
+def test_the_margin_of_chance(harm: str, direct: list[int], sidecar: list[int], worse: bool) -> None:
+    without, through = ([Counts(**{harm: count}) for count in route] for route in (direct, sidecar))
+    assert any(excesses(without, through, by_chance=HARMS)) is worse
+
+
+def test_either_side_with_tls_is_compared_with_direct_tls() -> None:
+    baselines = {cell.tls: (cell.baseline.tls, cell.baseline.direct) for cell in cells(["java"], [ACKS_ALL])}
+    direct_tls = (TLS_TO_BROKERS, True)
+    assert baselines == {NO_TLS: (NO_TLS, True), TLS_TO_BROKERS: direct_tls, TLS_LISTENER: direct_tls}
+
+
+@pytest.mark.parametrize(
+    ("pause_s", "found"), [(1.9, {}), (2.0, {JAVA: {"pause": "acknowledgements paused for 2.0 s"}})]
+)
+def test_ten_upgrades_limit_the_pause(pause_s: float, found: object) -> None:
+    counts = {JAVA: [Counts(pause_s=pause_s)], JAVA.baseline: [Counts()]}
+    assert Run(counts=counts, failures=[]).excesses(EVENTS["ten-upgrades"]) == found
+
+
+def test_a_cell_is_worse_if_it_is_so_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    unharmed = Counts(sent=100)
+    baselines = {FRANZ.baseline: [unharmed], JAVA.baseline: [Counts(sent=100, duplicated=1)]}
+    first = {FRANZ: [Counts(sent=100, failed=32, error="EOF")], JAVA: [Counts(sent=100, duplicated=9)]}
+    again = {FRANZ: [Counts(failed=30), Counts(failed=40)], JAVA: [Counts(duplicated=2, failed=9), Counts(failed=9)]}
+    runs = iter(Run(counts=baselines | counts, failures=[]) for counts in (first, again))
+    monkeypatch.setattr(run, "run", lambda *_, **__: next(runs))
+    verdict = judge(None, EVENTS["all-stop"], [FRANZ, JAVA])
+    assert list(findings(verdict)) == [
+        "fails",
+        "franz-go, acks=all, TLS: none: failed 0 → 32; WORSE, again failed 0 → 35 (EOF)",
+        "java, acks=all, TLS: none: duplicated 1 → 9; not again",
+    ]
+    rows = tables({"all-stop": verdict}).splitlines()
+    assert "| all-stop | 2 | 200 | 0 → 0 | 1 → 9 | 0 → 0 | 0 → 32 | 0 → 0 | 0 → 0 | 1 |" in rows
+    assert "| franz-go | 1 | 100 | 0 → 0 | 0 → 0 | 0 → 0 | 0 → 32 | 0 → 0 | 0 → 0 | 1 |" in rows
