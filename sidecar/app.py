@@ -27,9 +27,11 @@ from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS as CONNECT_TIMEOUT_MS
 from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.links import Links
+from tidegate.sidecar.net.brokers.reachability import Reachability
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.clients import drain
 from tidegate.sidecar.net.clients.listener import BindError, Listener
+from tidegate.sidecar.net.clients.sockets import ADMIN, NamedSocket, Sockets, named
 from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.readiness_log import ReadinessLog
@@ -41,6 +43,8 @@ READINESS_INTERVAL_S: Final = 0.25
 """How often readiness is checked."""
 RETRY_S: Final = 1.0
 """How long after an unexpected exception the interrupted task is restarted."""
+UPGRADE_CLOSE_S: Final = 0.1
+"""How long an upgrade waits for closed connections to be gone: TLS would wait for the replies of its peers."""
 EXCEPTIONS_MAX: Final = 1000
 """The maximum number of distinct unexpected exceptions that are logged."""
 
@@ -56,6 +60,10 @@ class App:
         on_ready: receives the line that reports readiness.
         source: the configuration file, which is reloaded when it changes.
         documents: further JSON reports of the admin listener, by path.
+        sockets: the listening sockets that the process has inherited.
+
+    Attributes:
+        for_successor: after `hand_over`, once `run` has returned: the listening sockets; else None.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
@@ -67,9 +75,14 @@ class App:
         on_ready: Callable[[str], None],
         source: Path | None = None,
         documents: Mapping[str, Callable[[], Any]] = MappingProxyType({}),
+        sockets: Sockets | None = None,
     ) -> None:
         self.config = config
         self.draining = False
+        self.for_successor: list[NamedSocket] | None = None
+        self._sockets = sockets or Sockets()
+        self._shared_admin = False
+        self._handing_over_s: float | None = None
         self._readiness_log = ReadinessLog(lambda: on_ready(self._ready_line()))
         self._stop, self._stop_now = asyncio.Event(), asyncio.Event()
         self._stay_s, self._drain_timeout_ms = 0.0, 0
@@ -86,8 +99,13 @@ class App:
         driver = self.driver = Driver(core_of(config, start=random.randrange(1 << 16)), config)
         driver.responses = Responses(driver)
         driver.links = links = Links(driver, connector, config.cluster.bootstrap_servers)
+        self._reachability = Reachability(links, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
+        driver.reachability = self._reachability
         self._listeners = [
-            Listener(driver, each, self._state, self._access, listener_tls(each)) for each in config.listeners
+            Listener(
+                driver, each, self._state, self._access, listener_tls(each), self._sockets, self._reachability.state
+            )
+            for each in config.listeners
         ]
         driver.listeners = list(self._listeners)
         self.discovery = links.discovery
@@ -106,13 +124,19 @@ class App:
             stay: the application may still be running: if it has a connection now, wait `drain.STAY_S` for its next.
             timeout_ms: how long clients may stay connected; None: `limits.drain_timeout_ms`.
         """
-        if self._stop.is_set():
+        if self.draining:
             self._stop_now.set()
             return
         self._stay_s = drain.STAY_S if stay and self.driver.counters.client_connections else 0.0
         self._drain_timeout_ms = self.config.limits.drain_timeout_ms if timeout_ms is None else timeout_ms
         self.draining = True
         self._stop.set()
+
+    def hand_over(self) -> None:
+        """Ends the connections of clients while the ports stay open, see `for_successor`; `stop` takes precedence."""
+        if not self._stop.is_set():
+            self._handing_over_s = asyncio.get_running_loop().time()
+            self._stop.set()
 
     def reload(self) -> None:
         """Reloads the configuration and its files."""
@@ -154,15 +178,21 @@ class App:
         try:
             self._open_listeners()
             await self._open_admin()
+            self._sockets.drop_own()
             tasks.append(loop.create_task(self._run_discovery()))
             tasks.append(loop.create_task(self._watch_files()))
+            tasks.append(loop.create_task(self._watch_brokers()))
             watching = loop.create_task(self._watch_readiness())
             stopping = loop.create_task(self._stop.wait())
             tasks += [watching, stopping]
             await asyncio.wait((watching, stopping), return_when=asyncio.FIRST_COMPLETED)
             if watching.done():
                 watching.result()
-            await drain.wait_for_clients(self.driver, self._drain_timeout_ms, self._stay_s, self._stop_now)
+            if not self.draining:
+                await drain.wait_for_slow_requests(self.driver, self._stop_now)
+            if self.draining:
+                self._handing_over_s = None
+                await drain.wait_for_clients(self.driver, self._drain_timeout_ms, self._stay_s, self._stop_now)
         finally:
             await self._shut_down(tasks)
 
@@ -229,17 +259,26 @@ class App:
         )
 
     def _open_listeners(self) -> None:
+        self._sockets.keep_only(configured_ports(self.config))
         for index, listener in enumerate(self._listeners):
             try:
                 listener.open()
             except BindError as error:
                 raise StartError(f"{error}; change listeners[{index}].bind (--listen)") from error
+            for node_id in listener.refusing:
+                self._reachability.refused_before(node_id)
+        self._follow_brokers()
 
     async def _open_admin(self) -> None:
+        inherited = list(iter(lambda: self._sockets.take(self.config.admin.bind, ADMIN), None))
+        self._shared_admin = any(each.is_shared for each in inherited)
         try:
-            await self._admin.start()
+            await self._admin.start([each.socket for each in inherited])
         except AdminBindError as error:
             raise StartError(f"{error}; change admin.bind (--admin)") from error
+        for copy in () if inherited else self._admin.copy_sockets():
+            with copy:
+                self._sockets.store(named(ADMIN, copy))
         if self._admin.token is None and not self.config.admin.bind.is_loopback:
             log.warning(
                 "admin.bind (%s) is reachable without a token; set admin.token_file, or bind a loopback address",
@@ -267,6 +306,17 @@ class App:
             await asyncio.sleep(CHECK_INTERVAL_S)
             with self._outlives("reload"):
                 self._reloader.check_files()
+
+    async def _watch_brokers(self) -> None:
+        while True:
+            await asyncio.sleep(READINESS_INTERVAL_S)
+            with self._outlives("ports"):
+                self._reachability.review()
+                self._follow_brokers()
+
+    def _follow_brokers(self) -> None:
+        for listener in self._listeners:
+            listener.follow_brokers()
 
     async def _watch_readiness(self) -> None:
         """Reports changes of readiness and of the guarantee, and retries ports that could not be bound."""
@@ -318,18 +368,45 @@ class App:
 
     async def _shut_down(self, tasks: list[asyncio.Task[Any]]) -> None:
         driver = self.driver
-        for listener in self._listeners:
-            listener.close()
-        await drain.finish(driver, self._stop_now)
+        self._reachability.close()
+        if self._handing_over_s is None:
+            for listener in self._listeners:
+                listener.close()
+            await drain.finish(driver, self._stop_now)
+        else:
+            await self._finish_for_successor(self._handing_over_s)
+        self._sockets.close()
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         driver.close()
         driver.links.close()
-        await drain.wait_for_connections(driver)
+        await drain.wait_for_connections(
+            driver, drain.CLOSE_TIMEOUT_S if self.for_successor is None else UPGRADE_CLOSE_S
+        )
         driver.audit = None
         self._access.close()
         await self._audit.close()
         driver.log_throttle.close()
         await self._admin.close()
         self._state.flush()
+
+    async def _finish_for_successor(self, began_s: float) -> None:
+        listeners = self._listeners
+        kept = [*(each for listener in listeners for each in listener.sockets()), *self._sockets.unused]
+        self.for_successor = [NamedSocket(name, bound.dup()) for name, bound in kept]
+        self.for_successor += [named(ADMIN, copy, is_shared=self._shared_admin) for copy in self._admin.copy_sockets()]
+        for listener in listeners:
+            listener.close_ports()
+        await drain.finish_for_upgrade(
+            self.driver, lambda: sum(listener.acceptor.pending for listener in listeners), began_s, self._stop_now
+        )
+        for listener in listeners:
+            listener.close()
+
+
+def configured_ports(config: SidecarConfig) -> list[tuple[str, range]]:
+    """Returns the hosts and ports that a sidecar may listen on."""
+    binds = [config.admin.bind, *(listener.bind for listener in config.listeners)]
+    nodes = [(each.bind.host, range(each.node_ports.first, each.node_ports.last + 1)) for each in config.listeners]
+    return [*((bind.host, range(bind.port, bind.port + 1)) for bind in binds), *nodes]

@@ -4,7 +4,8 @@ h11 does the parsing; `sidecar.net.admin.server` and `backend.net.admin` handle 
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping
+import socket
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from email.utils import formatdate
 from http import HTTPStatus
@@ -64,17 +65,25 @@ class HttpServer:
         self.respond = respond
         self.connections: dict[Connection, None] = {}
         self.closed = False
-        self._server: asyncio.Server | None = None
+        self._servers: list[asyncio.Server] = []
 
-    async def start(self, host: str, port: int) -> None:
-        """Starts to listen; raises OSError."""
-        self._server = await asyncio.get_running_loop().create_server(lambda: Connection(self), host, port)
+    async def start(self, host: str, port: int, inherited: Sequence[socket.socket] = ()) -> None:
+        """Starts to listen, on the inherited sockets of that address if there are any; raises OSError."""
+        loop = asyncio.get_running_loop()
+        for listening in inherited:
+            self._servers.append(await loop.create_server(lambda: Connection(self), sock=listening))
+        if not inherited:
+            self._servers.append(await loop.create_server(lambda: Connection(self), host, port))
+
+    def copy_sockets(self) -> list[socket.socket]:
+        """Returns duplicates of the listening sockets."""
+        return [socket.socket(fileno=socket.dup(each.fileno())) for server in self._servers for each in server.sockets]
 
     async def close(self) -> None:
         """Stops listening, and closes the connections once their responses are sent."""
         self.closed = True
-        if self._server is not None:
-            self._server.close()
+        for server in self._servers:
+            server.close()
         for connection in self.connections:
             connection.transport.close()
         if ends := [connection.lost for connection in self.connections]:

@@ -71,6 +71,8 @@ def enable_keepalive(connection: socket.socket) -> None:
 def has_left(transport: asyncio.BaseTransport) -> bool:
     """Whether the peer has closed its side, or the connection is broken, whatever data is still unread."""
     connection = transport.get_extra_info("socket")
+    if connection is None or connection.fileno() < 0:
+        return False
     poll = select.poll()
     poll.register(connection.fileno(), _PEER_HAS_CLOSED)
     return bool(poll.poll(0))

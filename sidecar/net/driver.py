@@ -70,7 +70,15 @@ from tidegate.sidecar.net.backoff import Backoff
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS, Identities
 from tidegate.sidecar.net.disconnects import Disconnects
-from tidegate.sidecar.net.interfaces import BrokerLinks, ClientHandle, ClientListener, ResponseHandler, UpstreamOwner
+from tidegate.sidecar.net.interfaces import (
+    BrokerLinks,
+    BrokerReachability,
+    ClientHandle,
+    ClientListener,
+    Delivery,
+    ResponseHandler,
+    UpstreamOwner,
+)
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks
 from tidegate.sidecar.net.relay import Burst
 
@@ -99,6 +107,8 @@ class Driver:
         log_throttle: limits repeated log lines.
         audit: the audit log; None if it is off.
         listeners, links, responses: execute the actions; set by `sidecar.app`.
+        reachability: set by `sidecar.app`; None where clients come without ports.
+        deliveries: upstream connections that outlive their clients.
         own_addresses: the IP addresses and ports that the listeners are bound to.
         expose_state: whether clients receive the ConsistencyState of responses, unless they are `tagless_clients`.
     """
@@ -120,6 +130,8 @@ class Driver:
         self.backoff = Backoff()
         self.listeners: list[ClientListener] = []
         self.own_addresses: set[tuple[str, int]] = set()
+        self.reachability: BrokerReachability | None = None
+        self.deliveries: set[Delivery] = set()
         self.links: BrokerLinks
         self.responses: ResponseHandler
         self._loop = asyncio.get_running_loop()
@@ -193,6 +205,13 @@ class Driver:
         """Logs a warning about a client's connection."""
         self.log_throttle.warn(peer, text)
 
+    def dropped(self, peer: str, size: int, cause: str) -> None:
+        """Logs and counts bytes that a client takes for delivered, and that may not reach its broker."""
+        if size > 0:
+            self.counters.dropped_bytes[cause] += size
+            text = f"client {peer}: up to {size} bytes of its requests were dropped ({cause})"
+            self.log_throttle.log(log, logging.WARNING, text, (host_of(peer), "dropped", cause))
+
     def request_token(
         self, session_name: str, merged: Offset = UNKNOWN_OFFSET
     ) -> "asyncio.Future[Offset | TokenRefusal]":
@@ -237,6 +256,8 @@ class Driver:
 
     def open_client(self, client: ClientHandle, node_id: NodeId | None) -> ClientConnection | None:
         """Registers a new client with the core; returns None if no broker is available."""
+        if node_id is None and self.reachability is not None:
+            node_id = self.reachability.unprobed_broker()
         connection = self.core.open_client(node_id, client.listener.identity)
         if connection is not None:
             connection.session_name = session_name(self.scope, connection.connection_id, None)
@@ -288,6 +309,8 @@ class Driver:
                 self._refuse(action)
             case CloseClient(connection, cause, at):
                 if (client := self._clients.get(connection)) is not None:
+                    if cause == "too_many_held":
+                        self.warn(client.peer, "closed: limits.held_requests or limits.held_bytes is reached")
                     client.close(cause, at)
             case Watch():
                 self._watch(action)
@@ -356,10 +379,14 @@ class Driver:
             for listener in self.listeners:
                 listener.serve(action.address.node_id)
         self.links.execute(action)
+        if self.reachability is not None:
+            self.reachability.watch(action.address)
 
     def _unwatch(self, action: Unwatch) -> None:
         self.responses.ports_changed()
         self.links.execute(action)
+        if self.reachability is not None:
+            self.reachability.unwatch(action.node_id)
         for client in list(self._clients.values()):
             if client.connection.node_id == action.node_id:
                 client.deliver()

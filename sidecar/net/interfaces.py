@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.actions import Action
@@ -43,7 +44,12 @@ class UpstreamOwner(Protocol):
     peer: str
     software: Software
     gets_state: bool
+    has_unacknowledged: bool
     connection: ClientConnection
+
+    @property
+    def relies_on_delivery(self) -> bool:
+        """Whether it takes its requests for delivered: it has closed the connection itself, or uses `acks=0`."""
 
     @property
     def listener(self) -> ClientListener:
@@ -77,6 +83,46 @@ class ClientHandle(UpstreamOwner, Protocol):
 
     def drain(self, cause: str) -> None:
         """Closes the connection once all requests that the client has begun to send have their responses."""
+
+    def cut_off(self, cause: str) -> None:
+        """Resets the connection, whatever is on its way."""
+
+    def closing(self) -> bool:
+        """Whether the connection is closed or closing."""
+
+    def awaits_first_response(self) -> bool:
+        """Whether it is open and has had no response."""
+
+    @property
+    def is_delivering(self) -> bool:
+        """Whether it is being closed, and its upstream connection may still have to deliver requests."""
+
+
+class Delivery(Protocol):
+    """An upstream connection that still sends what a closed client has handed over."""
+
+    @property
+    def has_unacknowledged(self) -> bool:
+        """Whether it carries records with `acks=0`."""
+
+    def give_up(self, cause: str) -> None:
+        """Aborts it, and reports what is dropped."""
+
+
+class BrokerReachability(Protocol):
+    """Follows which brokers refuse connections."""
+
+    def watch(self, address: Address) -> None:
+        """The cluster lists a broker."""
+
+    def unwatch(self, node_id: NodeId) -> None:
+        """The cluster no longer lists a broker."""
+
+    def unprobed_broker(self) -> NodeId | None:
+        """Returns a broker for a client of the bootstrap port while none responds to probes yet; otherwise None."""
+
+    def connection_ended(self, node_id: NodeId, then: Callable[[], None], *, was_open: bool) -> None:
+        """Calls back once the broker's port has the state that the client should meet when it reconnects."""
 
 
 class BrokerLinks(Protocol):

@@ -41,6 +41,7 @@ class Counters(Traffic):
         probe_failures: by (node id, cause of `CAUSES`).
         opened: connections by side, including those closed since.
         closed: by (side, cause of `CAUSES`).
+        dropped_bytes: by cause of `CAUSES`, requests that a client takes for delivered and its broker may lack.
         client_connections, clients_by_host: open connections of clients: all, and by IP address.
         broker_connections: open connections by node id, of clients and of the sidecar itself.
         request_seconds: by API key, latency of those not forwarded: the sum of `held_seconds`, `upstream_seconds`,
@@ -60,6 +61,7 @@ class Counters(Traffic):
         self.probe_failures: defaultdict[tuple[int, str], int] = defaultdict(int)
         self.opened: defaultdict[str, int] = defaultdict(int)
         self.closed: defaultdict[tuple[str, str], int] = defaultdict(int)
+        self.dropped_bytes: defaultdict[str, int] = defaultdict(int)
         self.client_connections = 0
         self.clients_by_host: Counter[str] = Counter()
         self.broker_connections: defaultdict[int, int] = defaultdict(int)

@@ -209,6 +209,13 @@ class SidecarCollector(Collector):
             zeros=[("client", "too_many_connections"), ("client", "too_many_held")],
         )
         yield _counter(
+            "dropped_bytes",
+            "Bytes of requests that a client takes for delivered, and that may not have reached its broker.",
+            {"cause": _one_of(CAUSES)},
+            counters.dropped_bytes,
+            zeros=["broker_stalled", "shutdown"],
+        )
+        yield _counter(
             "bytes",
             "Bytes received and sent, by side.",
             {"side": str, "direction": str},

@@ -13,7 +13,8 @@ import hmac
 import ipaddress
 import json
 import os
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+import socket
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
@@ -67,18 +68,22 @@ class Admin:
         self._page = page.load(("/metrics", "/readyz", *sources.documents))
         self._server = HttpServer(self._respond)
 
-    async def start(self) -> None:
-        """Starts to listen.
+    async def start(self, inherited: Sequence[socket.socket] = ()) -> None:
+        """Starts to listen, on the inherited sockets of its address if there are any.
 
         Raises:
             AdminBindError: with the system's reason.
         """
         try:
-            await self._server.start(self._bind.host, self._bind.port)
+            await self._server.start(self._bind.host, self._bind.port, inherited)
         except OSError as error:
             # asyncio's own text repeats the address.
             reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
             raise AdminBindError(f"cannot listen on {self._bind}: {reason}") from error
+
+    def copy_sockets(self) -> list[socket.socket]:
+        """Returns duplicates of the listening sockets."""
+        return self._server.copy_sockets()
 
     async def close(self) -> None:
         """Closes the listener and its connections."""

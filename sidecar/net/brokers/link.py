@@ -148,6 +148,10 @@ class Link:
         access = self._connector.access
         return Endpoint(address.host, address.port, access.tls(self._server.host), access.login)
 
+    def accepts_at(self, address: HostPort) -> None:
+        """Sends clients to an address that accepts connections, until there is a probe connection again."""
+        self._resolved = self._resolved or address
+
     async def connect(
         self, login: Login | None, on_lost: Callable[[str], None] | None = None, priority: Priority = Priority.NORMAL
     ) -> BrokerConnection:

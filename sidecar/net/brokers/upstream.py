@@ -12,6 +12,7 @@ from typing import Final
 from tidegate.codec.frames import explain_prefix
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
 from tidegate.sidecar.core.exchanges.events import UpstreamClosed, UpstreamOpened
+from tidegate.sidecar.net import closing
 from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -32,9 +33,7 @@ three.
 A broker that does not respond to probes either is given up sooner: see `Upstream._check_broker`.
 """
 CLOSE_TIMEOUT_S: Final = 5.0
-"""How long closing a connection waits for written data to be sent."""
-STALLED_S: Final = 120.0
-"""How long a broker may read nothing before the client is closed: longer than clients' request timeouts."""
+"""How long closing a connection waits for requests that its client sends again anyway."""
 
 _REMEDIES: Final = {
     "tls_alert": "this port requires TLS: set cluster.security.protocol to SSL or SASL_SSL",
@@ -68,7 +67,7 @@ class Upstream(asyncio.Protocol):
         self._checking: asyncio.TimerHandle
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
-        self._stalling: asyncio.TimerHandle | None = None
+        self._watch: closing.SendWatch | None = None
         self._session: Reauthentication | None = None
         self._renewing: asyncio.Task[None] | None = None
         self._is_lent = False
@@ -85,16 +84,50 @@ class Upstream(asyncio.Protocol):
 
     def close(self) -> None:
         """Closes the connection once written data is sent, even if it is not open yet."""
+        delivers = not self._side.ended and self._client.relies_on_delivery
         if self._is_lent or (self._transport is None and self._side.unsent_bytes):
             self._finishing = True
-            return
-        self._end()
-        if self._transport is not None:
-            # Not by cancelling the task: uvloop would drop a new connection without calling `connection_lost`.
-            self._transport.close()
-            if self._transport.get_write_buffer_size() and self._aborting is None:
+        elif self._transport is not None and not self._side.ended:
+            self._end()
+            self._close_transport(self._transport, delivers=delivers)
+        else:
+            self._end()
+            delivers = False
+            # Never once it is open: uvloop would drop a new connection without calling `connection_lost`.
+            if self._transport is None and self._opening is not None:
+                self._opening.cancel()
+        if delivers:
+            self._driver.deliveries.add(self)
+
+    def _close_transport(self, transport: asyncio.Transport, *, delivers: bool) -> None:
+        if not delivers:
+            transport.close()
+            if transport.get_write_buffer_size():
                 # A broker that reads nothing more would keep the connection open forever.
-                self._aborting = asyncio.get_running_loop().call_later(CLOSE_TIMEOUT_S, self._transport.abort)
+                self._aborting = asyncio.get_running_loop().call_later(CLOSE_TIMEOUT_S, transport.abort)
+            return
+        if self._watch is not None:
+            self._watch.cancel()
+        if not transport.is_closing():
+            # A broker whose responses are not read would stop reading.
+            transport.resume_reading()
+        self._watch = closing.SendWatch(transport, self._stalled, closes=True)
+
+    @property
+    def has_unacknowledged(self) -> bool:
+        """Whether it carries records with `acks=0`."""
+        return self._client.has_unacknowledged
+
+    def give_up(self, cause: str) -> None:
+        """Aborts the connection, and reports what the client relies on and the broker has not received."""
+        transport = self._transport
+        if self._client.relies_on_delivery:
+            unsent_bytes = self._side.unsent_bytes if transport is None else closing.unsent_bytes(transport)
+            self._driver.dropped(self._client.peer, unsent_bytes, cause)
+        self._driver.deliveries.discard(self)
+        self._end()
+        if transport is not None:
+            transport.abort()
         elif self._opening is not None:
             self._opening.cancel()
 
@@ -107,7 +140,7 @@ class Upstream(asyncio.Protocol):
     def pause_reading(self) -> None:
         """Stops reading responses: the client is slow."""
         self.paused = True
-        if self._transport is not None and not self._is_lent:
+        if self._transport is not None and not (self._is_lent or self._side.ended):
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
@@ -144,6 +177,9 @@ class Upstream(asyncio.Protocol):
         except (OSError, TimeoutError, BrokerUnavailable) as error:
             self._log_unreachable(error)
             is_needed = not (self._side.ended or self._finishing)
+            if self in driver.deliveries:
+                driver.deliveries.remove(self)
+                driver.dropped(self._client.peer, self._side.unsent_bytes, "broker_unreachable")
             self._end()
             if is_needed:
                 self._report(UpstreamClosed(self._client.connection))
@@ -172,7 +208,8 @@ class Upstream(asyncio.Protocol):
             reason = explain_tls(error, "the broker")
         elif isinstance(error, TimeoutError):
             is_up = self.node_id in self._driver.core.cluster.live
-            reason = f"no connection within {CONNECT_TIMEOUT_MS} ms" if is_up else "no connection, and its probes fail"
+            failing = "no connection within cluster.probe.timeout_ms, and its probes fail"
+            reason = f"no connection within {CONNECT_TIMEOUT_MS} ms" if is_up else failing
         else:
             reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
         text = f"client {self._client.peer}: cannot connect to {broker_name(self.node_id)}: {reason}"
@@ -246,6 +283,7 @@ class Upstream(asyncio.Protocol):
         driver = self._driver
         driver.counters.broker_connections[self.node_id] += 1
         driver.counters.opened["broker"] += 1
+        closing.keep_paused_input(transport)
         self._side.open(transport)  # type: ignore[arg-type]  # the same
         if self._finishing:
             self.close()
@@ -264,9 +302,13 @@ class Upstream(asyncio.Protocol):
             cause = self._cause if self._side.ended else ("broker_closed" if exc is None else "broker_reset")
             driver.counters.closed["broker", cause] += 1
         self._is_lent = False
-        for timer in (self._aborting, self._stalling, self._session):
+        for timer in (self._aborting, self._watch, self._session):
             if timer is not None:
                 timer.cancel()
+        if self in driver.deliveries:
+            driver.deliveries.remove(self)
+            if self._watch is not None:
+                driver.dropped(client.peer, self._watch.unsent_bytes, "broker_closed")
         if not self._side.ended:
             self._end()
             self._report(UpstreamClosed(client.connection))
@@ -277,25 +319,32 @@ class Upstream(asyncio.Protocol):
         driver = self._driver
         # After responses that are still being read.
         after_responses = partial(driver.piecewise_tasks.run_after, event.connection, partial(driver.handle, event))
-        driver.disconnects.handle(after_responses)
+        report = partial(driver.disconnects.handle, after_responses)
+        if driver.reachability is None:
+            report()
+        else:
+            driver.reachability.connection_ended(self.node_id, report, was_open=self._transport is not None)
 
     def pause_writing(self) -> None:
-        """Pauses reading from the client, and starts a timeout: the broker may be gone."""
+        """Pauses reading from the client, and watches whether the broker reads at all."""
         self.is_congested = True
-        self._stalling = asyncio.get_running_loop().call_later(STALLED_S, self._stalled)
+        if self._watch is None and self._transport is not None:
+            self._watch = closing.SendWatch(self._transport, self._stalled, closes=False)
         self._client.update_reading()
 
     def resume_writing(self) -> None:
         """Resumes reading from the client."""
         self.is_congested = False
-        if self._stalling is not None:
-            self._stalling.cancel()
+        if self._watch is not None and not self._side.ended:
+            self._watch.cancel()
+            self._watch = None
         self._client.update_reading()
 
     def _stalled(self) -> None:
-        why = f"{broker_name(self.node_id)} has read nothing for {STALLED_S:g} s"
+        why = f"{broker_name(self.node_id)} has read nothing for {closing.STALLED_S:g} s"
         self._driver.log_throttle.log(log, logging.WARNING, f"client {self._client.peer} closed: {why}", why)
         self._client.close("broker_stalled")
+        self.give_up("broker_stalled")
 
     def unreadable(self, data: bytes, reason: str) -> None:
         """Closes both connections because ``data`` from the broker is malformed."""

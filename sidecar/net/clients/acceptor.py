@@ -89,16 +89,17 @@ class Acceptor:
         asyncio.get_running_loop().add_reader(bound, self._accept, bound, factory)
 
     def stop(self, bound: socket.socket) -> None:
-        """Closes a port; established connections stay open."""
+        """Accepts no more connections on a port, if it did."""
+        if bound not in self._ports:
+            return
         asyncio.get_running_loop().remove_reader(bound)
         pause = self._ports.pop(bound)
         if pause is not None:
             pause.cancel()
         self._new.pop(bound, None)
-        bound.close()
 
     def close(self) -> None:
-        """Closes all ports, and cancels the handshakes in progress; established connections stay open."""
+        """Accepts no more connections, and cancels the handshakes in progress; established connections stay open."""
         for bound in list(self._ports):
             self.stop(bound)
         for task in self._handshakes:

@@ -18,6 +18,8 @@ from tidegate.sidecar.net.brokers.upstream import Upstream
 from tidegate.sidecar.net.clients.acceptor import ClientProtocol
 from tidegate.sidecar.net.clients.connection_limit import refusal
 from tidegate.sidecar.net.clients.dispatcher import Dispatcher
+from tidegate.sidecar.net.clients.parting import Parting
+from tidegate.sidecar.net.closing import SendWatch, Sink, keep_paused_input, unread_bytes
 from tidegate.sidecar.net.credentials import client_certificates
 from tidegate.sidecar.net.credentials.access import resolved_address_of
 from tidegate.sidecar.net.driver import Driver
@@ -29,7 +31,7 @@ _UNSENT_BYTES_MAX: Final = 65536
 GRACE_S: Final = 0.4
 """How long the close that fails a read waits for the responses ahead of it."""
 SETUP_TIMEOUT_S: Final = 30.0
-"""How long a new client may take for its first request, and then as long again to log in.
+"""How long a client that has to log in may take for its first request, and then as long again for the login.
 
 Clients send ApiVersions at once, and give up a login after ``request.timeout.ms``, which is 30 s by default.
 """
@@ -39,6 +41,11 @@ CLOSE_TIMEOUT_S: Final = 5.0
 """How long closing a connection waits for written data to be sent."""
 
 _BACKED_OFF: Final = frozenset({"no_broker", "broker_unreachable", "broker_closed", "broker_malformed"})
+_BY_CLIENT: Final = frozenset({"client_closed", "client_reset", "truncated"})
+_BY_CHOICE: Final = frozenset(
+    {"drained", "shutdown", "tls", "wait_timeout", "too_many_held", "no_node_port", "broker_left"}
+)
+"""Closes that the broker would not have caused, while it may still take requests."""
 
 
 class Client(ClientProtocol):
@@ -49,6 +56,8 @@ class Client(ClientProtocol):
         upstream: the connection to its own broker.
         software: the client library, if it names itself.
         gets_state: the ConsistencyState stays in its responses.
+        has_unacknowledged: it has sent a Produce with `acks=0`.
+        is_parting: it gets no more responses, but its requests are still forwarded.
     """
 
     def __init__(self, driver: Driver, listener: ClientListener, node_id: NodeId | None) -> None:
@@ -69,11 +78,13 @@ class Client(ClientProtocol):
         self._last: Exchange | None = None
         self._last_cause = ""
         self._setup: asyncio.TimerHandle | None = None
-        self._ending: asyncio.TimerHandle | None = None
+        self._ending: asyncio.TimerHandle | SendWatch | None = None
+        self._parting: Parting | None = None
+        self._has_ended = self._has_backlog = self._has_resumed = False
         self._watching: asyncio.TimerHandle | None = None
         self.peer = "?"
         self.software = Software.UNNAMED
-        self.gets_state = False
+        self.gets_state = self.has_unacknowledged = self.is_parting = False
 
     def closing(self) -> bool:
         """Whether the connection is closed or closing."""
@@ -100,10 +111,13 @@ class Client(ClientProtocol):
         """Starts to connect to the client's broker; closes the connection if there is none."""
         self._transport = transport  # type: ignore[assignment]  # of a stream, asyncio gives a Transport
         self.relay.client.open(self._transport)
+        keep_paused_input(transport)
         self.peer = resolved_address_of(transport) or "?"
         counters, host = self._driver.counters, host_of(self.peer)
         counters.client_opened(host)
-        if why := refusal(self._driver.limits.connections, counters.client_connections, counters.clients_by_host[host]):
+        # The buffers of a client that has left count until they are delivered.
+        total = counters.client_connections + len(self._driver.deliveries)
+        if why := refusal(self._driver.limits.connections, total, counters.clients_by_host[host]):
             self._driver.warn(self.peer, f"refused: {why}")
             self.close("too_many_connections")
             return
@@ -123,14 +137,12 @@ class Client(ClientProtocol):
         self._admitted = True
         self._driver.backoff.succeeded(self.upstream.node_id)
         self.upstream.open(connection.node_id)
-        self._setup = asyncio.get_running_loop().call_later(SETUP_TIMEOUT_S, self._expect_request)
+        if connection.awaits_login:
+            self._setup = asyncio.get_running_loop().call_later(SETUP_TIMEOUT_S, self._expect_request)
 
     def broker_responded(self) -> None:
-        """Ends the broker's backoff, and the setup of a client that need not log in."""
+        """Ends the broker's backoff."""
         self._driver.backoff.succeeded(self.connection.node_id)
-        if self._setup is not None and self._dispatcher.has_request and not self.connection.awaits_login:
-            self._setup.cancel()
-            self._setup = None
 
     def _expect_request(self) -> None:
         if not self._dispatcher.has_request:
@@ -152,15 +164,31 @@ class Client(ClientProtocol):
         return self._transport.get_extra_info("ssl_object") is None
 
     def _half_closed(self) -> None:
-        self._draining = False
-        self._finish("client_closed")
+        self._draining, self._has_ended = False, True
+        if self._parting is not None:
+            self._parting.cancel()
+        self._finish("client_closed" if self._parting is None else self._parting.cause)
         if not self.closing():
-            self._end_later(LINGER_S, partial(self.close, "client_closed"))
+            self._end_later(LINGER_S, self._linger_ended)
+
+    def _linger_ended(self) -> None:
+        if self.has_waiting_input and self.upstream.is_congested:
+            self._end_later(LINGER_S, self._linger_ended)
+        else:
+            self._close("client_closed")
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Closes the upstream connection and removes the client."""
+        """Closes the upstream connection and removes the client, once the requests that were read are forwarded."""
+        if not self.closing() and self.has_waiting_input and (exc is None or self.has_unacknowledged):
+            self._transport = Sink(self._transport, partial(self.connection_lost, None))
+            self.relay.client.divert(self._transport)
+            self._half_closed()
+            self.resume_writing()
+            return
         cause = self._cause or ("client_closed" if exc is None else "client_reset")
-        if not self.closing() and self.relay.client.kept_bytes:
+        if not self.closing() and self._parting is not None:
+            cause = self._parting.cause
+        elif not self.closing() and self.relay.client.kept_bytes:
             cause = "truncated"
         self._cause = cause
         self.relay.client.end()
@@ -168,7 +196,7 @@ class Client(ClientProtocol):
         self._driver.disconnects.handle(self._remove)
 
     def _remove(self) -> None:
-        for timer in (self._setup, self._ending, self._watching):
+        for timer in (self._setup, self._ending, self._watching, self._parting):
             if timer is not None:
                 timer.cancel()
         self.upstream.close()
@@ -203,6 +231,7 @@ class Client(ClientProtocol):
         while (readable := self._is_readable()) and self.relay.go_on():
             if self.closing():
                 return
+        had_backlog, self._has_backlog = self._has_backlog, not readable and self.relay.client.kept_bytes > 0
         if self.relay.held and (self.relay.client.kept_bytes or self.relay.behind):
             self.upstream.reauthenticate()
         if self._draining:
@@ -211,24 +240,32 @@ class Client(ClientProtocol):
             self._reading = readable
             self.relay.watched = not readable or self._draining
             if readable:
+                self._has_resumed = True
                 self._transport.resume_reading()
             else:
                 self._transport.pause_reading()
                 if self._watching is None:
-                    self._watch_later()
+                    self._watch_later(had_left=False)
+        if self._has_ended and (had_backlog or self._has_backlog):
+            self._close_when_done()
 
-    def _watch_later(self) -> None:
-        self._watching = asyncio.get_running_loop().call_later(LINGER_S, self._watch)
+    def _watch_later(self, *, had_left: bool) -> None:
+        self._has_resumed = False
+        self._watching = asyncio.get_running_loop().call_later(LINGER_S, self._watch, had_left)
 
-    def _watch(self) -> None:
-        """Looks whether the client has left: while reading is paused, the event loop does not notice."""
+    def _watch(self, had_left: bool) -> None:
+        """Looks whether the client has left: while reading is paused, the event loop does not notice.
+
+        It is kept as long as its input moves, or waits for a broker that reads slowly.
+        """
         self._watching = None
         if self._reading or self.closing():
             return
-        if has_left(self._transport):
-            self._end_later(LINGER_S, partial(self.close, "client_closed"))
+        is_stuck = not (self._has_resumed or self.upstream.is_congested) and has_left(self._transport)
+        if is_stuck and had_left:
+            self._close("client_closed")
         else:
-            self._watch_later()
+            self._watch_later(had_left=is_stuck)
 
     def _is_readable(self) -> bool:
         # The rest of a streamed request is read whatever the limits: without it there would never be a response.
@@ -247,6 +284,26 @@ class Client(ClientProtocol):
     def half_read(self) -> bool:
         """Whether a request has been received in part."""
         return bool(self.relay.client.kept_bytes or self.relay.request_left)
+
+    @property
+    def has_waiting_input(self) -> bool:
+        """Whether requests have been read that would be lost if the client were removed now."""
+        relay = self.relay
+        return self._admitted and bool(
+            self._has_backlog or relay.suspended or self.connection.writes_queued or (relay.held and relay.behind)
+        )
+
+    @property
+    def relies_on_delivery(self) -> bool:
+        """Whether it takes its requests for delivered: it has closed the connection itself, or uses `acks=0`."""
+        return self.has_unacknowledged or self._has_ended or self._cause in _BY_CLIENT
+
+    @property
+    def is_delivering(self) -> bool:
+        """Whether it is being closed, and its upstream connection may still have to deliver requests."""
+        if self.closing():
+            return self.relies_on_delivery and not self.relay.broker.ended
+        return self.is_parting
 
     def send_upstream(self, payload: bytes) -> None:
         """Sends one request to the client's own broker."""
@@ -315,17 +372,67 @@ class Client(ClientProtocol):
                 self._last, self._last_cause = at, cause
                 self.relay.watched = True
                 asyncio.get_running_loop().call_later(GRACE_S, self.close, cause)
-        elif not self.closing():
-            self._cause = cause
-            self.relay.client.end()
-            if cause in _BACKED_OFF and not self.relay.has_responded:
-                # The client reconnects as soon as the connection is closed.
-                self._end_later(self._driver.backoff.failed(self.upstream.node_id), self._end)
-            elif at is not None and ends_by_reset(self.software) and not self._transport.get_write_buffer_size():
-                # All written data is sent, so the reset cannot discard a response.
-                reset(self._transport)
-            else:
-                self._end()
+        elif cause in _BY_CHOICE and self._may_have_input():
+            self._part(cause)
+        else:
+            self._close(cause, resets=at is not None and ends_by_reset(self.software))
+
+    def _may_have_input(self) -> bool:
+        """Returns whether requests that the client will not send again may not have been forwarded yet."""
+        if self.closing() or not self._admitted or self.relay.broker.ended:
+            return False
+        if self._has_ended:
+            return self.has_waiting_input
+        if self._transport.get_extra_info("socket") is None:
+            return False
+        return self.is_parting or self.has_unacknowledged or has_left(self._transport)
+
+    def _part(self, cause: str) -> None:
+        if self.is_parting:
+            return
+        self.is_parting, self._last = True, None
+        if self._has_ended:
+            self.relay.client.divert(Sink(self._transport))
+        else:
+            self._finished, self._draining = None, False
+            if self._ending is not None:
+                self._ending.cancel()
+            self._parting = Parting(self, self._transport, cause)
+        self.upstream.resume_reading()
+        self._driver.schedule_reading(self)
+
+    def cut_off(self, cause: str) -> None:
+        """Resets the connection, whatever is on its way."""
+        self._close(cause, resets=True)
+
+    def _close(self, cause: str, *, resets: bool = False) -> None:
+        if self.closing():
+            return
+        self._cause = cause
+        self.relay.client.end()
+        if self._parting is not None:
+            self._parting.cancel()
+        if self.has_unacknowledged and (cause in _BY_CHOICE or cause in ("client_closed", "broker_stalled")):
+            self._driver.dropped(self.peer, self.relay.client.kept_bytes + unread_bytes(self._transport), cause)
+        if cause in _BACKED_OFF and not self.relay.has_responded:
+            # The client reconnects as soon as the connection is closed.
+            self._end_later(self._driver.backoff.failed(self.upstream.node_id), self._end_unanswered)
+        elif resets and not self._transport.get_write_buffer_size():
+            # All written data is sent, so the reset cannot discard a response.
+            reset(self._transport)
+        elif cause == "broker_closed" and not self.connection.awaits_login and not self._has_ended:
+            # The broker's last responses would wait in the kernel for a client that reads late.
+            self._cancel_timers()
+            self._ending = SendWatch(self._transport, self._transport.abort, closes=True)
+        else:
+            self._end()
+
+    def _end_unanswered(self) -> None:
+        # franz-go takes a close before the first response for a mistake in its TLS settings, and gives up.
+        if self._cause == "broker_unreachable" and self.software is Software.FRANZ_GO:
+            reset(self._transport)
+        else:
+            self._end()
 
     def _end(self) -> None:
         self._transport.close()
@@ -333,14 +440,18 @@ class Client(ClientProtocol):
         self._end_later(CLOSE_TIMEOUT_S, self._transport.abort)
 
     def _end_later(self, delay_s: float, end: Callable[[], None]) -> None:
+        self._cancel_timers()
+        self._ending = asyncio.get_running_loop().call_later(delay_s, end)
+
+    def _cancel_timers(self) -> None:
         for timer in (self._setup, self._ending):
             if timer is not None:
                 timer.cancel()
-        self._ending = asyncio.get_running_loop().call_later(delay_s, end)
 
     def drain(self, cause: str) -> None:
         """Closes the connection once all requests that the client has begun to send have their responses."""
-        if not self.closing() and self._finished is None:
+        # A client that has left is read to its end.
+        if not (self.closing() or self.is_parting or self._finished is not None or has_left(self._transport)):
             self._draining = True
             self._finish(cause)
             if not self.closing():
@@ -355,9 +466,18 @@ class Client(ClientProtocol):
         if self._finished is None or self.closing() or self.relay.suspended:
             return
         connection, left = self.connection, not self._draining
+        if left and self.has_waiting_input:
+            return
         if left and self.relay.request_left and connection.in_flight <= 1 + len(self.relay.behind):
             # The rest of the request is missing, so there will be no response to it, nor to those behind it.
             self.close("truncated")
-        elif (connection.in_flight == 0 and (left or not self.half_read)) or (left and connection.only_reads_wait):
+        elif left and (
+            connection.in_flight == 0
+            or connection.only_reads_wait
+            or self.is_parting
+            or isinstance(self._transport, Sink)
+        ):
             # The client is gone, and the held reads have no other effect than their responses.
-            self.close("truncated" if left and self.relay.client.kept_bytes else self._finished)
+            self.close("truncated" if self.relay.client.kept_bytes else self._finished)
+        elif connection.in_flight == 0 and (self.has_unacknowledged or not self.half_read):
+            self.close(self._finished)

@@ -134,6 +134,9 @@ class Dispatcher:
             received: its frame, if available.
         """
         driver, connection = self._driver, self._connection
+        if self._client.is_parting:
+            # The client gets no response any more, and sends it again on its next connection.
+            return
         if request.kind is _READ and driver.core.fast_path.request(connection, request, correlation_id, now_ms):
             driver.counters.requests[request.api_key, "forward"] += 1
             if received is None or request.topics_end:
@@ -186,6 +189,7 @@ class Dispatcher:
         request = plain_request(*key_and_version(api))
         if request.api_key == ApiKey.API_VERSIONS:
             self._client.software = software_of(data[start:end])
+        self._client.has_unacknowledged |= is_silent
         self._connection.carries_data |= request.is_data and not is_silent
         decisive = decisive_bytes(data, start, request.api_key)
         known = Known(request, decisive or b"", is_silent)

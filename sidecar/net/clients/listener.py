@@ -7,7 +7,7 @@ another port.
 
 import asyncio
 import logging
-import socket
+from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice
 from typing import Final
@@ -18,17 +18,18 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted
 from tidegate.sidecar.net.admin.log_throttle import host_of
-from tidegate.sidecar.net.backoff import enable_keepalive
+from tidegate.sidecar.net.brokers.reachability import PortState
 from tidegate.sidecar.net.clients.acceptor import Acceptor
 from tidegate.sidecar.net.clients.connection import Client
 from tidegate.sidecar.net.clients.connection_limit import refusal
+from tidegate.sidecar.net.clients.port import Port
+from tidegate.sidecar.net.clients.sockets import NamedSocket, Sockets, named, purpose_of
 from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.driver import Driver
 
 log = logging.getLogger("tidegate.listener")
 
-_BACKLOG = 1024
 _SPARE_PORTS_TRIED_MAX: Final = 100
 CLOSING_S: Final = 10.0
 """The time within which clients are closed whose certificates have to be verified again."""
@@ -45,6 +46,8 @@ class Listener:
         state: remembers its node ports.
         access: the sidecar's own credentials.
         context: TLS for clients; None without TLS.
+        sockets: those that the process has inherited.
+        state_of: returns the state for the port of a broker, or for the bootstrap port (None).
 
     Attributes:
         unbound: by node id, why the port could not be bound; `serve` retries.
@@ -55,21 +58,34 @@ class Listener:
     """
 
     def __init__(
-        self, driver: Driver, config: ListenerConfig, state: StateFile, access: Access, context: TlsContext | None
+        self,
+        driver: Driver,
+        config: ListenerConfig,
+        state: StateFile,
+        access: Access,
+        context: TlsContext | None,
+        sockets: Sockets | None = None,
+        state_of: Callable[[NodeId | None], PortState] = lambda _node_id: PortState.ACCEPTS,
     ) -> None:
         self.name = config.name
+        self._sockets = sockets or Sockets()
+        self._inherited_ports = self._sockets.node_ports(config.name)
+        taken = set(self._inherited_ports.values())
+        remembered = {n: port for n, port in state.remembered.get(config.name, {}).items() if port not in taken}
         self.host, self.port = config.bind.host, config.bind.port
         self.ports = state.ports[config.name] = NodePorts(
             config.node_ports.first,
             config.node_ports.last,
             advertised_host=config.advertised.host,
             advertised_first=config.advertised_node_ports.first if config.advertised_node_ports else None,
-            remembered=state.remembered.get(config.name),
+            remembered=remembered | self._inherited_ports,
         )
         self._driver = driver
         self._state = state
-        self._sockets: dict[NodeId | None, socket.socket] = {}
-        self._has_started = False
+        self._state_of = state_of
+        self._open_ports: dict[NodeId | None, Port] = {}
+        self._has_started = self._sockets.had_predecessor
+        self._is_closed = False
         self.unbound = self.ports.unbound
         self.without_port: set[NodeId] = set()
         self.lends_identity = config.identity == "sidecar"
@@ -88,16 +104,51 @@ class Listener:
         return OWN if self.lends_identity or self._access.login is None else None
 
     def open(self) -> None:
-        """Binds the bootstrap port.
+        """Binds the bootstrap port, and takes over the ports that brokers had at a predecessor.
 
         Raises:
             BindError: with the system's reason.
         """
         self._bind(None, self.port)
+        for node_id, port in self._inherited_ports.items():
+            if self.ports.port(node_id) == port:
+                # If that fails because the host has changed, `serve` tries again.
+                with suppress(BindError):
+                    self._bind(node_id, port)
+                self._state.changed()
+
+    @property
+    def refusing(self) -> list[NodeId]:
+        """The brokers whose ports refuse connections."""
+        return [n for n, port in self._open_ports.items() if n is not None and port.state is PortState.REFUSES]
+
+    def follow_brokers(self) -> None:
+        """Lets each port accept or refuse connections, as its broker does."""
+        for node_id, port in list(self._open_ports.items()):
+            try:
+                port.enter(self._state_of(node_id))
+            except OSError as error:
+                why = f"cannot listen again: {error.strerror or error}"
+                whose = "the bootstrap port" if node_id is None else f"broker {node_id}"
+                self._driver.log_throttle.log(
+                    log, logging.ERROR, f"listener {self.name}: {whose} cannot be served: {why}"
+                )
+                if node_id is not None:
+                    self._close_port(node_id)
+                    self.unbound[node_id] = why
+                    self._driver.responses.ports_changed()
+
+    def sockets(self) -> list[NamedSocket]:
+        """Returns the sockets of its ports."""
+        return [
+            named(purpose_of(self.name, node_id), port.socket, is_shared=port.is_shared)
+            for node_id, port in self._open_ports.items()
+            if port.socket is not None
+        ]
 
     def serve(self, node_id: NodeId) -> None:
         """Binds the broker's port unless it is bound; logs a failure and adds it to `unbound` or `without_port`."""
-        if node_id in self._sockets:
+        if node_id in self._open_ports or self._is_closed:
             return
         try:
             fresh = self.ports.assign([node_id], self._driver.core.cluster.addresses)
@@ -161,35 +212,48 @@ class Listener:
                 self.unbound.pop(node_id, None)
                 self.without_port.discard(node_id)
 
+    def close_ports(self) -> None:
+        """Stops accepting clients; connected ones stay, and handshakes go on."""
+        self._is_closed = True
+        while self._open_ports:
+            self._open_ports.popitem()[1].close()
+
     def close(self) -> None:
         """Stops accepting clients; connected ones stay."""
+        self.close_ports()
         self.acceptor.close()
 
     def _close_reused(self) -> None:
-        for node_id in [n for n in self._sockets if n is not None and self.ports.port(n) is None]:
-            self.acceptor.stop(self._sockets.pop(node_id))
+        for node_id in [n for n in self._open_ports if n is not None and self.ports.port(n) is None]:
+            self._close_port(node_id)
 
-    def _bind(self, node_id: NodeId | None, port: int) -> None:
+    def _close_port(self, node_id: NodeId) -> None:
+        port = self._open_ports.pop(node_id)
+        if port.socket is not None:
+            copy = named(purpose_of(self.name, node_id), port.socket.dup(), is_shared=port.is_shared)
+            port.close()
+            self._sockets.give_back(copy)
+
+    def _bind(self, node_id: NodeId | None, number: int) -> None:
+        address, purpose = HostPort(self.host, number), purpose_of(self.name, node_id)
+        inherited = self._sockets.take(address, purpose)
         try:
-            bound = self._listening(port)
+            port = Port(
+                self.acceptor,
+                address,
+                lambda: Client(self._driver, self, node_id),
+                inherited and inherited.socket,
+                is_shared=inherited is not None and inherited.is_shared,
+            )
         except OSError as error:
-            raise BindError(f"cannot listen on {HostPort(self.host, port)}: {error.strerror or error}") from error
-        bound.setblocking(False)
-        enable_keepalive(bound)
-        self._sockets[node_id] = bound
-        self._driver.own_addresses.add(bound.getsockname()[:2])
-        self.acceptor.listen(bound, lambda: Client(self._driver, self, node_id))
-
-    def _listening(self, port: int) -> socket.socket:
-        bound = socket.socket(socket.AF_INET6 if ":" in self.host else socket.AF_INET, socket.SOCK_STREAM)
-        try:
-            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            bound.bind((self.host, port))
-            bound.listen(_BACKLOG)
-        except OSError:
-            bound.close()
-            raise
-        return bound
+            raise BindError(f"cannot listen on {address}: {error.strerror or error}") from error
+        assert port.socket is not None, "a new port has a socket"
+        self._open_ports[node_id] = port
+        self._driver.own_addresses.add(port.socket.getsockname()[:2])
+        if inherited is None:
+            self._sockets.store(named(purpose, port.socket))
+        if port.state is not PortState.REFUSES:
+            port.enter(self._state_of(node_id))
 
     def _tls_failed(self, peer: str, why: str) -> None:
         if self._driver.audit is not None:

@@ -84,6 +84,7 @@ async def test_an_idle_connection_stays_idle_until_the_next_request(at):
 
 
 @pytest.mark.parametrize("fault", ["rejected", "closed"])
+@pytest.mark.logs("cannot authenticate again")
 async def test_a_failed_login_closes_the_client(at, fault, caplog):
     def hang_up(ask):
         raise HangUp

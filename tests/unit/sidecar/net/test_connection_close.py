@@ -10,15 +10,15 @@ import pytest
 from kio.schema.api_versions.v3 import ApiVersionsResponse
 from kio.schema.metadata.v12 import MetadataRequest, MetadataResponse
 
-from tests.support.fake_broker import FakeCluster, FakeRequest
+from tests.support.fake_broker import FakeCluster, FakeRequest, HangUp
 from tests.support.raw_client import API_VERSIONS, RawClientError, RawConnection
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import PATIENCE_S, until
 from tidegate.codec import encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, encode_request_header
+from tidegate.sidecar.net import closing
 from tidegate.sidecar.net.backoff import BACKOFF_S_MIN
-from tidegate.sidecar.net.brokers import upstream as upstream_module
 from tidegate.sidecar.net.clients import connection as client_module
 
 ALL_TOPICS = MetadataRequest(topics=None, allow_auto_topic_creation=False, include_topic_authorized_operations=False)
@@ -60,11 +60,18 @@ async def never(request: FakeRequest) -> None:
 async def test_repeated_failures_delay_the_close_longer(cluster: FakeCluster) -> None:
     broker = cluster.brokers[1]
     async with serving(str(broker.address), cluster={"probe": FAST}) as sidecar:
-        await broker.stop()
+        respond = broker.handlers[ApiKey.API_VERSIONS]
+
+        def hang_up_on_clients(ask: FakeRequest) -> Any:
+            if ask.client_id == "raw-client":
+                raise HangUp
+            return respond(ask)
+
+        broker.handlers[ApiKey.API_VERSIONS] = hang_up_on_clients
         for factor in (1, 2, 4):
             assert await refused_after_s(sidecar) >= factor * BACKOFF_S_MIN * 0.9
-        await until(lambda: closed(sidecar, "client", "broker_unreachable") == 3)
-        await broker.start()
+        await until(lambda: closed(sidecar, "client", "broker_closed") == 3)
+        broker.handlers[ApiKey.API_VERSIONS] = respond
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             assert await client.api_versions()
         assert not sidecar.app.driver.backoff._failures
@@ -100,6 +107,7 @@ async def test_a_silent_host_is_given_up_when_probes_fail(
         sidecar.app.driver.endpoint = lambda node_id: asyncio.Event().wait()  # type: ignore[assignment,method-assign,return-value]  # a stand-in
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             await client.send(API_VERSIONS)
+            await until(lambda: bool(sidecar.app.driver.clients))
             await cluster.brokers[1].stop()
             await expect_close(client)
         assert closed(sidecar, "client", "broker_unreachable") == 1
@@ -146,8 +154,7 @@ async def test_a_half_closed_client_is_closed_in_the_end(cluster: FakeCluster, m
 async def test_a_broker_that_reads_nothing_is_disconnected(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(upstream_module, "CLOSE_TIMEOUT_S", 0.05)
-    monkeypatch.setattr(upstream_module, "STALLED_S", 0.05)
+    monkeypatch.setattr(closing, "STALLED_S", 0.05)
     cluster.brokers[1].handlers[ApiKey.PRODUCE] = never
     async with serving(str(cluster.brokers[1].address)) as sidecar:
         own = sidecar.app.driver.counters.broker_connections
@@ -209,6 +216,7 @@ async def test_clients_above_the_limit_are_refused(cluster: FakeCluster, caplog:
     assert lines[0].endswith("refused: limits.connections (1) is reached")
 
 
+@pytest.mark.logs("is reached")
 @pytest.mark.parametrize("limits", [{"held_requests": 1}, {"held_bytes": 1024}])
 async def test_reads_above_the_hold_limits_close_their_connection(cluster: FakeCluster, limits: dict[str, int]) -> None:
     async with serving(str(cluster.brokers[1].address), limits=limits) as sidecar:

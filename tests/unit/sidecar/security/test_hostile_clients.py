@@ -79,21 +79,6 @@ async def test_produce_without_acks_among_held_reads(cluster: FakeCluster) -> No
             assert await correlation_ids(client, 4) == [2, 7, 61, 7]
 
 
-@pytest.mark.row("6.5")
-@pytest.mark.logs("sent no request")
-async def test_silent_connections_are_closed(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with before(cluster) as sidecar, await RawConnection.open(sidecar.nodes[1]) as used:
-        await used.send_bytes(software())
-        await used.receive_frame()
-        monkeypatch.setattr("tidegate.sidecar.net.clients.connection.SETUP_TIMEOUT_S", 0.3)
-        async with await RawConnection.open(sidecar.nodes[1]) as silent:
-            with pytest.raises(RawClientError, match="closed"):
-                await silent.receive_frame()
-        assert sidecar.app.driver.counters.closed["client", "setup_timeout"] == 1
-        await used.send_bytes(software())
-        await used.receive_frame()
-
-
 @needs_other_host
 async def test_a_single_host_cannot_take_all_connections(cluster: FakeCluster) -> None:
     async with (

@@ -112,7 +112,11 @@ async def test_large_requests_are_refused_until_the_login(tmp_path: Path, caplog
 
 
 @pytest.mark.row("6.5")
-@pytest.mark.parametrize("sent", [b"", metadata()[:-3], handshake(1)], ids=["nothing", "half_a_request", "no_login"])
+@pytest.mark.parametrize(
+    "sent",
+    [pytest.param(b"", marks=pytest.mark.logs("sent no request")), metadata()[:-3], handshake(1)],
+    ids=["nothing", "half_a_request", "no_login"],
+)
 async def test_clients_that_do_not_log_in_are_closed(
     tmp_path: Path, sent: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -53,6 +53,7 @@ TYPES = {
     "connections_closed": "counter",
     "bytes": "counter",
     "audit_events_lost": "counter",
+    "dropped_bytes": "counter",
     "internal_errors": "counter",
     "reloads": "counter",
     "request_seconds": "histogram",

@@ -1,0 +1,261 @@
+"""Finds out which brokers refuse connections, so that their ports at the sidecar can do the same.
+
+Clients take a connection that is accepted and then closed for another fault than one that is refused: franz-go takes it
+for a mistake in the TLS settings, and fails its records.
+
+    a connection to the broker ends or fails    one TCP connection is tried, before its client is closed
+    that is refused                             the port refuses, and another one is tried every `INTERVAL_S`
+    one is accepted                             the port accepts
+
+These connections carry no request, so neither the rates of probes nor the sidecar's login delay the result.
+"""
+
+import asyncio
+import errno
+import itertools
+import random
+import socket
+import time
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from enum import Enum
+from typing import Any, Final
+
+from tidegate.config.values import HostPort
+from tidegate.sidecar.core.cluster.events import Address
+from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.links import Links
+
+INTERVAL_S: Final = 0.25
+CHECK_TIMEOUT_S: Final = 0.5
+"""How long the close of a client waits for the result."""
+ACCEPTED_S: Final = 1.0
+"""How long an accepted connection counts: managed services limit the rate of new ones."""
+UNLISTED_S: Final = 600.0
+"""How long a broker that the cluster no longer lists is tried. After that, only discovery finds it."""
+_ATTEMPT_TIMEOUT_S: Final = 2.0
+_ATTEMPTS_PER_LOOKUP: Final = 4
+_REFRESHES: Final = 8
+_REFUSALS: Final = frozenset({errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH})
+
+
+class PortState(Enum):
+    """What a port does with new connections; while it `QUEUES`, they wait in the kernel for one of the other two."""
+
+    ACCEPTS = "accepts"
+    QUEUES = "queues"
+    REFUSES = "refuses"
+
+
+class Reachability:
+    """The state that the port of each broker should have.
+
+    Args:
+        bootstrap: returns the bootstrap servers.
+        on_change: called when `state` may have changed.
+    """
+
+    def __init__(
+        self, links: Links, bootstrap: Callable[[], Sequence[HostPort]], on_change: Callable[[], None]
+    ) -> None:
+        self._links = links
+        self._cluster = links.cluster
+        self._bootstrap = bootstrap
+        self._on_change = on_change
+        self._servers: dict[NodeId, HostPort] = {}
+        # The key None stands for the bootstrap servers, while no broker is known.
+        self._states: dict[NodeId | None, PortState] = {None: PortState.QUEUES}
+        self._tasks: dict[NodeId | None, asyncio.Task[None]] = {}
+        self._faults: dict[NodeId | None, object] = {}
+        self._accepted_s: dict[NodeId, float] = {}
+        self._waiting: dict[NodeId, list[Callable[[], None]]] = {}
+        self._queues_until_round = 1
+        self._is_closed = False
+
+    def state(self, node_id: NodeId | None) -> PortState:
+        """Returns the state for the port of a broker, or for the bootstrap port (None)."""
+        listed = self._cluster.addresses
+        if node_id is None:
+            states = {self.state(each) for each in listed} or {self._states[None]}
+            return next(state for state in PortState if state in states)
+        if node_id in listed:
+            return self._states.get(node_id, PortState.ACCEPTS)
+        return PortState.QUEUES if not listed and self._states[None] is PortState.QUEUES else PortState.REFUSES
+
+    def unprobed_broker(self) -> NodeId | None:
+        """Returns a broker for a client of the bootstrap port while none responds to probes yet; otherwise None."""
+        if self._cluster.live:
+            return None
+        accepting = [node_id for node_id in self._cluster.addresses if self.state(node_id) is PortState.ACCEPTS]
+        return random.choice(accepting) if accepting else None
+
+    def refused_before(self, node_id: NodeId) -> None:
+        """Notes that the port of a broker was inherited while it refused, so the broker is tried before it accepts."""
+        self._states[node_id] = PortState.REFUSES
+
+    def watch(self, address: Address) -> None:
+        """The cluster lists a broker, for the first time or again."""
+        node_id = address.node_id
+        self._servers[node_id] = HostPort(address.host, address.port)
+        if node_id in self._states:
+            # A client is about to be told of it, and must not be refused because the latest attempt is not the next.
+            self._states[node_id] = PortState.QUEUES
+            self._start(node_id, self._check(node_id))
+        self._on_change()
+
+    def unwatch(self, node_id: NodeId) -> None:
+        """The cluster no longer lists a broker."""
+        self._faults.pop(node_id, None)
+        self._accepted_s.pop(node_id, None)
+        self._states[node_id] = PortState.REFUSES
+        self._start(node_id, self._follow_unlisted(node_id, self._servers.pop(node_id)))
+        asyncio.get_running_loop().call_soon(self._release, node_id)
+        self._on_change()
+
+    def connection_ended(self, node_id: NodeId, then: Callable[[], None], *, was_open: bool) -> None:
+        """Calls back once the broker's port has the state that the client should meet when it reconnects."""
+        is_known = was_open and time.monotonic() < self._accepted_s.get(node_id, -ACCEPTED_S) + ACCEPTED_S
+        if is_known or self._is_closed or node_id not in self._servers or self.state(node_id) is PortState.REFUSES:
+            then()
+            return
+        self._waiting.setdefault(node_id, []).append(then)
+        if not self._is_busy(node_id):
+            self._start(node_id, self._check(node_id))
+
+    def review(self) -> None:
+        """Tries the brokers that the sidecar's own connections have failed to reach; to be called regularly."""
+        for node_id in self._servers:
+            fault = self._links.link(node_id).fault
+            if fault is not None and fault.cause in ("connect", "resolve") and self._is_news(node_id, fault):
+                self._start(node_id, self._check(node_id))
+        discovery = self._links.discovery
+        has_failed = not self._cluster.addresses and discovery.rounds >= self._queues_until_round
+        if has_failed and self._is_news(None, discovery.fault):
+            self._start(None, self._check_bootstrap())
+
+    def close(self) -> None:
+        """Stops trying."""
+        self._is_closed = True
+        for task in self._tasks.values():
+            task.cancel()
+        for node_id in list(self._waiting):
+            self._release(node_id)
+
+    def _is_busy(self, key: NodeId | None) -> bool:
+        return key in self._tasks and not self._tasks[key].done()
+
+    def _is_news(self, key: NodeId | None, fault: object) -> bool:
+        if self._is_busy(key) or self._faults.get(key) == fault:
+            return False
+        self._faults[key] = fault
+        return True
+
+    def _start(self, key: NodeId | None, work: Coroutine[Any, Any, None]) -> None:
+        if key in self._tasks:
+            self._tasks[key].cancel()
+        if self._is_closed:
+            work.close()
+        else:
+            self._tasks[key] = asyncio.get_running_loop().create_task(work)
+
+    def _set(self, key: NodeId | None, state: PortState) -> None:
+        self._states[key] = state
+        self._on_change()
+        if key is not None:
+            self._release(key)
+
+    def _release(self, node_id: NodeId) -> None:
+        for then in self._waiting.pop(node_id, ()):
+            then()
+
+    async def _check(self, node_id: NodeId) -> None:
+        is_refused = False
+        try:
+            async with asyncio.timeout(CHECK_TIMEOUT_S):
+                host, port, _, _ = await self._links.endpoint(node_id)
+                is_refused = await _try(HostPort(host, port)) is PortState.REFUSES
+        except BrokerUnavailable as error:
+            is_refused = error.cause == "resolve"
+        except TimeoutError:
+            pass
+        if is_refused:
+            self._set(node_id, PortState.REFUSES)
+            address = await self._until_accepted(lambda: [self._servers[node_id]])
+            link = self._links.link(node_id)
+            link.accepts_at(address)
+            self._faults[node_id] = link.fault
+        else:
+            self._accepted_s[node_id] = time.monotonic()
+        self._set(node_id, PortState.ACCEPTS)
+
+    async def _check_bootstrap(self) -> None:
+        """Discovery has failed. If not because the servers refuse connections, clients are accepted and closed."""
+        states = await asyncio.gather(*map(_try, await self._addresses(self._bootstrap())))
+        if any(state is not PortState.REFUSES for state in states):
+            self._set(None, PortState.ACCEPTS)
+            return
+        self._set(None, PortState.REFUSES)
+        await self._until_accepted(self._bootstrap)
+        discovery = self._links.discovery
+        # The present round may have been refused already.
+        self._queues_until_round = discovery.rounds + 2
+        del self._faults[None]
+        self._set(None, PortState.QUEUES)
+        discovery.refresh()
+
+    async def _follow_unlisted(self, node_id: NodeId, server: HostPort) -> None:
+        """Only the cluster can say that the broker is back: another one may have its address by now."""
+        if is_bootstrap(node_id):
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(UNLISTED_S):
+                await self._until_accepted(lambda: [server])
+            for _ in range(_REFRESHES):
+                self._links.discovery.refresh()
+                await asyncio.sleep(INTERVAL_S)
+
+    async def _until_accepted(self, servers: Callable[[], Sequence[HostPort]]) -> HostPort:
+        """Attempts overlap, so that a host that drops packets, or is far away, does not lower their rate."""
+        loop = asyncio.get_running_loop()
+        accepted: asyncio.Future[HostPort] = loop.create_future()
+        attempts: set[asyncio.Task[None]] = set()
+        addresses: list[HostPort] = []
+
+        async def attempt(address: HostPort) -> None:
+            if await _try(address) is PortState.ACCEPTS and not accepted.done():
+                accepted.set_result(address)
+
+        try:
+            for number in itertools.count():
+                if number % _ATTEMPTS_PER_LOOKUP == 0:
+                    addresses = await self._addresses(servers()) or addresses
+                attempts = {task for task in attempts if not task.done()}
+                attempts.update(loop.create_task(attempt(address)) for address in addresses)
+                await asyncio.wait([accepted], timeout=INTERVAL_S)
+                if accepted.done():
+                    break
+        finally:
+            for task in attempts:
+                task.cancel()
+        return accepted.result()
+
+    async def _addresses(self, servers: Sequence[HostPort]) -> list[HostPort]:
+        addresses: list[HostPort] = []
+        for server in servers:
+            with suppress(BrokerUnavailable):
+                addresses += await self._links.connector.resolve(server)
+        return addresses
+
+
+async def _try(address: HostPort) -> PortState | None:
+    """Opens a TCP connection, and closes it; returns None if nothing responds, or the fault is on this machine."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address.host else socket.AF_INET) as connection:
+            connection.setblocking(False)
+            async with asyncio.timeout(_ATTEMPT_TIMEOUT_S):
+                await asyncio.get_running_loop().sock_connect(connection, (address.host, address.port))
+            # A socket that happens to get the very port that it connects to is connected to itself.
+            return PortState.REFUSES if connection.getsockname() == connection.getpeername() else PortState.ACCEPTS
+    except OSError as error:
+        return PortState.REFUSES if error.errno in _REFUSALS else None

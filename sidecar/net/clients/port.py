@@ -1,0 +1,111 @@
+"""One port of a listener, which accepts, queues or refuses connections.
+
+On Linux, a listening socket that is shut down refuses connections and keeps its address, and without ``SO_REUSEADDR``
+no other process can take that. Elsewhere the socket is closed, and the port is bound again later.
+"""
+
+import socket
+import sys
+from contextlib import suppress
+from typing import Final
+
+from tidegate.config.values import HostPort
+from tidegate.sidecar.net.backoff import enable_keepalive
+from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.clients.acceptor import Acceptor, Factory
+
+_BACKLOG: Final = 1024
+
+
+class Port:
+    """A port that queues connections until `enter` is called.
+
+    Args:
+        inherited: its socket; None to bind one.
+        is_shared: the socket is that of a systemd socket unit, which fails if it is shut down. It never refuses.
+
+    Attributes:
+        socket: None while it refuses on other systems than Linux.
+
+    Raises:
+        OSError: it cannot be bound.
+    """
+
+    def __init__(
+        self,
+        acceptor: Acceptor,
+        address: HostPort,
+        factory: Factory,
+        inherited: socket.socket | None = None,
+        *,
+        is_shared: bool = False,
+    ) -> None:
+        self.is_shared = is_shared
+        self._acceptor = acceptor
+        self._address = address
+        self._factory = factory
+        self.socket = inherited
+        self.state = PortState.QUEUES
+        if inherited is None:
+            self._listen()
+            return
+        inherited.setblocking(False)
+        enable_keepalive(inherited)
+        if sys.platform == "linux" and not inherited.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+            self.state = PortState.REFUSES
+
+    def enter(self, state: PortState) -> None:
+        """Changes the state; connections in the queue are reset when it begins to refuse.
+
+        Raises:
+            OSError: another process has taken the port, which still refuses.
+        """
+        if state is PortState.REFUSES and self.is_shared:
+            state = PortState.ACCEPTS
+        if state is self.state:
+            return
+        if self.state is PortState.REFUSES:
+            self._listen()
+        bound = self.socket
+        assert bound is not None, "it listens"
+        if state is PortState.ACCEPTS:
+            self._acceptor.listen(bound, self._factory)
+        else:
+            self._acceptor.stop(bound)
+        self.state = state
+        if state is not PortState.REFUSES:
+            return
+        if sys.platform == "linux":
+            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+            bound.shutdown(socket.SHUT_RD)
+        else:
+            self.close()
+
+    def close(self) -> None:
+        """Closes the socket; established connections stay open."""
+        if self.socket is not None:
+            self._acceptor.stop(self.socket)
+            self.socket.close()
+            self.socket = None
+
+    def _listen(self) -> None:
+        bound = self.socket or socket.socket(socket.AF_INET6 if ":" in self._address.host else socket.AF_INET)
+        try:
+            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if self.socket is None:
+                bound.bind((self._address.host, self._address.port))
+                bound.setblocking(False)
+                enable_keepalive(bound)
+            bound.listen(_BACKLOG)
+        except OSError:
+            if self.socket is None:
+                bound.close()
+            raise
+        self.socket = bound
+
+
+def release(bound: socket.socket) -> None:
+    """Frees the address of a socket of ours at once, although systemd may still have a copy of it."""
+    with bound, suppress(OSError):
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        bound.shutdown(socket.SHUT_RD)

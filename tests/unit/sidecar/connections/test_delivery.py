@@ -1,0 +1,199 @@
+"""What a client has handed over reaches its broker, however slowly that reads and whoever closes the connection."""
+
+import asyncio
+import contextlib
+import itertools
+import socket
+import ssl
+import threading
+import time
+
+import pytest
+
+from tests.support.certificates import Authority
+from tests.support.fake_broker import FakeCluster
+from tests.support.raw_client import API_VERSIONS, RawConnection, encode_request
+from tests.support.sidecar_app import serving
+from tests.support.waiting import PATIENCE_S, until
+from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.security.test_tls import secured, to_cluster, trusting
+from tidegate.codec.api_keys import ApiKey
+
+NET = "tidegate.sidecar.net"
+
+
+def produce(number, size):
+    body = {"acks": 0, "topic_data": [{"partition_data": [{"index": number, "records": bytes(size)}]}]}
+    return request(ApiKey.PRODUCE, 9, body)
+
+
+class Scene:
+    """A broker that takes `pause_s` for each Produce, and reads nothing while `reads` is not set."""
+
+    def __init__(self, broker):
+        self.received, self.pause_s, self.reads = [], 0.0, asyncio.Event()
+        self.reads.set()
+        self.sidecar = self.context = self.number = None
+        self.broker = broker
+        broker.handlers[ApiKey.PRODUCE] = self._take
+
+    async def _take(self, ask):
+        transport = self.broker._writers[ask.connection].transport
+        if transport.get_extra_info("ssl_object") is not None:
+            # Else this broker would itself discard what it has not read when the connection ends.
+            transport.set_read_buffer_limits(1, 0)
+        self.received.append(ask.body["topic_data"][0]["partition_data"][0]["index"])
+        self.number = ask.connection
+        self.broker.asked.clear()
+        await self.reads.wait()
+        await asyncio.sleep(self.pause_s)
+
+    def connect(self):
+        """Returns the socket of a client that has had its first response; blocks."""
+        client = socket.create_connection(self.sidecar.nodes[1], PATIENCE_S)
+        if self.context is not None:
+            client = self.context.wrap_socket(client, server_hostname="127.0.0.1")
+        client.sendall(encode_request(API_VERSIONS, 1))
+        with client.makefile("rb") as responses:
+            responses.read(int.from_bytes(responses.read(4)))
+        return client
+
+    async def hand_over(self, data, *, notifies=False):
+        """A client sends, and closes."""
+
+        def run():
+            with self.connect() as client:
+                client.sendall(data)
+                if notifies:
+                    client.setblocking(False)
+                    with contextlib.suppress(ssl.SSLWantReadError, ssl.SSLWantWriteError):
+                        client.unwrap()
+
+        await asyncio.to_thread(run)
+
+    async def expect(self, count):
+        """Waits for the end of the client's upstream connection, and checks that all has arrived in order."""
+        await until(lambda: self.received and self.number not in self.broker._writers)
+        assert self.received == list(range(count))
+
+
+@contextlib.asynccontextmanager
+async def scene(folder, tls="", **sections):
+    server = None
+    if tls:
+        authority = Authority(folder)
+        own = authority.sign("own")
+    if tls == "broker":
+        server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        server.load_cert_chain(own.cert_file, own.key_file)
+        sections["cluster"] = to_cluster(authority)
+    async with FakeCluster(1, tls=server) as cluster:
+        at = Scene(cluster.brokers[1])
+        at.context = trusting(authority) if tls == "listener" else None
+        async with serving(str(at.broker.address), listener=at.context and secured(own), **sections) as at.sidecar:
+            try:
+                yield at
+            finally:
+                at.reads.set()
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch):
+    """No timeout of a close is long enough."""
+    monkeypatch.setattr(f"{NET}.credentials.access.SHUTDOWN_TIMEOUT_S", 0.001)
+    monkeypatch.setattr(f"{NET}.brokers.upstream.CLOSE_TIMEOUT_S", 0.001)
+    monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", 0.05)
+    monkeypatch.setattr(f"{NET}.clients.drain.RESPONSES_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(f"{NET}.clients.drain.CLOSE_TIMEOUT_S", 0.01)
+
+
+@pytest.mark.row("6.5")
+@pytest.mark.parametrize("tls", ["", "broker", "listener"])
+@pytest.mark.parametrize("stops", [False, True], ids=["client closes", "then the sidecar stops"])
+async def test_a_slow_broker_gets_all_records_of_a_producer_that_has_left(tmp_path, tls, stops):
+    async with scene(tmp_path, tls) as at:
+        at.pause_s = 0.002
+        await at.hand_over(b"".join(produce(number, 50_000) for number in range(300)))
+        if stops:
+            at.sidecar.app.stop()
+        await at.expect(300)
+        assert not at.sidecar.app.driver.counters.dropped_bytes
+
+
+@pytest.mark.parametrize("notifies", [False, True], ids=["FIN", "close_notify"])
+async def test_records_that_wait_behind_other_requests_outlive_their_tls_connection(tmp_path, monkeypatch, notifies):
+    monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", PATIENCE_S)
+    async with scene(tmp_path, "listener", limits={"in_flight_per_connection": 1, "drain_timeout_ms": 0}) as at:
+
+        async def late(ask):
+            await asyncio.sleep(0.1)
+            return {}
+
+        at.broker.handlers[ApiKey.LIST_GROUPS] = late
+        records = b"".join(produce(number, 100) for number in range(20))
+        await at.hand_over(request(ApiKey.LIST_GROUPS, 3, {}) + records, notifies=notifies)
+        await until(lambda: len(at.received) == 20)
+
+
+@pytest.mark.parametrize("tls", ["", "listener"])
+@pytest.mark.parametrize("reads", [True, False], ids=["notices the close", "never reads"])
+async def test_a_producer_that_is_closed_loses_nothing_that_it_could_write(tmp_path, monkeypatch, tls, reads):
+    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", PATIENCE_S if reads else 0.05)
+    go_on = threading.Event()
+
+    def run():
+        with at.connect() as client:
+            for number in itertools.count():
+                client.sendall(produce(number, 1000))
+                time.sleep(0.001)
+                if (not reads and at.sidecar.app.draining) or (reads and has_ended(client)):
+                    break
+            if not reads:
+                go_on.wait(PATIENCE_S)
+                with pytest.raises(OSError):  # noqa: PT011 - which one depends on TLS and the system
+                    client.sendall(produce(-1, 1000))
+            return number + 1
+
+    async with scene(tmp_path, tls) as at:
+        producing = asyncio.create_task(asyncio.to_thread(run))
+        await until(lambda: len(at.received) > 20)
+        at.sidecar.app.stop()
+        await until(lambda: not at.sidecar.app.driver.counters.client_connections)
+        go_on.set()
+        await at.expect(await producing)
+
+
+def has_ended(client):
+    client.setblocking(False)
+    try:
+        return not client.recv(1)
+    except (BlockingIOError, ssl.SSLWantReadError):
+        return False
+    finally:
+        client.settimeout(PATIENCE_S)
+
+
+@pytest.mark.logs("bytes of its requests were dropped")
+@pytest.mark.parametrize("cause", ["broker_stalled", "shutdown"])
+async def test_what_a_broker_never_reads_is_reported(tmp_path, monkeypatch, cause):
+    async with scene(tmp_path) as at, await RawConnection.open(at.sidecar.nodes[1]) as client:
+        driver = at.sidecar.app.driver
+        at.reads.clear()
+        client._writer.write(produce(0, 500_000) * 60)
+        await until(lambda: at.received and driver.clients[0].upstream.is_congested)
+        if cause == "shutdown":
+            at.sidecar.app.stop()
+            at.sidecar.app.stop()
+        else:
+            monkeypatch.setattr(f"{NET}.closing.STALLED_S", 0.05)
+        await until(lambda: not driver.counters.client_connections and not driver.deliveries)
+        client._writer.transport.abort()
+        assert list(driver.counters.dropped_bytes) == [cause]
+
+
+async def test_a_client_that_need_not_log_in_may_be_silent_at_first(tmp_path, monkeypatch):
+    monkeypatch.setattr(f"{NET}.clients.connection.SETUP_TIMEOUT_S", 0.01)
+    async with scene(tmp_path) as at, await RawConnection.open(at.sidecar.nodes[1]) as client:
+        await until(lambda: at.sidecar.app.driver.counters.opened["client"])
+        await asyncio.sleep(0.05)
+        assert await client.api_versions()
