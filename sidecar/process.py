@@ -17,9 +17,10 @@ import uvloop
 from tidegate.builds import running_build
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar import descriptors, logs, memory, systemd
+from tidegate.sidecar import descriptors, logs, memory, systemd, upgrade
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net import splicing
+from tidegate.sidecar.net.clients.sockets import Sockets
 
 log = logging.getLogger("tidegate.app")
 
@@ -28,8 +29,10 @@ CANNOT_START: Final = 2
 """The exit code if a configured port or file cannot be used."""
 
 
-async def serve(config: SidecarConfig, on_ready: Callable[[str], None], source: Path | None = None) -> None:
-    """Runs a sidecar until SIGTERM or SIGINT; SIGHUP reloads the configuration.
+async def serve(
+    config: SidecarConfig, on_ready: Callable[[str], None], source: Path | None = None, sockets: Sockets | None = None
+) -> None:
+    """Runs a sidecar until SIGTERM or SIGINT; SIGHUP reloads the configuration, SIGUSR2 upgrades the process.
 
     Raises:
         StartError: a configured port cannot be bound.
@@ -41,7 +44,8 @@ async def serve(config: SidecarConfig, on_ready: Callable[[str], None], source: 
         on_ready(line)
         systemd.notify_started(line)
 
-    app = App(config, ready, source)
+    app = App(config, ready, source, sockets=sockets)
+    upgrader = upgrade.Upgrader(app)
     loop = asyncio.get_running_loop()
     without_kafka = loop.call_later(systemd.START_TIMEOUT_S, systemd.notify_started, "waiting for Kafka")
     signals: dict[int, Callable[[], None]] = {
@@ -49,12 +53,17 @@ async def serve(config: SidecarConfig, on_ready: Callable[[str], None], source: 
         signal.SIGTERM: partial(app.stop, stay=True),
         signal.SIGINT: app.stop,
         signal.SIGHUP: app.reload,
+        signal.SIGUSR2: upgrader.start,
     }
     for signum, handler in signals.items():
         loop.add_signal_handler(signum, handler)
+    # An upgrade has blocked them until now.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, signals)
     try:
         await app.run()
+        await upgrader.complete()
     finally:
+        await upgrader.close()
         without_kafka.cancel()
         for signum in signals:
             loop.remove_signal_handler(signum)
@@ -70,11 +79,15 @@ def run(config: SidecarConfig, source: Path | None = None) -> int:
         The exit code: 0 after a shutdown, 2 if a configured port or file cannot be used.
     """
     logs.configure(config.logging.level, config.logging.format, sys.stderr)
+    sockets = Sockets(systemd.inherited_sockets(), systemd.store, systemd.remove)
     memory.retain_freed_memory()
     descriptors.raise_limit()
     splicing.open_pipe()
     try:
-        uvloop.run(serve(config, lambda line: _print_ready(line, config), source))
+        if upgrade.is_trial():
+            upgrade.run_trial(config)
+        else:
+            uvloop.run(serve(config, lambda line: _print_ready(line, config), source, sockets))
     except (StartError, ConfigError) as error:
         print_line(f"tidegate: {error}", logging.ERROR, config)
         return CANNOT_START

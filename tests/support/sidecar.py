@@ -49,6 +49,7 @@ class SidecarProcess:
         admin: the address of its admin listener.
         nodes: node id to the address of that broker for clients; empty until `wait_ready` has returned.
         pid: of the process.
+        file: its configuration.
     """
 
     def __init__(
@@ -92,7 +93,7 @@ class SidecarProcess:
             "consistency": {**PATIENT, **NO_BARRIER} if patient else {},
         }
         self._scratch = tempfile.TemporaryDirectory(prefix="tidegate-sidecar-")
-        file = Path(self._scratch.name) / "sidecar.yaml"
+        self.file = file = Path(self._scratch.name) / "sidecar.yaml"
         file.write_text(yaml.safe_dump(_laid_over(own, settings or {})))
         command = [sys.executable, *python_options, *COMMAND, "--config", str(file)]
         self._log: list[str] = []

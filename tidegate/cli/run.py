@@ -52,7 +52,8 @@ def run(
     cluster can be reached, and prints its addresses to standard error when it is ready.
 
     SIGTERM or SIGINT stops it once its clients have disconnected, with exit code 0; a second signal
-    stops it at once. It reloads its configuration on SIGHUP and when the file changes.
+    stops it at once. It reloads its configuration on SIGHUP and when the file changes. On SIGUSR2
+    it becomes the installed version, and its ports stay open.
 
     With a COMMAND, the sidecar takes free ports and lives as long as the command, whose exit code
     is returned. Its address is in KAFKA_BOOTSTRAP_SERVERS, and replaces {bootstrap} in arguments.

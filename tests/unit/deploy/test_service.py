@@ -1,17 +1,22 @@
 """The systemd unit is valid, and gives the sidecar time to drain."""
 
 import asyncio
+import os
 import re
 import socket
 import subprocess
 import sys
+from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from tests.support.address import Address
+from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.programs import program
+from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar import SidecarProcess
 from tests.support.waiting import PATIENCE_S
 from tidegate.config.load import from_arguments
@@ -47,19 +52,82 @@ def notifications(tmp_path, monkeypatch):
         yield listening
 
 
-def test_systemd_hears_that_the_sidecar_is_ready(notifications):
+def until_ready(notifications, stored):
+    """Keeps sockets by their names, as systemd does; returns the message that reports the start."""
+    while True:
+        message, descriptors, _, _ = socket.recv_fds(notifications, 4096, 1)
+        name = message.decode().rpartition("FDNAME=")[2]
+        if message.startswith(b"FDSTORE=1\nFDPOLL=0\n"):
+            stored[name] = socket.socket(fileno=descriptors[0])
+        elif message.startswith(b"FDSTOREREMOVE=1\n"):
+            stored.pop(name).close()
+        else:
+            return message
+
+
+@pytest.fixture
+def stored():
+    sockets = {}
+    yield sockets
+    for each in sockets.values():
+        each.close()
+
+
+def test_systemd_hears_that_the_sidecar_is_ready(notifications, stored):
     with EmbeddedKafka() as cluster, SidecarProcess(cluster.bootstrap):
-        assert notifications.recv(4096).startswith(b"READY=1\nSTATUS=tidegate ready: bootstrap ")
+        assert until_ready(notifications, stored).startswith(b"READY=1\nSTATUS=tidegate ready: bootstrap ")
 
 
-async def test_later_units_start_while_kafka_is_down(notifications, monkeypatch):
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["store", "socket unit"])
+async def test_clients_wait_at_the_sockets_that_systemd_keeps(notifications, stored, source):
+    listen, admin, node = free_ports(3)
+    async with FakeCluster(1) as cluster, AsyncExitStack() as stack:
+        options = ["--bootstrap", str(cluster.brokers[1].address), "--node-ports", f"{node}-{node}"]
+        options += ["--listen", f"{HOST}:{listen}", "--admin", f"{HOST}:{admin}"]
+        if source == "store":
+            with activated({}, options):
+                await asyncio.to_thread(until_ready, notifications, stored)
+            assert set(stored) == {"own/bootstrap/default", "own/admin", "own/node/default/1"}
+        else:
+            stored |= {f"{port}.socket": socket.create_server((HOST, port)) for port in (listen, admin, node)}
+        clients = [await stack.enter_async_context(await RawConnection.open(Address(HOST, p))) for p in (listen, node)]
+        with activated(stored, options):
+            for client in clients:
+                assert await client.api_versions()
+            await cluster.brokers[1].stop()
+            with pytest.raises(RawClientError, match="closed"):
+                await clients[1].receive_frame()
+            listening = [each.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) for each in stored.values()]
+            assert all(listening) == (source == "socket unit" or sys.platform != "linux")
+
+
+@contextmanager
+def activated(sockets, options):
+    """Runs a sidecar that inherits sockets as from systemd, and kills it."""
+    descriptors = [each.fileno() for each in sockets.values()]
+    environment = {**os.environ, "LISTEN_FDS": str(len(sockets)), "LISTEN_FDNAMES": ":".join(sockets)}
+    program = (
+        f"import fcntl, os, sys; copies = [fcntl.fcntl(n, fcntl.F_DUPFD_CLOEXEC, 100) for n in {descriptors}];"
+        f"[os.close(n) for n in {descriptors}]; [os.dup2(n, 3 + i) for i, n in enumerate(copies)];"
+        "os.environ['LISTEN_PID'] = str(os.getpid()); os.execv(sys.executable, sys.argv[1:])"
+    )
+    command = [sys.executable, "-c", program, sys.executable, "-P", "-m", "tidegate", "run", *options]
+    with subprocess.Popen(command, env=environment, pass_fds=descriptors) as sidecar:
+        try:
+            yield
+        finally:
+            sidecar.kill()
+
+
+async def test_later_units_start_while_kafka_is_down(notifications, stored, monkeypatch):
     monkeypatch.setattr(systemd, "START_TIMEOUT_S", 0.01)
     nobody, listen, admin = (f"{HOST}:{port}" for port in free_ports(3))
     serving = asyncio.create_task(
         process.serve(from_arguments(bootstrap=nobody, listen=listen, admin=admin), pytest.fail)
     )
     try:
-        assert await asyncio.to_thread(notifications.recv, 4096) == b"READY=1\nSTATUS=waiting for Kafka"
+        assert await asyncio.to_thread(until_ready, notifications, stored) == b"READY=1\nSTATUS=waiting for Kafka"
     finally:
         serving.cancel()
         await asyncio.wait([serving])

@@ -1,0 +1,167 @@
+"""Replaces the running sidecar by the installed version, under the same process id and with its ports open.
+
+    SIGUSR2 -> trial: the same command line in a child, which loads the configuration and its files, and ends
+                 └ it fails: the reason is logged, and nothing changes
+            -> `App.hand_over`: connections are ended, new ones queue at the ports
+            -> exec, with the listening sockets passed in systemd's way, and signals blocked
+
+The trial's variable and its line of output, and the names of the sockets, are what versions agree on. They must stay.
+"""
+
+import asyncio
+import logging
+import os
+import signal
+import socket
+import sys
+from contextlib import suppress
+from importlib.metadata import version
+from typing import Final
+
+from tidegate.config.sidecar import SidecarConfig
+from tidegate.config.values import HostPort
+from tidegate.sidecar import systemd
+from tidegate.sidecar.app import App, StartError, configured_ports
+from tidegate.sidecar.reloading import SecurityFiles
+
+log = logging.getLogger("tidegate.upgrade")
+
+TRIAL_TIMEOUT_S: Final = 60.0
+_TRIAL: Final = "TIDEGATE_UPGRADE_TRIAL"
+"""Makes `tidegate run` a trial. Its value lists the ports of the running sidecar: `FIRST-LAST,...`."""
+_ACCEPTED: Final = "accepted by tidegate "
+_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
+_OUTPUT_BYTES_MAX: Final = 16_384
+_REASON_LINES_MAX: Final = 20
+_EXEC_FAILED: Final = 1
+"""Not the code of a wrong configuration, after which systemd would not start the sidecar again."""
+
+
+class _Refused(Exception):
+    """The installed version cannot take over; the text says why."""
+
+
+class Upgrader:
+    """The upgrade of one process."""
+
+    def __init__(self, app: App) -> None:
+        self._app = app
+        self._trial: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        """Begins an upgrade, unless one is under way or the sidecar is shutting down."""
+        if not self._app.draining and self._trial is None:
+            self._trial = asyncio.get_running_loop().create_task(self._try_installed())
+
+    async def complete(self) -> None:
+        """Becomes the installed version if the sidecar has ended for that; returns otherwise."""
+        app = self._app
+        if app.for_successor is None:
+            return
+        signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+        # A signal that arrived just before is handled now.
+        await asyncio.sleep(0.002)
+        if app.draining:
+            for each in app.for_successor:
+                each.socket.close()
+            return
+        command = _command()
+        try:
+            os.execve(command[0], command, {**os.environ, **systemd.pass_on(app.for_successor)})  # noqa: S606 - its job
+        except OSError as error:
+            log.error("upgrade failed, and the sidecar ends: cannot run %s: %s", command[0], error.strerror)
+            # The descriptors of the event loop are gone.
+            os._exit(_EXEC_FAILED)
+
+    async def close(self) -> None:
+        """Ends a trial that is under way."""
+        if self._trial is not None:
+            self._trial.cancel()
+            await asyncio.wait([self._trial])
+
+    async def _try_installed(self) -> None:
+        try:
+            installed = await _run_trial_process(self._app.config)
+        except _Refused as error:
+            for line in str(error).splitlines()[-_REASON_LINES_MAX:]:
+                log.error("upgrade failed, the running version keeps serving: %s", line)
+            self._trial = None
+        else:
+            log.info("upgrading to tidegate %s; the ports stay open", installed)
+            self._app.hand_over()
+
+
+def _command() -> list[str]:
+    """Returns this process's command line. A script is run itself: it may name another interpreter by now."""
+    if sys.orig_argv[1:] == sys.argv and os.access(sys.argv[0], os.X_OK):
+        return [os.path.abspath(sys.argv[0]), *sys.argv[1:]]
+    return [sys.executable, *sys.orig_argv[1:]]
+
+
+async def _run_trial_process(config: SidecarConfig) -> str:
+    """Returns the installed version.
+
+    Raises:
+        _Refused: it does not accept the configuration, or does not run.
+    """
+    command, output = _command(), b""
+    environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
+    environment[_TRIAL] = ",".join(f"{ports[0]}-{ports[-1]}" for _, ports in configured_ports(config))
+    pipes = asyncio.subprocess
+    try:
+        trial = await asyncio.create_subprocess_exec(
+            *command, stdin=pipes.DEVNULL, stdout=pipes.PIPE, stderr=pipes.STDOUT, env=environment
+        )
+    except OSError as error:
+        raise _Refused(f"cannot run {command[0]}: {error.strerror}") from error
+    assert trial.stdout is not None, "it is a pipe"
+    try:
+        async with asyncio.timeout(TRIAL_TIMEOUT_S):
+            while more := await trial.stdout.read(_OUTPUT_BYTES_MAX):
+                output = (output + more)[-_OUTPUT_BYTES_MAX:]
+            code = await trial.wait()
+    except TimeoutError as error:
+        raise _Refused(f"the installed version did not check the configuration in {TRIAL_TIMEOUT_S:g} s") from error
+    finally:
+        if trial.returncode is None:
+            with suppress(ProcessLookupError):
+                trial.kill()
+            await trial.wait()
+    text = output.decode(errors="replace").strip()
+    accepted = [line.removeprefix(_ACCEPTED) for line in text.splitlines() if line.startswith(_ACCEPTED)]
+    if code or not accepted:
+        raise _Refused(text or f"the installed version ended with exit code {code}, and without a word")
+    return accepted[-1]
+
+
+def is_trial() -> bool:
+    """Whether this process only has to say whether it could take over."""
+    return _TRIAL in os.environ
+
+
+def run_trial(config: SidecarConfig) -> None:
+    """Opens the files of a configuration and tries its new ports; prints the line that accepts it.
+
+    Raises:
+        StartError: a port cannot be bound.
+        config.faults.ConfigError: a configured file cannot be used.
+    """
+    without_audit = config.model_copy(update={"logging": config.logging.model_copy(update={"audit_file": None})})
+    SecurityFiles(config, former=without_audit)
+    ends = (entry.partition("-") for entry in os.environ[_TRIAL].split(","))
+    ours = [range(int(first), int(last) + 1) for first, _, last in ends if first.isdecimal() and last.isdecimal()]
+    binds = {f"listeners[{index}].bind": listener.bind for index, listener in enumerate(config.listeners)}
+    for key, bind in {**binds, "admin.bind": config.admin.bind}.items():
+        # Of a port that the running sidecar has, only the host can be tried.
+        is_ours = any(bind.port in ports for ports in ours)
+        try:
+            _try_to_bind(HostPort(bind.host, 0) if is_ours else bind)
+        except OSError as error:
+            raise StartError(f"cannot listen on {bind}: {error.strerror or error}; change {key}") from error
+    os.write(1, f"{_ACCEPTED}{version('tidegate')}\n".encode())
+
+
+def _try_to_bind(address: HostPort) -> None:
+    with socket.socket(socket.AF_INET6 if ":" in address.host else socket.AF_INET) as trial:
+        trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        trial.bind((address.host, address.port))

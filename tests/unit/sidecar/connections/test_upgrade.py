@@ -1,0 +1,173 @@
+"""On SIGUSR2 the process becomes the installed version, and its ports stay open."""
+
+import asyncio
+import os
+import signal
+import socket
+import urllib.request
+
+import pytest
+import yaml
+
+from tests.support.fake_broker import FakeCluster
+from tests.support.kafka.ports import HOST, free_ports
+from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.sidecar import SidecarProcess
+from tests.support.waiting import PATIENCE_S, until
+from tests.unit.sidecar.connections.test_ports import refuses, until_port
+from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.running import running, settings
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar import upgrade
+from tidegate.sidecar.net.clients import drain
+
+
+@pytest.fixture
+async def cluster():
+    async with FakeCluster(2) as found:
+        yield found
+
+
+@pytest.fixture
+async def sidecar(cluster):
+    with await asyncio.to_thread(SidecarProcess, str(cluster.brokers[1].address)) as found:
+        yield found
+
+
+async def upgraded(sidecar, until_line="tidegate ready"):
+    start = len(sidecar.log)
+    os.kill(sidecar.pid, signal.SIGUSR2)
+    return await asyncio.to_thread(sidecar.wait_for_line, until_line, start=start, timeout_s=PATIENCE_S)
+
+
+def change(sidecar, section, **keys):
+    tree = yaml.safe_load(sidecar.file.read_text())
+    (tree[section][0] if section == "listeners" else tree[section]).update(keys)
+    sidecar.file.write_text(yaml.safe_dump(tree))
+
+
+def get(address, path):
+    with urllib.request.urlopen(f"http://{address}{path}", timeout=PATIENCE_S) as response:
+        return yaml.safe_load(response)
+
+
+@pytest.mark.slow
+async def test_no_connection_is_refused_and_keys_take_effect(sidecar):
+    change(sidecar, "consistency", scope="connection")
+    for _ in range(2):
+        upgrading = asyncio.create_task(upgraded(sidecar))
+        while not upgrading.done():
+            assert not any(refuses(at) for at in (sidecar.bootstrap, sidecar.admin, *sidecar.nodes.values()))
+            await asyncio.sleep(0.02)
+        await upgrading
+    assert (await asyncio.to_thread(get, sidecar.admin, "/config"))["consistency"]["scope"] == "connection"
+    assert [line for line in sidecar.log if "ERROR" in line] == []
+
+
+@pytest.mark.slow
+async def test_a_client_that_reconnects_is_served_by_the_next_version(sidecar):
+    async with await RawConnection.open(sidecar.nodes[2]) as client:
+        await client.api_versions()
+        await upgraded(sidecar, "upgrading to tidegate")
+        with pytest.raises(RawClientError, match="closed"):
+            await client.receive_frame()
+    for address in (sidecar.bootstrap, sidecar.nodes[2]):
+        async with await RawConnection.open(address) as client:
+            assert await client.api_versions()
+
+
+@pytest.mark.slow
+async def test_a_broker_keeps_a_spare_port_and_one_that_is_down_stays_refused(cluster, sidecar):
+    # Broker 10 would have the port of broker 2, and gets that if it is the first to be listed.
+    cluster.listed = {**cluster.addresses(), 10: cluster.brokers[1].address}
+    before = await upgraded(sidecar)
+    await cluster.brokers[2].stop()
+    await until_port(sidecar.nodes[2], refusing=True)
+    del cluster.listed[2]
+    after = await upgraded(sidecar)
+    assert after == before.replace(f" 2={sidecar.nodes[2]}", "")
+    assert refuses(sidecar.nodes[2])
+
+
+@pytest.mark.slow
+async def test_a_port_that_is_no_longer_configured_is_closed(sidecar):
+    (port,) = free_ports(1)
+    change(sidecar, "listeners", bind=f"{HOST}:{port}")
+    await upgraded(sidecar)
+    assert refuses(sidecar.bootstrap)
+    async with await RawConnection.open(sidecar.bootstrap._replace(port=port)) as client:
+        assert await client.api_versions()
+
+
+@pytest.mark.slow
+async def test_it_keeps_serving_if_the_configuration_is_not_accepted(sidecar):
+    good = sidecar.file.read_text()
+    async with await RawConnection.open(sidecar.bootstrap) as client:
+        with socket.create_server((HOST, 0)) as taken:
+            for section, keys, reason in (
+                ("consistency", {"level": "perfect"}, "consistency.level"),
+                ("admin", {"token_file": "/nowhere/token"}, "/nowhere/token"),
+                ("admin", {"bind": f"{HOST}:{taken.getsockname()[1]}"}, "change admin.bind"),
+            ):
+                change(sidecar, section, **keys)
+                assert reason in await upgraded(sidecar, "upgrade failed, the running version keeps serving")
+                assert await client.api_versions()
+                sidecar.file.write_text(good)
+    await upgraded(sidecar)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("signum", [signal.SIGHUP, signal.SIGUSR2, signal.SIGTERM])
+async def test_signals_during_an_upgrade_do_not_kill_the_process(sidecar, signum):
+    await upgraded(sidecar, "upgrading to tidegate")
+    await asyncio.sleep(0.15)
+    os.kill(sidecar.pid, signum)
+    if signum != signal.SIGTERM:
+        await until(lambda: sum("tidegate ready" in line for line in sidecar.log) >= 2)
+        sidecar.terminate()
+    assert await asyncio.to_thread(sidecar.wait) == 0
+
+
+@pytest.mark.logs("upgrade failed, the running version keeps serving")
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [(["/nowhere/tidegate"], "cannot run /nowhere"), (["true"], "without a word"), (["sleep", "600"], "did not check")],
+)
+async def test_an_installed_version_that_does_not_work_is_not_used(cluster, monkeypatch, caplog, command, reason):
+    monkeypatch.setattr(upgrade, "_command", lambda: command)
+    if command[0] == "sleep":
+        monkeypatch.setattr(upgrade, "TRIAL_TIMEOUT_S", 0.05)
+    async with running(settings(cluster.brokers[1].address)) as sidecar:
+        await sidecar.ready()
+        upgrade.Upgrader(sidecar.app).start()
+        await until(lambda: reason in caplog.text)
+        assert not sidecar.task.done()
+
+
+async def test_slow_requests_are_waited_for_while_others_are_served_but_fetches_are_not(cluster, monkeypatch):
+    for name in ("SLOW_REQUESTS_S", "RESPONSES_TIMEOUT_S"):
+        monkeypatch.setattr(drain, name, 10 * PATIENCE_S)
+    monkeypatch.setattr(drain, "SLOW_REQUEST_MS", 0.0)
+    broker, joined = cluster.brokers[1], asyncio.Event()
+
+    async def join(ask):
+        await joined.wait()
+        return {}
+
+    broker.handlers |= {ApiKey.LIST_GROUPS: join, ApiKey.FETCH: lambda ask: None}
+    async with running(settings(broker.address)) as sidecar:
+        await sidecar.ready()
+        port = sidecar.bootstrap._replace(port=sidecar.first_port)
+        async with await RawConnection.open(port) as member, await RawConnection.open(port) as consumer:
+            await member.send_bytes(request(ApiKey.LIST_GROUPS, 3, {}))
+            await consumer.send_bytes(request(ApiKey.FETCH, 12, {}))
+            await until(lambda: broker.asked_for(ApiKey.LIST_GROUPS) and broker.asked_for(ApiKey.FETCH))
+            sidecar.app.hand_over()
+            async with await RawConnection.open(port) as another:
+                assert await another.api_versions()
+            joined.set()
+            assert await member.receive_frame()
+            await asyncio.wait_for(sidecar.task, PATIENCE_S)
+        assert not refuses(port)
+        for each in sidecar.app.for_successor:
+            each.socket.close()
