@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -50,13 +50,14 @@ _PREFIXES: Final = (
 )
 """Each is followed by Kafka's own name, and has the client as its group. A later one overrides an earlier one."""
 _OF_LOGIN: Final = re.compile(r"bootstrap\.servers|(security|ssl|sasl|config\.providers)(\..*)?|tls-configuration-name")
+_OF_FRAMEWORK: Final = re.compile(r"%|spring\.")
 _OWN_STORES: Final = ("ssl.bundle", "tls-configuration-name")
 _PLACEHOLDER: Final = re.compile(r"\$\{([^${}:]+)(?::((?:[^{}]|\{[^{}]*\})*))?\}")
 _REPLACEMENTS_MAX: Final = 100
 _VALUE_LENGTH_MAX: Final = 1 << 20
 
 
-def client_properties(documents: Iterable[Mapping[str, Property]]) -> dict[str, Property]:
+def client_properties(documents: Sequence[Mapping[str, Property]]) -> dict[str, Property]:
     """Return the properties of a file, and under Kafka's names those that it has behind a framework's prefix.
 
     Args:
@@ -65,22 +66,25 @@ def client_properties(documents: Iterable[Mapping[str, Property]]) -> dict[str, 
     Raises:
         ConfigError: a setting of the login has a placeholder without a value, or cannot be followed.
     """
+    # Kafka's own names know no profiles.
+    plain = {key: setting for document in documents for key, setting in document.items()}
+    if _PROTOCOL in plain:
+        return plain
     written = _of_active_profiles(documents)
-    if _PROTOCOL in written:
-        return written
+    plain = {key: setting for key, setting in plain.items() if key in written or not _OF_FRAMEWORK.match(key)}
     clients = _by_client(written)
     chosen = _chosen(clients)
     if _PROTOCOL in chosen:
         found = {name: _resolved(setting, written, chosen) for name, setting in chosen.items()}
-        return written | {name: _followed(setting) for name, setting in found.items()}
+        return plain | {name: _followed(setting) for name, setting in found.items()}
     if unused := next((setting for name, setting in chosen.items() if name != _SERVERS), None):
         log.warning("%s", unused.fault("has no effect, and nothing is secured; set security.protocol"))
-    if _SERVERS in chosen and _SERVERS not in written:
+    if _SERVERS in chosen and _SERVERS not in plain:
         try:
-            return written | {_SERVERS: replace(_resolved(chosen[_SERVERS], written, chosen), is_optional=True)}
+            return plain | {_SERVERS: replace(_resolved(chosen[_SERVERS], written, chosen), is_optional=True)}
         except ConfigError as error:
             log.warning("%s", error)  # The brokers may be named elsewhere.
-    return written
+    return plain
 
 
 def _of_active_profiles(documents: Iterable[Mapping[str, Property]]) -> dict[str, Property]:
@@ -97,7 +101,7 @@ def _of_active_profiles(documents: Iterable[Mapping[str, Property]]) -> dict[str
             profiles, _, name = key.partition(".")
             if key.startswith("%") and profile in profiles[1:].split(","):
                 written[name] = replace(setting, key=name)
-    return {key: setting for key, setting in written.items() if not key.startswith("%") or "kafka" not in key}
+    return {key: setting for key, setting in written.items() if not key.startswith("%")}
 
 
 def _profiles(key: str, default: str, written: Mapping[str, Property]) -> list[str]:

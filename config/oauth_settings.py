@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import quote_plus, unquote, unquote_plus
 
 from tidegate.config.client_options import OTHER_TOKENS
+from tidegate.config.faults import ConfigError
 from tidegate.config.properties import Property
 from tidegate.config.sidecar import HOUR_MS, Sasl
 from tidegate.config.translation import JAAS, Translation, as_text
@@ -156,7 +157,12 @@ def _timeouts(settings: Translation) -> None:
 
 def _number(settings: Translation, *names: str) -> tuple[int, Property] | None:
     """A value that is no number does not keep a login from working."""
-    if (found := settings.take(*names)) is None:
+    written = next((settings.remaining[name] for name in names if name in settings.remaining), None)
+    try:
+        found = settings.take(*names)
+    except ConfigError:
+        found = written  # Its variable has no value.
+    if found is None:
         return None
     if not re.fullmatch(r"\+?[0-9]{1,19}", found.value):
         settings.warn(found, "is ignored; it must be a whole number, without a unit")

@@ -138,6 +138,11 @@ def test_refused_with_its_own_reason(text, option):
     ("text", "option", "remedy"),
     [
         (KAFKA, "sasl.login.read.timeout.ms=20s", "must be a whole number"),
+        (
+            KAFKA + PROVIDER.format("EnvVar") + "allowlist.pattern=.*",
+            "sasl.login.read.timeout.ms=${p:NO}",
+            "is ignored",
+        ),
         (LIBRDKAFKA, "sasl.oauthbearer.token.endpoint.url=h/t", "begin it with https://"),
         (STRIMZI, "oauth.include.accept.header='false'", "use sasl.token_command"),
         (STRIMZI, "oauth.client.secret='a+b'", "set sasl.oauthbearer.header.urlencode=true"),
@@ -225,6 +230,8 @@ def test_springs_names_of_stores():
 
 def test_kafkas_own_names_come_before_a_prefix():
     assert read("security.protocol=SSL\n" + prefixed("kafka."))["protocol"] == "SSL"
+    assert read("security.protocol=SSL\nspring.config.activate.on-profile=a\n%prod.ssl.b=c")["protocol"] == "SSL"
+    assert read("bootstrap.servers=a:1\n%prod.bootstrap.servers=b:2", bootstrap=None)["servers"] == "a:1"
 
 
 def test_a_start_waits_longer_for_an_issuer_that_is_given_longer():
