@@ -439,7 +439,7 @@ class BrokerConnection(asyncio.Protocol):
             self.ensure_open()
             is_same = may_reauthenticate(session.credentials, current)
             if successor := None if is_same else await self._successor(session, current):
-                await self._move_to(successor, session.login)
+                await self._move_to(successor, session)
             else:
                 self._queue_requests()
                 await self._log_in(session.login, current, session.timeout_ms, session.tls)
@@ -479,34 +479,27 @@ class BrokerConnection(asyncio.Protocol):
                 raise
         return None
 
-    async def _move_to(self, successor: "BrokerConnection", source: Login) -> None:
-        """Takes over the successor's socket and session, after a last ApiVersions request on the old socket.
+    async def _move_to(self, successor: "BrokerConnection", session: Session) -> None:
+        """Takes over the successor's socket and session, after a last request on the old socket.
 
         Its response comes after all others. It also proves that the broker has not restarted since the old socket was
-        opened, which the owner would otherwise miss.
+        opened, which the owner would otherwise miss. It is SaslHandshake, which even an expired session may send.
         """
         assert successor.session is not None, "it has authenticated"
-        self._api_versions_version = successor._api_versions_version
-        last: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self._queue_requests()
         try:
-            self.ensure_open()
-            self._calls.add(last)
-            self.send_api_versions(lambda _: None if last.done() else last.set_result(b""))
-            self._queue_requests()
-            async with in_time(successor.session.timeout_ms):
-                await last
+            async with in_time(session.timeout_ms):
+                await self.response_to(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": session.credentials.mechanism})
             self.ensure_open()
             successor.ensure_open()
         except BaseException:
             successor.close()
             raise
-        finally:
-            self._calls.discard(last)
         assert self._transport is not None, "it is open"
         self._transport.set_protocol(asyncio.Protocol())
         self._transport.abort()
         successor.hand_over(self)
-        self.session, self._muted_until_s = successor.session._replace(login=source), successor._muted_until_s
+        self.session, self._muted_until_s = successor.session._replace(login=session.login), successor._muted_until_s
         self._session_ends_s, self.reauthenticate_after_s = successor._session_ends_s, successor.reauthenticate_after_s
         self._plan_reauthentication()
 

@@ -71,6 +71,14 @@ async def test_only_another_principal_costs_a_socket(session):
         assert not session.connection._reauthentication_timer.cancelled()
 
 
+async def test_the_old_socket_sends_only_what_an_expired_session_may(session):
+    """Kafka closes it at any other request, and the session of an idle client has often expired."""
+    asked = session.broker.asked
+    old, before = asked[0].connection, len(asked)
+    await session.renew(OTHER)
+    assert [each.api_key for each in asked[before:] if each.connection == old] == [ApiKey.SASL_HANDSHAKE]
+
+
 async def test_requests_keep_their_order_across_the_move(session):
     connection, responses, release = session.connection, [], asyncio.Event()
 
