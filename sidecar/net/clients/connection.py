@@ -241,9 +241,9 @@ class Client(ClientProtocol):
             self.relay.watched = not readable or self._draining
             if readable:
                 self._has_resumed = True
-                self._transport.resume_reading()
+                (self._parting or self._transport).resume_reading()
             else:
-                self._transport.pause_reading()
+                (self._parting or self._transport).pause_reading()
                 if self._watching is None:
                     self._watch_later(had_left=False)
         if self._has_ended and (had_backlog or self._has_backlog):
@@ -397,7 +397,7 @@ class Client(ClientProtocol):
             self._finished, self._draining = None, False
             if self._ending is not None:
                 self._ending.cancel()
-            self._parting = Parting(self, self._transport, cause)
+            self._parting = Parting(self, self._transport, cause, reads=self._reading)
         self.upstream.resume_reading()
         self._driver.schedule_reading(self)
 

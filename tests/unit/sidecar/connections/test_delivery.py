@@ -7,6 +7,7 @@ import socket
 import ssl
 import threading
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -18,6 +19,7 @@ from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.net.test_wire import request
 from tests.unit.sidecar.security.test_tls import secured, to_cluster, trusting
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.net.backoff import has_left
 
 NET = "tidegate.sidecar.net"
 
@@ -161,6 +163,25 @@ async def test_a_producer_that_is_closed_loses_nothing_that_it_could_write(tmp_p
         await until(lambda: not at.sidecar.app.driver.counters.client_connections)
         go_on.set()
         await at.expect(await producing)
+
+
+async def test_records_ahead_of_a_tls_alert_are_delivered(tmp_path, monkeypatch):
+    """OpenSSL sends one when it notices our close. The event loop is blocked meanwhile, and reads both at once."""
+    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", PATIENCE_S)
+    async with scene(tmp_path, "listener") as at:
+        with await asyncio.to_thread(at.connect) as client:
+            client.sendall(produce(0, 10))
+            await until(lambda: at.received)
+            at.sidecar.app.stop()
+            await until(
+                lambda: (
+                    at.sidecar.app.driver.clients[0].is_parting
+                    and has_left(SimpleNamespace(get_extra_info=lambda _: client))
+                )
+            )
+            client.sendall(produce(1, 10))
+            assert has_ended(client)
+        await at.expect(2)
 
 
 def has_ended(client):
