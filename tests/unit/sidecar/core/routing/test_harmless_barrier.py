@@ -162,3 +162,20 @@ def test_only_the_wait_for_a_broker_that_lacks_the_write_counts_as_late(found_be
     talk.wait(500)
     talk.probed(1, 12)
     assert [(round(each.held_ms, -2), round(each.late_ms, -2)) for each in released] == [(900, 400 * found_behind)]
+
+
+def test_a_broker_that_was_given_up_is_waited_for_again_only_at_half_the_timeout():
+    talk = conversation()
+    client = written(talk, at=20)
+    talk.shows(1, 20)
+    talk.shows(2, 11)
+    assert talk.wait(3000) == ["CreateTopics gives up 2: late", *GIVEN_UP]
+    writes(talk, client)
+    talk.head(quorum(21))
+    talk.shows(2, 11)
+    talk.shows(1, 21)
+    talk.wait(2000)
+    talk.probed(2, 20)
+    writes(talk, client)
+    talk.head(quorum(22))
+    assert talk.shows(1, 22) == ["CreateTopics gives up 2: late", *GIVEN_UP], "it is two seconds late, of three"

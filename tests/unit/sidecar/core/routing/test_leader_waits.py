@@ -5,7 +5,7 @@ import pytest
 from tests.unit.sidecar.core.conversation import quorum
 from tests.unit.sidecar.core.routing.test_gate import METADATA
 from tests.unit.sidecar.core.routing.test_stalls import answered, sends
-from tests.unit.sidecar.core.routing.test_write_barrier import conversation
+from tests.unit.sidecar.core.routing.test_write_barrier import conversation, reload
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import ResponseHeader, encode_response_header
@@ -169,3 +169,9 @@ def test_what_is_new(version):
 @pytest.mark.parametrize(("codes", "verdict"), [((0, 0), True), ((0, 3), False), ((6,), False), ((3, 29), None)])
 def test_what_a_leader_says(codes, verdict):
     assert serves({"topics": [{"partitions": [{"error_code": code} for code in codes]}]}) is verdict
+
+
+def test_a_response_that_is_larger_than_the_memory_for_held_ones_is_not_held():
+    reader = Reader()
+    reload(reader.talk, held_bytes_max=len(b"response") - 1)
+    assert reader.reads(topic()) == ["deliver"]

@@ -105,3 +105,15 @@ async def test_a_new_password_is_known_by_its_salt(cluster, tmp_path, last, expe
         await alice.ask(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, {"upsertions": [CREDENTIAL]})
         assert [] in answers.values()
         assert causes(driver) == expected
+
+
+@pytest.mark.parametrize("cluster", ["no positions"], indirect=True)
+@pytest.mark.parametrize(("barrier", "expected"), [("visible", set()), ("effective", {"unproven"})])
+async def test_a_config_is_not_in_effect_because_brokers_show_it(cluster, tmp_path, barrier, expected):
+    resource, config = {"resource_type": 2, "resource_name": "orders"}, {"name": "retention.ms", "value": "5"}
+    respond(cluster, ApiKey.INCREMENTAL_ALTER_CONFIGS, lambda asked: {"responses": [resource]})
+    shown = {"results": [{**resource, "configs": [{**config, "config_source": 1}]}]}
+    respond(cluster, ApiKey.DESCRIBE_CONFIGS, lambda asked: shown)
+    async with alice_at_bobs_sidecar(cluster, tmp_path, barrier) as (alice, driver):
+        await alice.ask(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, {"resources": [{**resource, "configs": [config]}]})
+        assert causes(driver) == expected

@@ -21,6 +21,7 @@ from tests.support.raw_client import RawConnection
 from tests.support.waiting import until
 from tests.support.workload.acls import erase_acls, write_acls
 from tests.support.workload.exchange import Write
+from tests.unit.sidecar.net.messages import request as request_frame
 from tests.unit.sidecar.running import Running, running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -208,3 +209,44 @@ def describe_acls(answers: Iterator[bool], request: FakeRequest) -> dict[str, An
     assert request.body is not None
     assert request.body["resource_name_filter"] == "orders"
     return {"resources": [{"resource_name": "orders", "acls": []}] if next(answers) else []}
+
+
+async def stays_held_until_the_next_record(cluster, sidecar, client):
+    """Many probes later, the write is still held."""
+    broker = cluster.brokers[2]
+    probes = len(broker.asked_for(ApiKey.API_VERSIONS))
+    held = sidecar.app.driver.core.gate.barrier.writes
+    await until(lambda: not held or len(broker.asked_for(ApiKey.API_VERSIONS)) > probes + 30)
+    assert held
+    cluster.commit()
+    await client.receive_frame()
+    assert not sidecar.app.driver.counters.given_up
+
+
+async def test_a_write_is_not_proven_while_one_broker_cannot_be_asked(cluster):
+    def change(request):
+        cluster.commit()
+        return {"results": [{}]}
+
+    cluster.brokers[1].handlers[ApiKey.CREATE_ACLS] = change
+    cluster.brokers[1].handlers[ApiKey.DESCRIBE_ACLS] = lambda request: {"resources": [{}]}
+    del cluster.brokers[2].versions[ApiKey.DESCRIBE_ACLS]
+    async with running(with_barrier(cluster, "effective")) as sidecar, await connect(sidecar) as client:
+        await client.send(write_acls(["orders"]).request)
+        await until(lambda: bool(cluster.brokers[1].asked_for(ApiKey.DESCRIBE_ACLS)))
+        await stays_held_until_the_next_record(cluster, sidecar, client)
+
+
+async def test_a_deleted_credential_is_not_in_effect_because_brokers_no_longer_show_it(cluster):
+    def change(request):
+        cluster.commit()
+        return {"results": [{"user": "carol"}]}
+
+    cluster.brokers[1].handlers[ApiKey.ALTER_USER_SCRAM_CREDENTIALS] = change
+    for broker in cluster.brokers.values():
+        broker.handlers[ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS] = lambda request: {"results": []}
+    async with running(with_barrier(cluster, "effective")) as sidecar, await connect(sidecar) as client:
+        deletion = {"deletions": [{"name": "carol", "mechanism": 1}]}
+        await client.send_bytes(request_frame(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, 1, deletion))
+        await until(lambda: bool(sidecar.app.driver.core.gate.barrier.writes))
+        await stays_held_until_the_next_record(cluster, sidecar, client)
