@@ -40,15 +40,13 @@ from tidegate.sidecar.core.exchanges.actions import Action, CloseClient, Deliver
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import (
+    BrokerAnswered,
     ChannelThrottled,
-    ChannelWanted,
     ClientClosed,
     ClientClosing,
-    EffectProven,
     Event,
     IdentityChanged,
     IdentityGone,
-    LeaderAnswered,
     LeaderChanged,
     RequestReceived,
     ResponseBlocked,
@@ -58,13 +56,13 @@ from tidegate.sidecar.core.exchanges.events import (
     TokenRequested,
     UpstreamClosed,
     UpstreamOpened,
-    WriteFound,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.fast_path import FastPath
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.settings import GateSettings
+from tidegate.sidecar.core.routing.token_requests import TokenRequest
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.session import Sessions
 
@@ -108,7 +106,7 @@ class Sidecar:
         self.gate.reconfigure(settings)
         self.fast_path.invalidate()
         self.sessions.limit(sessions_max, session_idle_ms)
-        # Holds may end earlier now: the next event checks them all.
+        # Holds may end earlier now.
         self.turn.wakeup_ms = float("-inf")
 
     def open_client(self, node_id: NodeId | None, identity: Identity | None = OWN) -> ClientConnection | None:
@@ -143,14 +141,13 @@ class Sidecar:
             turn.next_seq()
             return turn.actions
         self._reset_overdue_probes()
-        if cluster.promises_nothing != self._promised_nothing:
+        if cluster.has_no_offsets != self._promised_nothing:
             # Positions have ended or returned, and without them nothing is recorded: all sessions start again.
-            self._promised_nothing = cluster.promises_nothing
+            self._promised_nothing = cluster.has_no_offsets
             gate.reset_bounds()
         if cluster.head_tracker.became_unavailable():
-            gate.do_without_head()
-            gate.review()
-        gate.release_responses()
+            gate.purgatory.wake_all()
+        gate.run(is_tick=isinstance(event, Tick))
         self._want_probes()
         # Probes are numbered after the event, so that they resolve the promises that it made.
         turn.next_seq()
@@ -174,16 +171,10 @@ class Sidecar:
             case ResponseBuilt(exchange, payload):
                 if not exchange.connection.closed:
                     gate.deliver(exchange, payload)
-            case EffectProven(exchange):
-                gate.barrier.effect_proven(exchange)
-            case LeaderAnswered():
-                gate.leader_waits.leader_answered(event)
-            case WriteFound():
-                gate.barrier.write_found(event)
-            case ChannelWanted(node_id, identity):
-                gate.channels.open(node_id, identity)
+            case BrokerAnswered():
+                gate.checks.answered(event)
             case TokenRequested():
-                gate.token_requests.add(event, gate.settings.wait_timeout_ms)
+                TokenRequest(gate.purgatory, self.sessions, event).begin()
             case UpstreamOpened():
                 self._upstream_opened(event)
             case UpstreamClosed():
@@ -192,7 +183,7 @@ class Sidecar:
                 if not connection.closed:
                     gate.response_blocked(connection)
             case ClientClosing(connection):
-                gate.barrier.release_all(connection)
+                gate.release_writes(connection)
             case ClientClosed(connection):
                 self.connections.pop(connection.connection_id, None)
                 if not connection.closed:
@@ -207,21 +198,24 @@ class Sidecar:
                 gate.drop_channel(channel)
             case ChannelOpened():
                 gate.channels.opened(event)
-                gate.review()
+                gate.purgatory.wake_all()
             case ChannelClosed():
                 if (closed := gate.channels.closed(event)) is not None:
                     gate.channel_lost(closed)
             case ProbeOpened(node_id, resolved_address, round_trip_ms):
+                before = self.cluster.view
                 self.cluster.probe_opened(node_id, resolved_address, round_trip_ms)
+                self._broker_changed(before, node_id)
             case ProbeClosed(node_id):
                 self._invalidate(node_id, probe_closed=True)
             case LoginRefused(node_id):
                 before = self.cluster.view
                 self.cluster.login_refused(event)
                 self._broker_changed(before, node_id)
-            case ProbeDelayed():
+            case ProbeDelayed(node_id):
+                before = self.cluster.view
                 self.cluster.probe_delayed(event)
-                gate.review()
+                self._broker_changed(before, node_id)
             case PositionReceived():
                 self._position_received(event)
             case HeadReceived():
@@ -237,7 +231,6 @@ class Sidecar:
                 if self.turn.now_ms >= self._forget_ms + FORGET_INTERVAL_MS:
                     self._forget_ms = self.turn.now_ms
                     self.sessions.forget_idle(self.turn.now_ms)
-                gate.expire()
             case _:
                 assert_never(event)
 
@@ -249,7 +242,7 @@ class Sidecar:
         if exchange.connection.closed or channel is None:
             return
         self.gate.channels.response_received(channel)
-        no_brokers_anywhere = event.rejection is Rejection.NO_BROKERS and self.cluster.promises_nothing
+        no_brokers_anywhere = event.rejection is Rejection.NO_BROKERS and self.cluster.has_no_offsets
         if event.rejection is not None and not no_brokers_anywhere:
             self._rejected(exchange, channel, event.rejection)
             return
@@ -344,8 +337,6 @@ class Sidecar:
                 is_fenced = node_id in cluster.fenced
                 why = "was fenced by the controllers" if is_fenced else "is no longer listed by the cluster"
                 self.turn.add(LogMessage("warning", f"broker {node_id} {why}"))
-        if gone:
-            gate.review()
         for channel in channels:
             if channel.node_id in gone:
                 gate.channel_lost(channel)
@@ -383,10 +374,6 @@ class Sidecar:
         if was is None or now is None or was is now:
             return
         self.gate.broker_changed(was, now)
-        awaited, _ = self._wanted_probes
-        moved = (was.visible, was.effective, was.incarnation) != (now.visible, now.effective, now.incarnation)
-        if moved or was.up != now.up or node_id in awaited:
-            self.gate.review()
 
     def _head_received(self, event: HeadReceived) -> None:
         before = self.cluster.view
@@ -412,7 +399,7 @@ class Sidecar:
 
     def _want_probes(self) -> None:
         node_ids, head = self._wanted_probes = self.gate.wanted_probes()
-        if self.cluster.promises_nothing:
+        if self.cluster.has_no_offsets:
             self.cluster.want(frozenset(), head=False)
         else:
             brokers = self.cluster.view.brokers

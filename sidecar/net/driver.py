@@ -30,16 +30,14 @@ from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, 
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
-    AskLeader,
+    AskBroker,
     CloseClient,
     Decided,
     Deliver,
     GaveUp,
     Prevented,
-    ProveEffect,
     Refuse,
     Released,
-    SearchWrite,
     Send,
     TokenAnswered,
     TokenRefusal,
@@ -248,9 +246,10 @@ class Driver:
     def held_by_listener(self) -> dict[str, int]:
         """Returns the number of held requests by the name of the listener."""
         held = {listener.name: 0 for listener in self.listeners}
-        gate = self.core.gate
-        for exchange in (*gate.held, *gate.barrier.writes, *gate.leader_waits.responses):
-            if (client := self._clients.get(exchange.connection)) is not None:
+        for operation in self.core.gate.purgatory.held:
+            if (exchange := operation.exchange) is not None and (
+                client := self._clients.get(exchange.connection)
+            ) is not None:
                 held[client.listener.name] += 1
         return held
 
@@ -318,7 +317,7 @@ class Driver:
                 self._unwatch(action)
             case Probe() | ProbeHead() | ResetProbe() | Rediscover() | OpenChannel() | CloseChannel():
                 self.links.execute(action)
-            case ProveEffect() | SearchWrite() | AskLeader():
+            case AskBroker():
                 self.links.execute(action)
             case TokenAnswered(request, result):
                 answer = self._token_requests.pop(request)

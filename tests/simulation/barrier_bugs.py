@@ -1,4 +1,4 @@
-"""Bugs of the write barrier, registered with those of `bugs`."""
+"""Bugs of the purgatory, the write barrier and its checks, registered with those of `bugs`."""
 
 from dataclasses import replace
 
@@ -6,30 +6,33 @@ import pytest
 
 from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
-from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.routing import write_barrier
-from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
+from tidegate.sidecar.core.cluster.write_checks import CheckResult
+from tidegate.sidecar.core.exchanges.events import NoAnswer
+from tidegate.sidecar.core.routing import broker_checks
+from tidegate.sidecar.core.routing.broker_checks import BrokerCheck
+from tidegate.sidecar.core.routing.gate import Gate
+from tidegate.sidecar.core.routing.purgatory import Awaited, Purgatory
+from tidegate.sidecar.core.routing.write_barrier import HeldWrite, WriteBarrier
+from tidegate.sidecar.core.sessions.session import Session
+
+EVERYWHERE = "live_brokers_have_the_write"
+ASLEEP = "nothing_sleeps_that_could_go_on"
 
 
-@bug("own", "the response to a write waits for one broker only", Kind.LAG, "live_brokers_have_the_write")
+@bug("own", "the response to a write waits for one broker only", Kind.LAG, EVERYWHERE)
 def _one(patch: pytest.MonkeyPatch) -> None:
-    def fastest(self: WriteBarrier) -> Broker | None:
-        return max(self._brokers(), key=lambda broker: broker.visible, default=None)
-
-    patch.setattr(WriteBarrier, "_slowest", fastest)
-    patch.setattr(WriteBarrier, "_behind", lambda self, bound: [])
+    behind = HeldWrite._behind
+    patch.setattr(HeldWrite, "_behind", lambda self: [] if any(map(self._has, self._late.awaited)) else behind(self))
 
 
-@bug("own", "the write barrier takes visible for effective", Kind.CALM, "live_brokers_have_the_write")
+@bug("own", "the write barrier takes visible for effective", Kind.CALM, EVERYWHERE)
 def _visible(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(
-        write_barrier, "_has", lambda broker, bound: not bound.head_promised and broker.visible >= bound.visible
-    )
+    patch.setattr(HeldWrite, "_has", lambda self, broker: self.bound.is_shown_by(broker))
 
 
 @bug("own", "all responses of a connection wait as long as a held write", Kind.LAG, "held_writes_end_in_time")
 def _stalls(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(WriteBarrier, "response_waits", lambda self, connection: None)
+    patch.setattr(Gate, "_responses_in_the_way", lambda self, connection: [])
 
 
 @bug("own", "a write is held until its client times out", Kind.LAG, "held_writes_end_in_time")
@@ -37,17 +40,69 @@ def _times_out(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WriteBarrier, "_watch_timeout", lambda self, exchange: None)
 
 
-@bug(
-    "own",
-    "a held response to a write is lost with its broker",
-    Kind.RESTARTS,
-    "no_response_to_a_write_is_lost",
-)
+@bug("own", "a held response to a write is lost with its broker", Kind.RESTARTS, "no_response_to_a_write_is_lost")
 def _lost(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WriteBarrier, "holds", lambda self, connection: False)
 
 
-@bug("own", "the highest position is taken to include a write", Kind.DEGRADED, "live_brokers_have_the_write")
+@bug("own", "the highest position is taken to include a write", Kind.DEGRADED, EVERYWHERE)
 def _not_searched(patch):
-    resolve = WriteBarrier.resolve_head
-    patch.setattr(WriteBarrier, "resolve_head", lambda self, head: resolve(self, replace(head, leader_epoch=0)))
+    resolve = HeldWrite._resolve
+
+    def with_epoch(self, woken_by):
+        head = woken_by.head and replace(woken_by.head, leader_epoch=0)
+        resolve(self, replace(woken_by, head=head))
+
+    patch.setattr(HeldWrite, "_resolve", with_epoch)
+
+
+@bug("own", "a broker that cannot be asked counts as having passed", Kind.CALM, EVERYWHERE)
+def _not_asked(patch):
+    patch.setitem(broker_checks._WITHOUT_ANSWER, NoAnswer.UNSUPPORTED, CheckResult.SHOWN)
+
+
+@bug("own", "a topic counts as served because its leader shows it", Kind.CALM, EVERYWHERE)
+def _not_served(patch):
+    init = BrokerCheck.__init__
+    patch.setattr(
+        BrokerCheck, "__init__", lambda self, *arguments, in_effect=True: init(self, *arguments, in_effect=False)
+    )
+
+
+@bug("own", "a read does not wait for an ACL that was not proven on its broker", Kind.CALM)
+def _proven_anyway(patch):
+    def everywhere(self, write, brokers):
+        self._access_writes.discard(write)
+        self.bound.in_effect_on = dict.fromkeys(range(1, 4), 0)
+
+    patch.setattr(Session, "effect_proven", everywhere)
+
+
+@bug("own", "each kind of operation has a budget of its own", Kind.PRESSURE, "holds_are_bounded")
+def _budgets(patch):
+    patch.setattr(
+        Purgatory,
+        "has_room",
+        lambda self, size: (
+            all(len(kind) < self.settings.held_requests_max for kind in self._by_kind.values())
+            or not self.of_kind(HeldWrite)
+        ),
+    )
+
+
+@bug("own", "an operation is not woken when its offset becomes effective", Kind.CALM, ASLEEP)
+def _not_woken_by_effect(patch):
+    includes = Awaited.includes
+    patch.setattr(
+        Awaited,
+        "includes",
+        lambda self, before, broker: includes(self, replace(before, effective=broker.effective), broker),
+    )
+
+
+@bug("own", "a read is not woken by the probe that covers its connection", Kind.CALM, ASLEEP)
+def _not_woken_by_probe(patch):
+    includes = Awaited.includes
+    patch.setattr(
+        Awaited, "includes", lambda self, before, broker: includes(self._replace(next_probe=()), before, broker)
+    )

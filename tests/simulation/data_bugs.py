@@ -28,7 +28,7 @@ def _stalls(patch: pytest.MonkeyPatch) -> None:
     first_seed=16113,
 )
 def _closes(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Fallback, "spares_data", lambda self, exchange: False)
+    patch.setattr(Fallback, "has_produce_or_fetch_in_flight", lambda self, exchange: False)
 
 
 @bug(
@@ -39,7 +39,7 @@ def _closes(patch: pytest.MonkeyPatch) -> None:
     first_seed=3938,
 )
 def _owes(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Bound, "do_without_head", lambda self, offset: None)
+    patch.setattr(Bound, "fall_back_to_highest_offset", lambda self, offset: None)
 
 
 @bug("own", "a read that its broker may refuse is overtaken", Kind.CALM, "sends_keep_the_order")

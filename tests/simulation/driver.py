@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, assert_never
 from tests.simulation import barrier_invariants, freshness_invariants, invariants, order_invariants
 from tests.simulation.brokers import Process
 from tests.simulation.channels import Channels
+from tests.simulation.checks import Checks, response_payload
 from tests.simulation.clients import Client
 from tests.simulation.data_invariants import no_produce_response_is_lost_for_a_read, no_response_is_lost_with_its_broker
 from tests.simulation.heads import Heads
@@ -35,15 +36,14 @@ from tidegate.sidecar.core.cluster.events import ChannelClosed
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
+    AskBroker,
     CloseClient,
     Decided,
     Deliver,
     GaveUp,
     Prevented,
-    ProveEffect,
     Refuse,
     Released,
-    SearchWrite,
     Send,
     TokenAnswered,
     Unanswered,
@@ -53,14 +53,12 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import (
     ChannelThrottled,
     ClientClosed,
-    EffectProven,
     Event,
     IdentityGone,
     ResponseBlocked,
     ResponseBuilt,
     ResponseReceived,
     Tick,
-    WriteFound,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import has_delayed_acknowledgements
@@ -72,8 +70,6 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 RESPONSE = b"response"
-ASK_MS = 2.0
-"""How long leaders take to say whether they serve a topic, and until they are asked again."""
 
 
 class Driver:
@@ -110,6 +106,7 @@ class Driver:
         self._last_channel_id = 0
         self.probes = Probes(self)
         self.channels = Channels(self)
+        self.checks = Checks(self)
         self._heads = Heads(self)
         self.identities = Identities(self)
 
@@ -218,10 +215,8 @@ class Driver:
                 self._heads.request(via, sent)
             case Rediscover():
                 self.world.rediscover()
-            case ProveEffect(exchange):
-                self.clock.after(ASK_MS, self._prove_effect, exchange)
-            case SearchWrite(exchange):
-                self.clock.after(ASK_MS, self._search_write, exchange)
+            case AskBroker():
+                self.checks.ask(action)
             case GaveUp(exchange, node_ids, cause):
                 self.world.counts[f"gave up {cause}"] += 1
                 self.given_up.setdefault(exchange, set()).update(node_ids)
@@ -316,7 +311,11 @@ class Driver:
         if exchange.kind is Kind.READ:
             freshness_invariants.proven_reads_are_fresh(self.world, exchange, note, response)
         self.world.see(exchange.connection.session_name, note, seen_in(exchange, response))
-        self.handle(ResponseReceived(exchange, RESPONSE, leader_changed=note.planned.moved, state=state))
+        payload = RESPONSE
+        if note.writes:
+            self.checks.offsets[note.object_name] = response.offset
+            payload = response_payload(exchange.request.api_key, exchange.request.api_version, note.object_name)
+        self.handle(ResponseReceived(exchange, payload, leader_changed=note.planned.moved, state=state))
 
     def _decided(self, exchange: Exchange, decision: str, seq: Seq) -> None:
         note = note_of(exchange)
@@ -328,30 +327,6 @@ class Driver:
             note.captured = True
             note.seen = self.world.seen(exchange.connection.session_name)
             freshness_invariants.a_captured_bound_covers_what_was_seen(self, exchange, note, seq)
-
-    def _prove_effect(self, exchange: Exchange) -> None:
-        """Any broker may lead a partition of the new topic, so all must have applied it."""
-        if self.dead or exchange not in self.core.gate.barrier.writes:
-            return
-        response = note_of(exchange).response
-        processes = [self.world.nodes[node_id].process for node_id in self.world.members]
-        if response and all(process and process.effective >= response.offset for process in processes):
-            self.world.counts["effects proven"] += 1
-            self.handle(EffectProven(exchange))
-        else:
-            self.clock.after(ASK_MS, self._prove_effect, exchange)
-
-    def _search_write(self, exchange: Exchange) -> None:
-        """Asks on the probe connections, so only the process that the core knows can respond."""
-        searches, response = self.core.gate.barrier.searches, note_of(exchange).response
-        if self.dead or exchange not in searches.running:
-            return
-        for node_id in searches.to_ask(exchange):
-            process = self.process_of.get((node_id, self.core.cluster.view.brokers[node_id].incarnation))
-            if response and process and process.alive and process.visible >= response.offset:
-                self.world.counts["writes found"] += 1
-                self.handle(WriteFound(exchange, node_id))
-        self.clock.after(ASK_MS, self._search_write, exchange)
 
     def _send(self, exchange: Exchange, channel_id: int, *, read_only: bool) -> None:
         note, world = note_of(exchange), self.world

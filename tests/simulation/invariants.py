@@ -6,8 +6,8 @@ others with the event or action that they concern. More are in `freshness_invari
 """
 
 from collections import Counter
+from copy import copy
 from dataclasses import dataclass, field
-from itertools import chain
 from typing import TYPE_CHECKING
 
 from tests.simulation.barrier_invariants import held_writes_end_in_time
@@ -27,6 +27,8 @@ from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.decide import Forward, decide
+from tidegate.sidecar.core.routing.position_waits import PositionWait
 from tidegate.sidecar.core.sessions.bounds import Bound
 
 if TYPE_CHECKING:
@@ -131,16 +133,43 @@ def holds_are_bounded(driver: "Driver", _event: Event) -> None:
             raise Violation("holds_are_bounded", f"{note_of(exchange)} held until {held.deadline_ms} at {now_ms}")
         if exchange.connection.front is not exchange or exchange.connection.closed or exchange.channel is not None:
             raise Violation("holds_are_bounded", f"{note_of(exchange)} is held but not the first in its queue")
-    if len(gate.held) > scenario.held_requests_max:
-        raise Violation("holds_are_bounded", f"{len(gate.held)} held")
+    if len(gate.purgatory.held) > scenario.held_requests_max:
+        raise Violation("holds_are_bounded", f"{len(gate.purgatory.held)} held")
+    for operation in gate.purgatory.held:
+        if operation.deadline_ms < now_ms < driver.core.wakeup_ms():
+            raise Violation("holds_are_bounded", f"{operation.why} is held until {operation.deadline_ms} at {now_ms}")
+
+
+def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
+    """The purgatory wakes an operation for all that it waits for: no held read or write would end if it were tried."""
+    core = driver.core
+    gate, cluster = core.gate, core.cluster
+    if core.wakeup_ms() <= driver.clock.now_ms:
+        return
+    for exchange, held in gate.held.items() if not gate._fallback.withholds_reads else ():
+        bound = copy(held.bound)
+        bound.brokers, bound.effective_brokers = dict(bound.brokers), dict(bound.effective_brokers)
+        bound.resolve(cluster.view)
+        decision = decide(gate.channels.candidates(exchange, bound, held.follows), cluster.view, cluster.loads, NEVER)
+        # What a connection has told of its broker wakes nothing: the next probe tells the same.
+        if (
+            isinstance(decision, Forward)
+            and decision.channel.position <= cluster.view.brokers[decision.channel.node_id].visible
+        ):
+            raise Violation("nothing_sleeps_that_could_go_on", f"{note_of(exchange)} could be sent")
+    for exchange, write in gate.barrier.writes.items():
+        is_first = gate.barrier.first_of(exchange.connection) is write
+        if is_first and not gate.late.without_position and all(map(write.bound.is_met_by, gate.late.awaited)):
+            raise Violation("nothing_sleeps_that_could_go_on", f"the response to {note_of(exchange)} could leave")
 
 
 def held_bytes_are_correct(driver: "Driver", _event: Event) -> None:
     """The counted bytes are those of the held requests."""
     gate = driver.core.gate
-    truth = sum(len(exchange.request.payload) for exchange in gate.held)
-    if gate.holds.bytes != truth:
-        raise Violation("held_bytes_are_correct", f"{gate.holds.bytes}, should be {truth}")
+    truth = sum(len(exchange.request.payload) for exchange in (*gate.held, *gate.barrier.writes))
+    truth += sum(len(each._payload) for each in gate.purgatory.held if each.holds_response)
+    if gate.purgatory.bytes != truth:
+        raise Violation("held_bytes_are_correct", f"{gate.purgatory.bytes}, should be {truth}")
     for connection in driver.clients:
         routed = (read for read in connection._reads_sent if read.channel is not connection.upstream)
         truth = sum(len(exchange.request.payload) for exchange in (*connection._queue, *routed))
@@ -184,7 +213,7 @@ def loads_are_correct(driver: "Driver", _event: Event) -> None:
             truth[upstream.load] += len(client.upstream_in_flight)
         for channel in client.routed_reads.values():
             truth[channel.load] += 1
-    for exchange in chain(*driver.core.gate.position_waits._waiting.values()):
+    for exchange in driver.core.gate.purgatory.of_kind(PositionWait):
         if exchange.channel is not None and exchange.channel is not exchange.connection.upstream:
             truth[exchange.channel.load] += 1
     for client in driver.clients.values():
@@ -230,7 +259,7 @@ def closed_connections_leave_nothing(driver: "Driver", _event: Event) -> None:
     kept = set(core.connections.values())
     if kept != driver.clients.keys():
         raise Violation("closed_connections_leave_nothing", f"{len(kept)} connections are kept")
-    if any(exchange.connection.closed for exchange in core.gate.held):
+    if any(each.exchange is not None and each.exchange.connection.closed for each in core.gate.purgatory.held):
         raise Violation("closed_connections_leave_nothing", "a request of a closed connection is held")
     open_names = {f"connection:{connection.connection_id}" for connection in kept}
     stale = [s.name for s in core.sessions if s.name.startswith("connection:") and s.name not in open_names]
@@ -274,7 +303,7 @@ def every_request_has_a_response(world: "World") -> None:
         if client.expected or client.unread:
             waiting = [f"{note} ({note.state})" for note in client.expected]
             raise Violation("every_request_has_a_response", f"{client.name}: {waiting}, unread {len(client.unread)}")
-    if world.driver.core.gate.held or world.driver.core.gate.barrier.writes:
+    if world.driver.core.gate.purgatory.held:
         raise Violation("every_request_has_a_response", "something is held")
 
 
@@ -294,6 +323,7 @@ EVERY_STEP = (
     epochs_never_go_back,
     offsets_belong_to_this_log,
     holds_are_bounded,
+    nothing_sleeps_that_could_go_on,
     held_writes_end_in_time,
     held_bytes_are_correct,
     no_read_waits_for_a_token_above_the_head,

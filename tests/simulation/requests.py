@@ -5,6 +5,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from tests.simulation.brokers import Process
+from tests.simulation.checks import request_payload
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.registry import request_table
@@ -167,6 +168,11 @@ class Note:
         """Whether it is a write."""
         return self.planned.api_key in WRITES
 
+    @property
+    def object_name(self) -> str:
+        """The name of what a write changes."""
+        return f"{self.client.connection.connection_id}-{self.number}"
+
     def __str__(self) -> str:
         return f"{self.client.name}#{self.number} {self.planned.api_key.name}"
 
@@ -216,6 +222,8 @@ def request_of(note: Note) -> NotedRequest:
         payload=b"" if traits.kind is Kind.PLAIN else b"request" * (1 + note.number % 3),
         state=note.token,
     )
+    if note.writes:
+        request.payload = request_payload(request.api_key, request.api_version, note.object_name)
     if planned.api_key is ApiKey.CREATE_TOPICS and note.number % 4 == 3:
         request.timeout_ms = 300
     request.note = note

@@ -6,15 +6,15 @@ from itertools import count, islice
 
 import pytest
 
-from tests.simulation.driver import ASK_MS, Driver
+from tests.simulation.driver import Driver
 from tests.simulation.requests import note_of
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.known_topics import LedPartitions, NewTopics
-from tidegate.sidecar.core.exchanges.actions import AskLeader, Released
-from tidegate.sidecar.core.exchanges.events import LeaderAnswered, ResponseReceived
-from tidegate.sidecar.core.routing.leader_waits import LeaderWaits
+from tidegate.sidecar.core.exchanges.actions import Released
+from tidegate.sidecar.core.exchanges.events import ResponseReceived
+from tidegate.sidecar.core.routing.leader_waits import LeaderWait
 from tidegate.sidecar.core.routing.settings import Barrier
 
 pytestmark = [pytest.mark.no_cover, pytest.mark.slow]
@@ -23,35 +23,27 @@ SEEDS = 5000 if os.environ.get("TIDEGATE_NIGHTLY") else 100
 
 
 class DriverWithTopics(Driver):
-    """Every record creates a topic that is named after its offset; for every other one, leaders cannot be asked."""
+    """Every record creates a topic that is named after its offset; some leaders cannot be asked."""
 
     def handle(self, event):
         if isinstance(event, ResponseReceived) and event.exchange.request.api_key == ApiKey.METADATA:
             offset = note_of(event.exchange).response.visible
+            self.checks.offsets[str(offset)] = offset
             led = LedPartitions({str(offset): [0]}, appeared=True)
             event = replace(event, new_topics=NewTopics(offset, {}, dict.fromkeys(self.world.members, led)))
         super().handle(event)
 
     def _carry_out(self, action, seq):
         match action:
-            case AskLeader():
-                self.clock.after(ASK_MS, self._answer, action)
-                return
             case Released(exchange, "new topic", "proven"):
                 self._leaders_serve_the_topic(exchange)
         super()._carry_out(action, seq)
-
-    def _answer(self, action):
-        (offset,) = map(int, action.led.partitions)
-        process = self.world.nodes[action.node_id].process
-        serves = process.effective >= offset if process is not None and offset % 2 else None
-        self.handle(LeaderAnswered(action.node_id, action.led, serves))
 
     def _leaders_serve_the_topic(self, exchange):
         cluster, offset = self.core.cluster, exchange.new_topics.checksum
         brokers = cluster.view.brokers.values()
         # A broker that restarts may have less than it has shown.
-        if cluster.promises_nothing or not all(each.up and each.positions and not each.incarnation for each in brokers):
+        if cluster.has_no_offsets or not all(each.up and each.positions and not each.incarnation for each in brokers):
             return
         for node_id in exchange.new_topics.leaders:
             process = self.process_of.get((node_id, 0))
@@ -80,6 +72,6 @@ def test_no_seed_breaks_an_invariant(monkeypatch):
 
 
 def test_a_leader_that_only_shows_its_topic_is_detected(monkeypatch):
-    monkeypatch.setattr(LeaderWaits, "_is_ready", lambda self, broker, leader, wait: self._shows(broker, wait))
+    monkeypatch.setattr(LeaderWait, "_is_ready", lambda self, broker, led: self._shows(broker))
     with pytest.raises(Violation, match="leaders_serve_the_topic"):
         leaders_checked(monkeypatch)

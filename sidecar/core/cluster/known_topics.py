@@ -14,6 +14,7 @@ from tidegate.codec.headers import response_body_offset
 from tidegate.codec.pausing import Pace, Pausing
 from tidegate.codec.topics import ListedTopic, checksum_of_topics, leaders_of, listed_topics
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.write_checks import CheckResult, Describe
 
 TOPICS_MAX: Final = 100_000
 _MISSING_MAX: Final = 1024
@@ -56,21 +57,23 @@ class LedPartitions:
         else:
             self.partitions.clear()
 
-    def offsets_request(self) -> dict[str, Any]:
-        """Returns the ListOffsets request for them, which a leader takes by the same check as Produce and Fetch."""
+    def check(self) -> Describe:
+        """Returns ListOffsets for them, which a leader takes by the same check as Produce and Fetch."""
         topics = [
             {"name": name, "partitions": [{"partition_index": index, "timestamp": _LATEST} for index in indexes]}
             for name, indexes in self.partitions.items()
         ]
-        return {"replica_id": -1, "topics": topics}
+        return Describe(ApiKey.LIST_OFFSETS, {"replica_id": -1, "topics": topics}, serves)
 
 
-def serves(response: Mapping[str, Any]) -> bool | None:
-    """Returns whether a leader serves all partitions in its ListOffsets response; None if it does not tell."""
+def serves(response: Mapping[str, Any]) -> CheckResult:
+    """Returns whether a leader serves all partitions in its ListOffsets response."""
     errors = {partition["error_code"] for topic in response["topics"] for partition in topic["partitions"]}
     errors.discard(ErrorCode.NONE)
+    if not errors:
+        return CheckResult.SHOWN
     # Brokers log each request that they refuse, so one without the permission is not repeated.
-    return not errors if errors <= _NOT_YET else None
+    return CheckResult.NOT_YET if errors <= _NOT_YET else CheckResult.UNKNOWN
 
 
 @dataclass(frozen=True, slots=True)

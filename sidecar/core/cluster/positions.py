@@ -68,7 +68,14 @@ def reported(broker: Broker, *, sent: Seq, learned: Seq, offset: Offset) -> Brok
         learned: when the response arrived; for a probe, no later than when the next one is sent.
     """
     if offset > broker.visible:
-        broker = replace(broker, effective=broker.visible, visible=offset, learned=learned, lists_no_brokers=False)
+        broker = replace(
+            broker,
+            effective=broker.visible,
+            former_probe_sent=broker.probe_sent,
+            visible=offset,
+            learned=learned,
+            lists_no_brokers=False,
+        )
     return replace(broker, probe_sent=max(sent, broker.probe_sent))
 
 
@@ -80,6 +87,7 @@ def incarnation_ended(broker: Broker) -> Broker:
         visible=UNKNOWN_OFFSET,
         effective=UNKNOWN_OFFSET,
         probe_sent=NEVER,
+        former_probe_sent=NEVER,
         learned=NEVER,
         carries_state=False,
         lists_no_brokers=False,

@@ -353,6 +353,11 @@ class Cluster:
         return bool(brokers) and self.head_tracker.are_refused(brokers)
 
     @property
+    def lacks_head(self) -> bool:
+        """Whether there are positions, but no head to compare them with."""
+        return self.head_is_refused and not self.has_no_offsets
+
+    @property
     def highest_position(self) -> Offset:
         """The highest position of any broker; -1 when unknown."""
         return max((broker.visible for broker in self.view.brokers.values()), default=UNKNOWN_OFFSET)
@@ -407,7 +412,7 @@ class Cluster:
         return [node_id for node_id in self.live if node_id not in self.refused_logins]
 
     @property
-    def promises_nothing(self) -> bool:
+    def has_no_offsets(self) -> bool:
         """Whether no live broker has a position, so that reads cannot be gated."""
         return self.offer is Offer.NOTHING
 

@@ -23,6 +23,7 @@ class Broker:
         visible: offset of the metadata image that its responses show; -1 when unknown.
         effective: ACLs, credentials and quotas up to here are applied: the last but one position that was seen.
         probe_sent: when the last probe with a response was sent; the positions are at least those of that time.
+        former_probe_sent: the same of the last probe that found the position before ``visible``.
         learned: when ``visible`` became known; a probe that was sent later cannot find less.
         carries_state: it implements KIP-1243: its response headers have a ConsistencyState.
         versions: the supported API versions, API key to (lowest, highest); empty until known.
@@ -38,6 +39,7 @@ class Broker:
     visible: Offset = UNKNOWN_OFFSET
     effective: Offset = UNKNOWN_OFFSET
     probe_sent: Seq = NEVER
+    former_probe_sent: Seq = NEVER
     learned: Seq = NEVER
     carries_state: bool = False
     versions: Mapping[int, tuple[int, int]] = field(default_factory=lambda: MappingProxyType({}))
@@ -45,6 +47,17 @@ class Broker:
     throttled: bool = False
     lists_no_brokers: bool = False
     resolved_address: str = ""
+
+    @property
+    def responds(self) -> bool:
+        """Whether the sidecar's own requests get a response soon."""
+        return self.up and not self.throttled
+
+    def was_below(self, offset: Offset, since: Seq) -> bool:
+        """Returns whether its present or its former position is below ``offset``, by a probe sent after ``since``."""
+        return (self.visible < offset and self.probe_sent > since) or (
+            self.effective < offset and self.former_probe_sent > since
+        )
 
     @property
     def has_logs(self) -> bool:

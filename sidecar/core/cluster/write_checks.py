@@ -2,7 +2,7 @@
 
 `WRITES` has a row for each kind of write. A row turns request and response into checks: what to ask a broker, and how
 to judge its response. An object may look the same in an older state, so a check proves less than a position
-(docs/guarantee.md). Knows nothing of connections, principals or time: `sidecar.net.brokers.effects` asks.
+(docs/guarantee.md). Knows nothing of connections, principals or time: `sidecar.core.routing.broker_checks` asks.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -21,8 +21,8 @@ from tidegate.sidecar.core.cluster.view import Broker
 Body = Mapping[str, Any]
 
 
-class Finding(IntEnum):
-    """What a response says about a write. Of several findings, the highest counts."""
+class CheckResult(IntEnum):
+    """What a response says about a write. Of several results, the highest counts."""
 
     SHOWN = 0
     UNKNOWN = 1
@@ -44,7 +44,7 @@ class Describe:
 
     api_key: int
     request: Body
-    judge: Callable[[Body], Finding]
+    judge: Callable[[Body], CheckResult]
     node_id: NodeId | None = None
     as_writer: bool = False
     in_effect: "_InEffect | None" = None
@@ -57,6 +57,10 @@ class BeginLogin(NamedTuple):
     username: str
     salt: bytes
     iterations: int
+
+    def judge(self, known: Body) -> CheckResult:
+        """Compares it with the credential that the broker has begun the login with; empty if it has none."""
+        return _shown_if((known.get("salt"), known.get("iterations")) == (self.salt, self.iterations))
 
 
 Check = Describe | BeginLogin | None
@@ -80,26 +84,28 @@ def _was_written(result: Body, *also: int) -> bool:
     return result["error_code"] in (ErrorCode.NONE, ErrorCode.REQUEST_TIMED_OUT, *also)
 
 
-def _shown_if(condition: object) -> Finding:
-    return Finding.SHOWN if condition else Finding.NOT_YET
+def _shown_if(condition: object) -> CheckResult:
+    return CheckResult.SHOWN if condition else CheckResult.NOT_YET
 
 
-def _error(result: Body) -> Finding | None:
+def _error(result: Body) -> CheckResult | None:
     """Returns what the error in a result means; None if it has none."""
     if not (code := result["error_code"]):
         return None
-    return Finding.REFUSED if code in _REFUSALS else Finding.NOT_YET if code in _TOO_EARLY else Finding.UNKNOWN
+    return (
+        CheckResult.REFUSED if code in _REFUSALS else CheckResult.NOT_YET if code in _TOO_EARLY else CheckResult.UNKNOWN
+    )
 
 
-def _all(findings: Iterable[Finding]) -> Finding:
-    return max(findings, default=Finding.SHOWN)
+def _all(results: Iterable[CheckResult]) -> CheckResult:
+    return max(results, default=CheckResult.SHOWN)
 
 
 # Topics
 
 
 def _serves_its_partitions(broker: Broker, metadata: Body) -> Describe | None:
-    def judge(response: Body) -> Finding:
+    def judge(response: Body) -> CheckResult:
         return _shown_if(not any(topic_checks.without_offsets(broker.node_id, response)))
 
     request = topic_checks.offset_requests(topic_checks.partitions(metadata)).get(broker.node_id)
@@ -113,9 +119,9 @@ def _names_are_free(broker: Broker, metadata: Body) -> Describe | None:
     Brokers other than the controller return NOT_CONTROLLER.
     """
 
-    def judge(response: Body) -> Finding:
+    def judge(response: Body) -> CheckResult:
         codes = {topic["error_code"] for topic in response["topics"]}
-        return Finding.REFUSED if codes & _REFUSALS else _shown_if(ErrorCode.TOPIC_ALREADY_EXISTS not in codes)
+        return CheckResult.REFUSED if codes & _REFUSALS else _shown_if(ErrorCode.TOPIC_ALREADY_EXISTS not in codes)
 
     invalid = {"num_partitions": -1, "replication_factor": -1, "assignments": [{"broker_ids": [broker.node_id] * 2}]}
     gone = [{"name": topic["name"], **invalid} for topic in metadata["topics"] if topic["error_code"]]
@@ -124,12 +130,14 @@ def _names_are_free(broker: Broker, metadata: Body) -> Describe | None:
     return Describe(ApiKey.CREATE_TOPICS, request, judge) if gone and has_zookeeper else None
 
 
-def _topics(judges: Mapping[str, Callable[[Body], Finding]], in_effect: _InEffect = _serves_its_partitions) -> _Checks:
+def _topics(
+    judges: Mapping[str, Callable[[Body], CheckResult]], in_effect: _InEffect = _serves_its_partitions
+) -> _Checks:
     """Yields one Metadata request for these topics, each with the judge of its entry in the response."""
 
-    def judge(response: Body) -> Finding:
+    def judge(response: Body) -> CheckResult:
         shown = {topic["name"]: topic for topic in response["topics"]}
-        return _all(judges[name](shown[name]) if name in shown else Finding.UNKNOWN for name in judges)
+        return _all(judges[name](shown[name]) if name in shown else CheckResult.UNKNOWN for name in judges)
 
     if judges:
         request = topic_checks.metadata_request(judges)
@@ -141,7 +149,7 @@ def _is_another(result: Body, topic: Body) -> bool:
     return len({result.get("topic_id", _NO_ID), topic.get("topic_id", _NO_ID)} - {_NO_ID}) > 1
 
 
-def _has_partitions(result: Body, count: int, topic: Body, *, is_extended: bool = False) -> Finding:
+def _has_partitions(result: Body, count: int, topic: Body, *, is_extended: bool = False) -> CheckResult:
     # A partition that was there before may have lost its leader long ago. Of added ones, only the last is known.
     first_new = count - 1 if is_extended else 0
     new = [each for each in topic["partitions"] if _was_written(result) and each["partition_index"] >= first_new]
@@ -167,28 +175,30 @@ def _created_partitions(request: Body, response: Body) -> _Checks:
 
 
 def _deleted_topics(request: Body, response: Body) -> _Checks:
-    def is_gone(result: Body, topic: Body) -> Finding:
+    def is_gone(result: Body, topic: Body) -> CheckResult:
         if topic["error_code"] == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            return Finding.SHOWN
+            return CheckResult.SHOWN
         return _error(topic) or _shown_if(_is_another(result, topic))
 
     results = [each for each in response["responses"] if _was_written(each, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)]
     return _topics({each["name"]: partial(is_gone, each) for each in results if each["name"]}, _names_are_free)
 
 
-def _partitions(judges: Mapping[str, Mapping[int, Callable[[Body], Finding]]]) -> _Checks:
+def _partitions(judges: Mapping[str, Mapping[int, Callable[[Body], CheckResult]]]) -> _Checks:
     """The same as `_topics`, with a judge for each partition."""
 
-    def judge(topic: Body) -> Finding:
+    def judge(topic: Body) -> CheckResult:
         shown = {partition["partition_index"]: partition for partition in topic["partitions"]}
         own = judges[topic["name"]]
-        return _error(topic) or _all(own[index](shown[index]) if index in shown else Finding.NOT_YET for index in own)
+        return _error(topic) or _all(
+            own[index](shown[index]) if index in shown else CheckResult.NOT_YET for index in own
+        )
 
     return _topics({name: judge for name in judges if judges[name]})
 
 
 def _elections(request: Body, response: Body) -> _Checks:
-    def is_elected(partition: Body) -> Finding:
+    def is_elected(partition: Body) -> CheckResult:
         replicas, is_unclean = partition["replica_nodes"], request.get("election_type")
         return _shown_if(partition["leader_id"] in (replicas if is_unclean else replicas[:1]))
 
@@ -203,11 +213,11 @@ def _elections(request: Body, response: Body) -> _Checks:
 
 
 def _reassignments(request: Body, response: Body) -> _Checks:
-    def is_assigned(target: list[int] | None, partition: Body) -> Finding:
+    def is_assigned(target: list[int] | None, partition: Body) -> CheckResult:
         replicas = partition["replica_nodes"]
         if target is None or set(target) < set(replicas):
             # Cancelled; or in progress, which looks like the time before replicas were removed.
-            return Finding.UNKNOWN
+            return CheckResult.UNKNOWN
         return _shown_if(list(replicas) == list(target))
 
     targets = {(t["name"], p["partition_index"]): p["replicas"] for t in request["topics"] for p in t["partitions"]}
@@ -249,27 +259,27 @@ def _configs(request: Body, response: Body, *, replaces_all: bool) -> _Checks:
         )
 
 
-def _has_configs(changes: list[Body], source: int | None, response: Body, *, replaces_all: bool) -> Finding:
+def _has_configs(changes: list[Body], source: int | None, response: Body, *, replaces_all: bool) -> CheckResult:
     if source is None or not response["results"]:
-        return Finding.UNKNOWN
+        return CheckResult.UNKNOWN
     result = response["results"][0]
     # Version 0 has no source.
     own = {c["name"]: c for c in result["configs"] if c.get("config_source") == source or c.get("is_default") is False}
-    findings = [_has_config(change, own.get(change["name"])) for change in changes]
+    results = [_has_config(change, own.get(change["name"])) for change in changes]
     if replaces_all:
         named = {change["name"] for change in changes}
-        findings.append(_shown_if(all(name in named or config["read_only"] for name, config in own.items())))
-    return _error(result) or _all(findings)
+        results.append(_shown_if(all(name in named or config["read_only"] for name, config in own.items())))
+    return _error(result) or _all(results)
 
 
-def _has_config(change: Body, config: Body | None) -> Finding:
+def _has_config(change: Body, config: Body | None) -> CheckResult:
     operation = change.get("config_operation", _SET)
     if operation == _DELETE or change["value"] is None:
         return _shown_if(config is None)
     if config is None:
-        return Finding.NOT_YET
+        return CheckResult.NOT_YET
     if config["is_sensitive"] or config["value"] is None:
-        return Finding.UNKNOWN
+        return CheckResult.UNKNOWN
     written, shown = _parsed(change["value"]), _parsed(config["value"])
     if operation == _APPEND:
         return _shown_if(all(item in shown for item in written))
@@ -295,7 +305,7 @@ def _quotas(request: Body, response: Body) -> _Checks:
     def entity(entry: Body) -> frozenset[tuple[str, str | None]]:
         return frozenset((part["entity_type"], part["entity_name"]) for part in entry["entity"])
 
-    def has_quotas(changes: list[Body], shown: Body) -> Finding:
+    def has_quotas(changes: list[Body], shown: Body) -> CheckResult:
         values = {value["key"]: value["value"] for entry in shown["entries"] or () for value in entry["values"]}
         return _error(shown) or _shown_if(
             all(values.get(change["key"]) == (None if change["remove"] else change["value"]) for change in changes)
@@ -348,7 +358,7 @@ def _credentials(request: Body, response: Body) -> _Checks:
     users = dict.fromkeys(result["user"] for result in filter(_was_written, response["results"]))
     changes = [change for change in (*request["deletions"], *request["upsertions"]) if change["name"] in users]
 
-    def judge(shown: Body) -> Finding:
+    def judge(shown: Body) -> CheckResult:
         has = {(r["user"], c["mechanism"]): c["iterations"] for r in shown["results"] for c in r["credential_infos"]}
         return _error(shown) or _shown_if(
             all(has.get((change["name"], change["mechanism"])) == change.get("iterations") for change in changes)
@@ -370,7 +380,7 @@ def _token(request: Body, response: Body) -> _Checks:
     hmac = request.get("hmac") or response.get("hmac")
     expiry_ms = None if request.get("expiry_time_period_ms", 0) < 0 else response["expiry_timestamp_ms"]
 
-    def judge(shown: Body) -> Finding:
+    def judge(shown: Body) -> CheckResult:
         expiries_ms = (token["expiry_timestamp"] for token in shown["tokens"] if token["hmac"] == hmac)
         return _error(shown) or _shown_if(next(expiries_ms, None) == expiry_ms)
 
@@ -385,7 +395,7 @@ def _features(request: Body, response: Body) -> _Checks:
     failed = {result["feature"] for result in response.get("results", ()) if not _was_written(result)}
     updates = [update for update in request["feature_updates"] if update["feature"] not in failed]
 
-    def judge(shown: Body) -> Finding:
+    def judge(shown: Body) -> CheckResult:
         levels = {feature["name"]: feature["max_version_level"] for feature in shown.get("finalized_features", ())}
         return _error(shown) or _shown_if(
             all(levels.get(update["feature"], 0) == max(update["max_version_level"], 0) for update in updates)

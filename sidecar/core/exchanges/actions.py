@@ -4,9 +4,9 @@ from dataclasses import dataclass
 from enum import Enum
 
 from tidegate.sidecar.core.cluster.actions import ClusterAction
-from tidegate.sidecar.core.cluster.ids import NodeId, Offset
-from tidegate.sidecar.core.cluster.known_topics import LedPartitions
+from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Channel
+from tidegate.sidecar.core.cluster.write_checks import BeginLogin, Describe
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import TokenRequested
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -65,25 +65,19 @@ class Released:
 
 
 @dataclass(frozen=True, slots=True)
-class ProveEffect:
-    """Ask brokers whether they act upon this write; once they do, report `events.EffectProven`."""
+class AskBroker:
+    """Send the request of a check; report `events.BrokerAnswered` with the same number, unless the broker has left.
 
-    exchange: Exchange
+    Attributes:
+        identity: who asks; that of a client uses its channel for routed reads.
+        is_repeat: a login that was begun before, which has to wait for the limit on new connections.
+    """
 
-
-@dataclass(frozen=True, slots=True)
-class AskLeader:
-    """Ask a broker whether it serves these partitions; report `events.LeaderAnswered`."""
-
+    number: int
     node_id: NodeId
-    led: LedPartitions
-
-
-@dataclass(frozen=True, slots=True)
-class SearchWrite:
-    """Ask brokers for the object of this write while its search runs; report `events.WriteFound` for each."""
-
-    exchange: Exchange
+    check: Describe | BeginLogin
+    identity: Identity
+    is_repeat: bool = False
 
 
 class TokenRefusal(Enum):
@@ -142,9 +136,7 @@ Action = (
     | Refuse
     | CloseClient
     | Released
-    | ProveEffect
-    | SearchWrite
-    | AskLeader
+    | AskBroker
     | TokenAnswered
     | GaveUp
     | Unanswered

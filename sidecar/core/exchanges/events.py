@@ -1,11 +1,14 @@
 """Events that the driver reports to the core, which handles them one at a time (`sidecar.core.sidecar`)."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import Enum
+from typing import Any
 
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.events import ClusterEvent
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset
-from tidegate.sidecar.core.cluster.known_topics import LedPartitions, NewTopics
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, Offset
+from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -123,43 +126,20 @@ class ResponseBuilt:
     payload: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class WriteFound:
-    """A broker shows the object of this write, as `actions.SearchWrite` asked.
+class NoAnswer(Enum):
+    """Why `actions.AskBroker` has no response."""
 
-    Attributes:
-        is_proven: False if it does not tell, and was given time instead.
-        was_late: it has responded without the write before.
-    """
-
-    exchange: Exchange
-    node_id: NodeId
-    is_proven: bool = True
-    was_late: bool = False
+    UNREACHABLE = "the connection is not open, or broke"
+    LOGIN_REFUSED = "the broker rejects the login"
+    UNSUPPORTED = "the broker does not offer the API or the mechanism, or its response is too long or malformed"
 
 
 @dataclass(frozen=True, slots=True)
-class ChannelWanted:
-    """A broker has to be asked as this client, because the sidecar's own principal may not look."""
+class BrokerAnswered:
+    """The outcome of `actions.AskBroker`: the body of the response; of a login, its ``salt`` and ``iterations``."""
 
-    node_id: NodeId
-    identity: Identity
-
-
-@dataclass(frozen=True, slots=True)
-class EffectProven:
-    """Brokers act upon this write, as `actions.ProveEffect` asked."""
-
-    exchange: Exchange
-
-
-@dataclass(frozen=True, slots=True)
-class LeaderAnswered:
-    """Whether a broker serves the partitions of `actions.AskLeader`; None: it does not tell."""
-
-    node_id: NodeId
-    led: LedPartitions
-    serves: bool | None
+    number: int
+    answer: Mapping[str, Any] | NoAnswer
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -193,10 +173,7 @@ Event = (
     | ResponseReceived
     | LeaderChanged
     | ResponseBuilt
-    | EffectProven
-    | WriteFound
-    | ChannelWanted
-    | LeaderAnswered
+    | BrokerAnswered
     | TokenRequested
     | ResponseBlocked
     | ChannelThrottled

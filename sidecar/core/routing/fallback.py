@@ -14,7 +14,7 @@ from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.channels import Channels
-from tidegate.sidecar.core.routing.holds import HeldRead
+from tidegate.sidecar.core.routing.held_reads import HeldRead
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
@@ -39,7 +39,7 @@ class Fallback:
         self._channels = channels
         self._requirements = requirements
 
-    def unproven(
+    def channel_after_stall(
         self, exchange: Exchange, bound: Bound, follows: Channel | None, *, stall_is_over: bool
     ) -> Channel | None:
         """Returns where to send a read although no broker satisfies it: to the one with the highest position.
@@ -54,7 +54,7 @@ class Fallback:
         """Whether reads fail that other levels would serve with less of a guarantee."""
         return self.settings.level is Level.LINEARIZABLE and self._cluster.is_impaired
 
-    def unprovable(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
+    def channel_if_offset_unknown(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the client's own connection if waiting would bring no proof for this read, there or elsewhere."""
         own = self._own_without_proof(exchange, bound, follows)
         if own is None:
@@ -77,7 +77,7 @@ class Fallback:
             self._cluster.other_address_used(own.node_id)
         return own
 
-    def _unanswered(self, held: HeldRead) -> Channel | None:
+    def _channel_after_probe_failure(self, held: HeldRead) -> Channel | None:
         """Returns the client's own connection if a read timed out only because its broker's position is unknown."""
         own = self._own_without_proof(held.exchange, held.bound, held.follows)
         if own is None:
@@ -119,7 +119,7 @@ class Fallback:
         upstream = exchange.connection.upstream
         return upstream if upstream is not None and self._may_answer(exchange, upstream) else None
 
-    def spares_data(self, exchange: Exchange) -> bool:
+    def has_produce_or_fetch_in_flight(self, exchange: Exchange) -> bool:
         """Returns whether any response to this read is better than closing, which would lose Produce responses."""
         return self.settings.stall_limit_ms is not None and exchange.connection.awaits_data
 
@@ -129,13 +129,13 @@ class Fallback:
         upstream = exchange.connection.upstream
         if held.bound.unreachable and self._requirements.broker_checks_state(exchange) and upstream is not None:
             return upstream, OnTimeout.ERROR.value
-        if (channel := self._unanswered(held)) is not None:
+        if (channel := self._channel_after_probe_failure(held)) is not None:
             return channel, OnTimeout.STALE.value
         if on_timeout is OnTimeout.STALE:
             channel = self.own(exchange)
         elif on_timeout is OnTimeout.FRESHEST:
             channel = self.freshest(exchange, held.bound, held.follows)
-        if channel is None and self.spares_data(exchange):
+        if channel is None and self.has_produce_or_fetch_in_flight(exchange):
             # The client's own broker may respond out of order: this response is not guaranteed any more.
             return self.freshest(exchange, held.bound, held.follows) or self.own(exchange), STALLED
         return channel, on_timeout.value
@@ -150,7 +150,7 @@ class Fallback:
 
 def _can_prove(broker: Broker) -> bool:
     """Returns whether probes tell soon how far this broker is."""
-    return broker.up and broker.positions and not broker.throttled
+    return broker.responds and broker.positions
 
 
 def _is_behind(bound: Bound, broker: Broker, since: Seq) -> bool:

@@ -2,15 +2,13 @@
 
 Combines the order of each connection (`ClientConnection`), the bounds of sessions (`requirements`), the state of the
 cluster (`Cluster`), and the choice of a broker (`channels`, `decide`). Every method runs in one turn of the core, and
-adds its actions to it. This is what may wait:
+adds its actions to it. Whatever waits does so in the `purgatory`, which the gate tells what is learned of the cluster:
 
-    holds            a read, for a broker that has caught up with its session
+    held_reads       a read, for a broker that has caught up with its session
     position_waits   the response to a read, for the next probe of its broker; only where there is no head
     leader_waits     a Metadata response, for the leaders of its new topics
     write_barrier    the response to a write, for all brokers
     token_requests   a request for the token of a session, for the head
-
-The gate passes on to them what is learned of the cluster, and collects the probes that they wait for.
 
 Three things end the wait of a read without a proof: its deadline (``wait_timeout_ms``), the limit for the produce and
 fetch responses behind it (`stalls`), and a broker that hangs with routed reads in flight (`channels`). Then the read is
@@ -18,47 +16,57 @@ sent to a broker that may be behind (`fallback`), or ends with an error.
 """
 
 from collections.abc import Iterable
+from typing import Final
 
-from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Broker, Channel
+from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges import head_of_line
-from tidegate.sidecar.core.exchanges.actions import CloseClient, Decided, Deliver, Refuse, Released, Send, Unanswered
+from tidegate.sidecar.core.exchanges.actions import CloseClient, Decided, Deliver, Refuse, Send, Unanswered
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
+from tidegate.sidecar.core.routing.broker_checks import BrokerChecks
 from tidegate.sidecar.core.routing.channels import Channels
-from tidegate.sidecar.core.routing.decide import Forward, decide
+from tidegate.sidecar.core.routing.decide import Candidates, Forward, Hold, decide
 from tidegate.sidecar.core.routing.fallback import STALLED, Fallback
-from tidegate.sidecar.core.routing.holds import HeldRead, Holds, explain, reason
-from tidegate.sidecar.core.routing.leader_waits import LeaderWaits
-from tidegate.sidecar.core.routing.position_waits import PositionWaits
+from tidegate.sidecar.core.routing.held_reads import HeldRead, explain, reason
+from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.leader_waits import HeldMetadata, LeaderWaits
+from tidegate.sidecar.core.routing.position_waits import hold_for_position
 from tidegate.sidecar.core.routing.prevented_reads import PreventedReads
+from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.stalls import Stalls
-from tidegate.sidecar.core.routing.token_requests import TokenRequests
 from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
 
+_NO_BROKER: Final = Hold(open_channel=None, is_visible=False)
+
 
 class Gate:
-    """Sends and holds gated requests."""
+    """Sends and holds gated requests.
+
+    Attributes:
+        held: the held reads by exchange, the oldest first.
+    """
 
     def __init__(self, settings: GateSettings, cluster: Cluster, sessions: Sessions, turn: Turn) -> None:
         self.settings = settings
-        self.holds = Holds()
+        self.purgatory = Purgatory(settings, cluster, turn)
+        self.held: dict[Exchange, HeldRead] = self.purgatory.of_kind(HeldRead)
         self.stalls = Stalls(settings.stall_limit_ms)
         self.channels = Channels(cluster, turn)
-        self.position_waits = PositionWaits(cluster)
-        self.barrier = WriteBarrier(settings, cluster, turn)
-        self.leader_waits = LeaderWaits(settings, cluster, self.barrier, turn)
-        self.token_requests = TokenRequests(cluster, sessions, turn)
+        self.checks = BrokerChecks(self.purgatory, self.channels)
+        self.late = LateBrokers(self.purgatory)
+        self.barrier = WriteBarrier(self.checks, self.late)
+        self.leader_waits = LeaderWaits(self.checks, self.late)
         self.requirements = Requirements(settings.level, cluster, sessions, turn)
         self.prevented = PreventedReads(turn)
         self.recent = RecentReads()
@@ -66,18 +74,15 @@ class Gate:
         self._sessions = sessions
         self._turn = turn
         self._fallback = Fallback(settings, cluster, self.channels, self.requirements)
+        self._conditions: tuple[bool, ...] = ()
 
     def reconfigure(self, settings: GateSettings) -> None:
         """Changes the settings. Held reads keep their bound and their deadline."""
-        self.settings = self._fallback.settings = self.leader_waits.settings = settings
-        self.barrier.reconfigure(settings)
+        self.settings = self._fallback.settings = self.purgatory.settings = settings
+        self.barrier.reconfigure()
         self.requirements.level = settings.level
         self.stalls.limit(settings.stall_limit_ms)
-
-    @property
-    def held(self) -> dict[Exchange, HeldRead]:
-        """The held reads, the oldest first."""
-        return self.holds.reads
+        self.purgatory.wake_all()
 
     # Client connections
 
@@ -95,24 +100,36 @@ class Gate:
         """Takes the response of a broker, and records it before any client of its session reads again."""
         if exchange.overtaken:
             self.requirements.record(exchange, self._turn.seq, leader_changed=False)
-            self._put_back(exchange)
+            self.send_again(exchange)
+        elif hold_for_position(self.purgatory, self, exchange, payload):
             self.resume(exchange.connection)
-        elif not self.position_waits.hold(exchange, payload, self._turn.seq):
-            self._accept(exchange, payload, self._turn.seq, leader_changed=leader_changed)
+        else:
+            self.accept(exchange, payload, self._turn.seq, leader_changed=leader_changed)
 
-    def _accept(self, exchange: Exchange, payload: bytes, received: Seq, *, leader_changed: bool = False) -> None:
+    def send_again(self, exchange: Exchange) -> None:
+        """Drops the response to a read, and sends the read again."""
+        self._put_back(exchange)
+        self.resume(exchange.connection)
+
+    def accept(self, exchange: Exchange, payload: bytes, received: Seq, *, leader_changed: bool = False) -> None:
         """Records a valid response, which arrived with the event ``received``, and delivers it or holds it back."""
         connection = exchange.connection
         self._settle(exchange)
         if exchange.kind is Kind.WRITE:
             connection.write_completed(self._turn.now_ms)
         self.requirements.record(exchange, received, leader_changed=leader_changed)
+        # If the response has waited, a probe may already resolve the promise that it has left.
+        channel = exchange.channel if received < self._turn.seq else None
+        if channel is not None and (broker := self._cluster.view.brokers.get(channel.node_id)) is not None:
+            self._sessions.broker_changed(broker, broker)
         # SASL authentication is ordered like a write, but is none.
         if exchange.kind is Kind.WRITE and exchange.request.session_effect is not SessionEffect.NONE:
             outcome = write_outcome(exchange.request, payload)
             if outcome is WriteOutcome.CHANGED and connection.session is not None:
                 connection.session.bound.change_since = self._turn.seq
             is_held = self.barrier.hold(exchange, payload, outcome)
+            if not is_held and connection.session is not None:
+                connection.session.effect_proven(received, ())
         else:
             is_held = self.leader_waits.hold(exchange, payload)
         if is_held:
@@ -133,8 +150,7 @@ class Gate:
         """
         self.requirements.record(exchange, self._turn.seq, leader_changed=False)
         exchange.creates = True
-        self._put_back(exchange)
-        self.resume(exchange.connection)
+        self.send_again(exchange)
 
     def rejected(self, exchange: Exchange, rejection: Rejection) -> None:
         """Reroutes a read whose response cannot be delivered, within the same deadline."""
@@ -146,30 +162,34 @@ class Gate:
 
     def response_blocked(self, connection: ClientConnection) -> None:
         """A response or a write has to wait, because a request ahead of it has no response."""
-        self.barrier.response_waits(connection)
+        if not connection.carries_data:
+            return
         blocking = head_of_line.blocking_read(connection)
-        if blocking is None:
+        if blocking is None and not self._responses_in_the_way(connection):
             return
         self.stalls.begin(connection, self._turn.now_ms)
         self._turn.wake_by(self.stalls.wakeup_ms())
-        if (held := self.held.get(blocking)) is not None:
+        if blocking is not None and (held := self.held.get(blocking)) is not None:
             self._check_stall(held)
+
+    def _responses_in_the_way(self, connection: ClientConnection) -> list[DelayedOperation]:
+        """Returns the held responses that later ones of a producer or consumer wait for."""
+        if not connection.carries_data or not self.purgatory.of_connection(connection):
+            return []
+        operations = map(self.purgatory.of_exchange, head_of_line.blocking_exchanges(connection))
+        return [operation for operation in operations if operation is not None and operation.holds_response]
 
     def client_closed(self, connection: ClientConnection) -> None:
         """Removes all state of a closed connection."""
         for exchange in connection.exchanges:
             self.channels.remove_read(exchange)
-            self.position_waits.remove(exchange)
-        for exchange in self.leader_waits.of(connection):
-            self.leader_waits.release(exchange, "client_left")
-        self.barrier.client_closed(connection)
+        for operation in list(self.purgatory.of_connection(connection)):
+            operation.on_client_closed(self.purgatory)
+        self.purgatory.responded.pop(connection, None)
         self.stalls.end(connection)
         connection.close()
         if connection.session is not None:
             self._sessions.client_left(connection.session)
-        front = connection.front
-        if front in self.held:
-            self._release(front, "client_left")
 
     def upstream_lost(self, connection: ClientConnection, cause: str) -> None:
         """Closes a client connection because its broker has closed the upstream one.
@@ -192,6 +212,11 @@ class Gate:
             elif not self._send_read(exchange, follows):
                 return
 
+    def retry_held_read(self, held: HeldRead, woken_by: View) -> None:
+        """Sends a held read, and those behind it, if a broker has caught up."""
+        held.bound.resolve(woken_by)
+        self._advance(held.exchange.connection)
+
     def _send_read(self, exchange: Exchange, follows: Channel | None) -> bool:
         """Sends a read if a broker satisfies its bound, else holds it; returns whether it was sent."""
         connection, cluster = exchange.connection, self._cluster
@@ -201,7 +226,7 @@ class Gate:
             exchange.bound = None
         bound = self.requirements.capture(exchange)
         if self._fallback.withholds_reads:
-            self._hold(exchange, bound, follows, is_visible=False)
+            self._hold(exchange, bound, follows)
             return False
         candidates = self.channels.candidates(exchange, bound, follows)
         decision = decide(candidates, cluster.view, cluster.loads, self._turn.seq)
@@ -210,14 +235,14 @@ class Gate:
         if decision.open_channel is not None and connection.identity is not None:
             self.channels.open(decision.open_channel, connection.identity)
         if not isinstance(decision, Forward):
-            if (upstream := self._fallback.unprovable(exchange, bound, follows)) is not None:
+            if (upstream := self._fallback.channel_if_offset_unknown(exchange, bound, follows)) is not None:
                 self._send_unproven(exchange, upstream, bound, OnTimeout.STALE.value)
                 return True
-            self._hold(exchange, bound, follows, is_visible=decision.is_visible)
+            self._hold(exchange, bound, follows, candidates, decision)
             return False
         if exchange.rejection and self._turn.now_ms >= self._deadline_ms(exchange):
             # A broker that keeps refusing the read, although it has caught up, must not delay it forever.
-            self._hold(exchange, bound, follows, is_visible=False)
+            self._hold(exchange, bound, follows)
             return False
         held_why = self._release(exchange, "proven") if held is not None else None
         channel = decision.channel
@@ -228,12 +253,11 @@ class Gate:
     def resume(self, connection: ClientConnection) -> None:
         """Continues a connection after a response, a requeued read, or a new upstream connection."""
         self._advance(connection)
-        self.barrier.response_waits(connection)
         if connection.end_cause and not (
             head_of_line.has_delayed_responses(connection) or self.barrier.holds(connection)
         ):
             self._turn.add(CloseClient(connection, connection.end_cause))
-        elif head_of_line.is_blocked_by_read(connection):
+        elif head_of_line.is_blocked_by_read(connection) or self._responses_in_the_way(connection):
             self.response_blocked(connection)
         elif not head_of_line.is_blocked(connection):
             self.stalls.end(connection)
@@ -253,7 +277,7 @@ class Gate:
                 connection.identity = None
         for channel in self._cluster.remove_channels(identity=identity):
             self.channel_lost(channel)
-        self.review()
+        self.purgatory.wake_all()
 
     def drop_channel(self, channel: Channel) -> None:
         """Closes a channel that is muted or hangs."""
@@ -273,86 +297,87 @@ class Gate:
     def broker_changed(self, before: Broker, broker: Broker) -> None:
         """Resolves promises with a broker's new position, or turns them into promises on the head if it restarted."""
         self._sessions.broker_changed(before, broker)
-        self.holds.update_bounds(lambda bound: bound.broker_changed(before, broker))
+        if broker.incarnation != before.incarnation:
+            self._give_up_promises(broker.node_id, broker.incarnation, before.visible)
         self.prevented.broker_changed(broker)
-        self.barrier.broker_changed(broker)
-        self.do_without_head()
-        for exchange, waiting in self.position_waits.resolved_by(broker):
-            if waiting is None or exchange.overtaken:
-                self._put_back(exchange)
-                self.resume(exchange.connection)
-            else:
-                self._accept(exchange, waiting.payload, waiting.seq)
-                self._sessions.broker_changed(broker, broker)
+        self.late.broker_changed(broker)
+        self.purgatory.broker_changed(before, broker)
 
     def broker_gone(self, node_id: NodeId) -> None:
         """A broker left or changed its address: promises on it become promises on the head."""
         self.channels.forget(node_id)
         self.prevented.forget(node_id)
         self._sessions.broker_gone(node_id)
-        self.holds.update_bounds(lambda bound: bound.give_up_broker(node_id, GONE))
-        self.barrier.broker_gone(node_id)
-        self.do_without_head()
+        self._give_up_promises(node_id, GONE, UNKNOWN_OFFSET)
+        self.checks.broker_gone(node_id)
+        self.late.forget(node_id)
+        for connection in dict.fromkeys(exchange.connection for exchange in self.barrier.writes):
+            if connection.node_id == node_id:
+                self.release_writes(connection)
+        self.purgatory.wake_all()
+
+    def _give_up_promises(self, node_id: NodeId, incarnation: int, position: Offset) -> None:
+        for held in self.held.values():
+            held.bound.give_up_broker(node_id, incarnation, position)
 
     def head_confirmed(self) -> None:
         """Resolves promises with a new head."""
         if (head := self._cluster.view.head) is not None:
             self._sessions.head_confirmed(head)
-            self.holds.update_bounds(lambda bound: bound.resolve_head(head))
-            self.barrier.resolve_head(head)
-        self.review()
-
-    def do_without_head(self) -> None:
-        """While the head is unavailable, only reads of sessions that have written keep waiting for it."""
-        if self._cluster.head_tracker.unavailable:
-            offset = self._cluster.highest_position
-            self.holds.update_bounds(lambda bound: bound.do_without_head(offset))
+            self.late.head_confirmed(head.offset)
+        self.purgatory.head_changed()
 
     def reset_bounds(self) -> None:
         """Discards all offsets in sessions and in what waits, because they belong to another log."""
         self._sessions.reset(self._turn.seq)
-        for exchange in self.held:
-            exchange.bound = None
-        self.barrier.reset_bounds()
-        self.token_requests.reset()
-        self.review()
-
-    def review(self) -> None:
-        """Sends all held reads that may be sent now."""
-        for held in list(self.held.values()):
-            if held.exchange in self.held:
-                self._advance(held.exchange.connection)
-
-    def release_responses(self) -> None:
-        """Delivers the responses that need not wait any longer."""
-        for waits in (self.barrier, self.leader_waits):
-            for connection in waits.release_due():
-                self.resume(connection)
-        self.token_requests.answer()
+        self.late.reset()
+        self.purgatory.reset()
 
     def wanted_probes(self) -> tuple[set[NodeId], bool]:
         """Returns the brokers whose positions anything waits for, and whether anything waits for the head.
 
         Asked after every event, so it must not cost more with the number of requests that wait.
         """
-        holds, barrier = self.holds, self.barrier
-        node_ids = holds.to_probe(self._cluster.view)
-        node_ids.update(
-            barrier.to_probe, self.position_waits.to_probe, self.leader_waits.to_probe, self.prevented.to_probe
-        )
-        head = self._sessions.awaits_head or holds.awaits_head or barrier.awaits_head or self.token_requests.awaits_head
-        return node_ids, head
+        node_ids, head = self.purgatory.wanted_probes()
+        return node_ids | self.prevented.to_probe, head or self._sessions.awaits_head
 
-    # Deadlines
+    # The end of a turn
+
+    def run(self, *, is_tick: bool) -> None:
+        """Tries a slice of the delayed operations, and delivers the responses that these let leave."""
+        cluster, purgatory = self._cluster, self.purgatory
+        conditions = cluster.head_is_refused, self._fallback.withholds_reads
+        if conditions != self._conditions:
+            self._conditions = conditions
+            purgatory.wake_all()
+        purgatory.begin_slice(is_tick=is_tick)
+        if is_tick:
+            self._expire()
+            purgatory.expire()
+        purgatory.run()
+        while purgatory.responded:
+            # Only now: delivering one response delivers those behind it, whose holds have to be counted before.
+            connections, purgatory.responded = purgatory.responded, {}
+            for connection in connections:
+                self._turn.add(Deliver(connection))
+            for connection in connections:
+                self.resume(connection)
+            purgatory.run()
+
+    def release_writes(self, connection: ClientConnection) -> None:
+        """Delivers the responses to the writes of a connection that is about to be closed."""
+        self.barrier.release_all(connection)
+        if connection in self.purgatory.responded:
+            del self.purgatory.responded[connection]
+            self._turn.add(Deliver(connection))
 
     def wakeup_ms(self) -> float:
         """Returns when the next deadline passes."""
         silent_ms = self.channels.silent_since_ms + self.settings.wait_timeout_ms
-        waits = self.holds, self.stalls, self.barrier, self.leader_waits, self.token_requests
-        return min(silent_ms, *[each.wakeup_ms() for each in waits])
+        return min(silent_ms, self.stalls.wakeup_ms(), self.purgatory.wakeup_ms())
 
-    def expire(self) -> None:
-        """Handles all deadlines: of held reads, of stalls, and of channels without a response."""
+    def _expire(self) -> None:
+        """Handles the deadlines of connections: of stalls, and of channels without a response."""
         now_ms = self._turn.now_ms
         since_ms = now_ms - self.settings.wait_timeout_ms
         for channel in self.channels.silent(since_ms):
@@ -361,22 +386,23 @@ class Gate:
             self.drop_channel(channel)
         for connection in self.stalls.due(now_ms):
             self._end_stall(connection)
-        for held in self.holds.due(now_ms):
-            self._give_up(held)
 
     def _end_stall(self, connection: ClientConnection) -> None:
-        """Sends the read that delays produce or fetch to a broker that may be behind.
+        """Ends what delays produce or fetch: a held response leaves, a read goes to a broker that may be behind.
 
         Another broker than the client's own is used after half of the limit, to leave the other half for its response.
         """
+        is_over = self.stalls.is_over(connection, self._turn.now_ms)
+        for operation in self._responses_in_the_way(connection) if is_over else ():
+            if operation.is_waiting:
+                operation.on_stall()
         exchange = head_of_line.blocking_read(connection)
         if exchange is None:
             if not head_of_line.is_blocked(connection):
                 self.stalls.end(connection)
             return
-        is_over = self.stalls.is_over(connection, self._turn.now_ms)
         if (held := self.held.get(exchange)) is not None:
-            channel = self._fallback.unproven(exchange, held.bound, held.follows, stall_is_over=is_over)
+            channel = self._fallback.channel_after_stall(exchange, held.bound, held.follows, stall_is_over=is_over)
             if channel is connection.upstream and not is_over and not held.is_visible:
                 return
             exchange.stalled = True
@@ -384,14 +410,14 @@ class Gate:
                 self._send_unproven(exchange, channel, held.bound, STALLED)
                 self._advance(connection)
             elif connection.end_cause:
-                self._give_up(held)
+                self.give_up(held)
             return
         if not is_over:
             return
-        if (waiting := self.position_waits.remove(exchange)) is not None:
-            self._accept(exchange, waiting.payload, waiting.seq)
-            return
         exchange.stalled = True
+        if (waiting := self.purgatory.of_exchange(exchange)) is not None:
+            waiting.on_stall()
+            return
         upstream = self._fallback.own(exchange)
         if self.channels.is_routed(exchange) and upstream is not None:
             # Another broker has not responded. Later reads that followed there might show less than this one.
@@ -401,7 +427,8 @@ class Gate:
             self._send(exchange, upstream, "unproven", self.requirements.capture(exchange))
             self._advance(connection)
 
-    def _give_up(self, held: HeldRead) -> None:
+    def give_up(self, held: HeldRead) -> None:
+        """Ends a held read that no broker has caught up with."""
         exchange, connection = held.exchange, held.exchange.connection
         channel, outcome = self._fallback.after_timeout(held)
         if channel is not None:
@@ -416,7 +443,7 @@ class Gate:
         self.recent.decided(exchange, held.bound, brokers, now_ms, outcome, None, held_why)
         connection.drop_front(exchange)
         if closes:
-            self.barrier.release_all(connection)
+            self.release_writes(connection)
             self._turn.add(CloseClient(connection, "wait_timeout", exchange))
         elif self._fallback.withholds_reads:
             _, reasons = self._cluster.guarantee()
@@ -463,45 +490,47 @@ class Gate:
         self.channels.remove_read(exchange)
         exchange.connection.settle(exchange)
 
-    def _hold(self, exchange: Exchange, bound: Bound, follows: Channel | None, *, is_visible: bool) -> None:
-        connection, turn = exchange.connection, self._turn
-        held = self.held.get(exchange)
+    def _hold(
+        self,
+        exchange: Exchange,
+        bound: Bound,
+        follows: Channel | None,
+        candidates: Candidates | None = None,
+        decision: Hold = _NO_BROKER,
+    ) -> None:
+        """Holds a read, or goes on holding it."""
+        held = self.held.get(exchange) or self._begin_hold(exchange, bound, follows)
         if held is not None:
-            self.holds.update(held, bound, follows, is_visible=is_visible)
+            held.bound, held.follows, held.is_visible = bound, follows, decision.is_visible
             self._expire_early(held)
+            self.purgatory.watch(held, held.awaited(self._cluster.view, candidates, decision.open_channel))
             self._check_stall(held)
-            return
-        has_room = self.holds.has_room(exchange, self.settings)
+
+    def _begin_hold(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> HeldRead | None:
+        """Returns None if the read may not be held: then it was sent without a proof, or has failed."""
+        connection, turn = exchange.connection, self._turn
+        has_room = self.purgatory.has_room(len(exchange.request.payload))
         if exchange.stalled or not has_room:
             is_over = self.stalls.is_over(connection, turn.now_ms)
-            channel = self._fallback.unproven(exchange, bound, follows, stall_is_over=is_over)
-            if channel is not None and self._fallback.spares_data(exchange):
+            channel = self._fallback.channel_after_stall(exchange, bound, follows, stall_is_over=is_over)
+            if channel is not None and self._fallback.has_produce_or_fetch_in_flight(exchange):
                 self._send(exchange, channel, "unproven", bound)
-                return
+                return None
         if not has_room:
             if connection.end_cause:
                 # Responses wait behind this read, and their broker cannot send them again.
                 connection.drop_front(exchange)
                 turn.add(Refuse(exchange, "limits.held_requests or limits.held_bytes is reached"))
-            elif connection.upstream is not None or not self._fallback.spares_data(exchange):
-                self.barrier.release_all(connection)
+            elif connection.upstream is not None or not self._fallback.has_produce_or_fetch_in_flight(exchange):
+                self.release_writes(connection)
                 turn.add(CloseClient(connection, "too_many_held"))
             # Else the read is sent once that connection is open; if it fails to open, the client's is closed.
-            return
-        held = HeldRead(
-            exchange=exchange,
-            bound=bound,
-            follows=follows,
-            why=reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id)),
-            since_ms=turn.now_ms,
-            deadline_ms=self._deadline_ms(exchange),
-            is_visible=is_visible,
-        )
-        self._expire_early(held)
-        self.holds.add(held)
-        turn.wake_by(held.deadline_ms)
-        self._check_stall(held)
+            return None
+        why = reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id))
+        held = HeldRead(self, exchange, bound, why, turn.now_ms, self._deadline_ms(exchange))
+        self.purgatory.add(held, NOTHING)
         turn.add(Decided(exchange, "hold"))
+        return held
 
     def _check_stall(self, held: HeldRead) -> None:
         """Ends a hold at once if it has delayed produce or fetch up to the limit.
@@ -520,11 +549,12 @@ class Gate:
         """
         exchange, connection = held.exchange, held.exchange.connection
         broker_is_gone = bool(connection.end_cause) and exchange.is_pinned
-        needs_upstream = self.requirements.broker_checks_state(exchange) or self._fallback.spares_data(exchange)
+        needs_upstream = self.requirements.broker_checks_state(
+            exchange
+        ) or self._fallback.has_produce_or_fetch_in_flight(exchange)
         can_refuse = connection.upstream is not None or not needs_upstream
         if broker_is_gone or (held.bound.unreachable and can_refuse):
             held.deadline_ms = min(held.deadline_ms, self._turn.now_ms)
-            self._turn.wake_by(held.deadline_ms)
 
     def _deadline_ms(self, exchange: Exchange) -> float:
         return exchange.eligible_ms + self.settings.wait_timeout_ms
@@ -532,15 +562,16 @@ class Gate:
     def _put_back(self, exchange: Exchange) -> None:
         """Puts a read that was sent back into the queue, with a new deadline."""
         connection = exchange.connection
-        front = connection.front
-        if front in self.held and front.arrived > exchange.arrived:
-            self.holds.remove(front)
-        self.position_waits.remove(exchange)
-        self._settle(exchange)
-        for later in self.leader_waits.of(connection):
-            if later.arrived > exchange.arrived:
+        for operation in list(self.purgatory.of_connection(connection)):
+            if operation.exchange is exchange:
+                self.purgatory.remove(operation)
+            elif isinstance(operation, HeldRead) and operation.exchange.arrived > exchange.arrived:
+                self.purgatory.remove(operation)
+                operation.exchange.bound = None
+            elif isinstance(operation, HeldMetadata) and operation.exchange.arrived > exchange.arrived:
                 # As a response that waits in line, it is dropped below, and its read is sent again.
-                connection.add_response(later, self.leader_waits.release(later, "given_up"))
+                operation.on_expiration()
+        self._settle(exchange)
         connection.requeue(exchange, self._turn.now_ms)
 
     def _recall(self, exchange: Exchange) -> None:
@@ -550,6 +581,8 @@ class Gate:
 
     def _release(self, exchange: Exchange, outcome: str) -> WaitReason:
         """Ends a hold; returns what the read waited for in the end."""
-        held = self.holds.remove(exchange)
-        self._turn.add(Released(exchange, held.why.value, outcome, self._turn.now_ms - held.since_ms))
+        held = self.held[exchange]
+        self.purgatory.complete(held, outcome)
+        # If it is held again, it captures a new bound.
+        exchange.bound = None
         return WaitReason.NOT_EFFECTIVE if held.is_visible else held.why

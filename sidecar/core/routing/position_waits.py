@@ -6,59 +6,77 @@ So there the response is delivered only after the next probe. If the broker dies
 has seen the response.
 """
 
-from dataclasses import dataclass
+from typing import Protocol
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
-from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Broker
+from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.sessions.apis import Kind
+from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 
-@dataclass(frozen=True, slots=True)
-class WaitingResponse:
-    """A response, and the event with which it arrived."""
+class Responder(Protocol):
+    """The part of the gate that goes on with a response which it has not accepted yet."""
 
-    payload: bytes
-    seq: Seq
+    def accept(self, exchange: Exchange, payload: bytes, received: Seq) -> None:
+        """Records the response in its session, and delivers it."""
+
+    def send_again(self, exchange: Exchange) -> None:
+        """Drops the response, and sends the read again."""
 
 
-class PositionWaits:
-    """The responses that wait for a probe, by broker."""
+def hold_for_position(purgatory: Purgatory, gate: Responder, exchange: Exchange, payload: bytes) -> bool:
+    """Holds a response that has just arrived; returns False if it need not or cannot wait."""
+    cluster = purgatory.cluster
+    if exchange.kind is not Kind.READ or exchange.channel is None or exchange.token != UNKNOWN_OFFSET:
+        return False
+    broker = cluster.view.brokers.get(exchange.channel.node_id)
+    if broker is None or broker.throttled or not cluster.lacks_head or not purgatory.has_room(len(payload)):
+        return False
+    if not (broker.up and broker.positions and broker.incarnation == exchange.incarnation):
+        return False
+    node_ids = frozenset({broker.node_id})
+    wait = PositionWait(purgatory, gate, exchange, payload, broker.node_id)
+    purgatory.add(wait, Awaited(Probes(brokers=node_ids), next_probe=node_ids))
+    return True
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
-        self._waiting: dict[NodeId, dict[Exchange, WaitingResponse]] = {}
 
-    def hold(self, exchange: Exchange, payload: bytes, seq: Seq) -> bool:
-        """Holds a response that has just arrived; returns False if it need not wait."""
-        if exchange.kind is not Kind.READ or exchange.channel is None or exchange.token != UNKNOWN_OFFSET:
-            return False
-        if not self._cluster.head_is_refused:
-            return False
-        broker = self._cluster.view.brokers.get(exchange.channel.node_id)
-        if broker is None or broker.throttled or self._cluster.promises_nothing:
-            return False
-        if not (broker.up and broker.positions and broker.incarnation == exchange.incarnation):
-            return False
-        self._waiting.setdefault(broker.node_id, {})[exchange] = WaitingResponse(payload, seq)
-        return True
+class PositionWait(DelayedOperation):
+    """A response that waits for the next probe of its broker."""
 
-    def resolved_by(self, broker: Broker) -> list[tuple[Exchange, WaitingResponse | None]]:
-        """Removes and returns the responses that this broker's state resolves; None: the read must be sent again."""
-        resolved: list[tuple[Exchange, WaitingResponse | None]] = []
-        for exchange, waiting in list(self._waiting.get(broker.node_id, {}).items()):
-            lost = broker.incarnation != exchange.incarnation
-            if lost or broker.probe_sent > waiting.seq:
-                self.remove(exchange)
-                resolved.append((exchange, None if lost else waiting))
-        return resolved
+    holds_response = True
+    exchange: Exchange
 
-    def remove(self, exchange: Exchange) -> WaitingResponse | None:
-        """Removes and returns the response to this read, or None."""
-        return self._waiting.get(exchange.channel.node_id, {}).pop(exchange, None) if exchange.channel else None
+    def __init__(self, purgatory: Purgatory, gate: Responder, exchange: Exchange, payload: bytes, node_id: NodeId):
+        now_ms = purgatory.turn.now_ms
+        deadline_ms = now_ms + purgatory.settings.wait_timeout_ms
+        super().__init__(now_ms, deadline_ms, WaitReason.BROKER_POSITION, exchange, len(payload))
+        self._purgatory = purgatory
+        self._gate = gate
+        self._payload = payload
+        self._node_id = node_id
+        self._received = purgatory.turn.seq
 
-    @property
-    def to_probe(self) -> set[NodeId]:
-        """The brokers that the responses wait for."""
-        return {node_id for node_id, responses in self._waiting.items() if responses}
+    def try_complete(self, woken_by: View) -> None:
+        """Accepts the response once the same process was probed after it, and drops it if that may be gone."""
+        broker = self._purgatory.cluster.view.brokers.get(self._node_id)
+        is_lost = broker is None or broker.incarnation != self.exchange.incarnation
+        if not is_lost and broker is not None and broker.probe_sent <= self._received:
+            return
+        if is_lost or self.exchange.overtaken:
+            self._gate.send_again(self.exchange)
+        else:
+            self._accept("proven")
+
+    def on_expiration(self) -> None:
+        """Accepts the response."""
+        self._accept("given_up")
+
+    def on_stall(self) -> None:
+        """Accepts the response."""
+        self._accept("stalled")
+
+    def _accept(self, outcome: str) -> None:
+        self._purgatory.complete(self, outcome)
+        self._gate.accept(self.exchange, self._payload, self._received)

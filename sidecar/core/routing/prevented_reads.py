@@ -37,7 +37,7 @@ class PreventedReads:
         if own is None or exchange.counted:
             return
         is_behind = own.up and own.positions and own.visible < bound.change
-        exchange.prevented |= is_behind and own.probe_sent > exchange.arrived
+        exchange.prevented |= own.up and own.was_below(bound.change, exchange.arrived)
         if not is_sent or not (exchange.prevented or is_behind):
             return
         exchange.counted = True

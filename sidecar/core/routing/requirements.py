@@ -47,17 +47,18 @@ class Requirements:
             exchange.eligible_ms = exchange.eligible_ms or self._turn.now_ms
             session = self.join(exchange.connection)
             exchange.bound = (
-                Bound() if self._cluster.promises_nothing else required(self.level, session.bound, exchange.arrived)
+                Bound() if self._cluster.has_no_offsets else required(self.level, session.bound, exchange.arrived)
             )
             self._add_client_token(exchange, exchange.bound)
-            if self._cluster.head_tracker.unavailable:
-                exchange.bound.do_without_head(self._cluster.highest_position)
+        exchange.bound.resolve(self._cluster.view)
+        if self._cluster.head_tracker.unavailable:
+            exchange.bound.fall_back_to_highest_offset(self._cluster.highest_position)
         return exchange.bound
 
     def _add_client_token(self, exchange: Exchange, bound: Bound) -> None:
         """Adds the client's own ConsistencyState to the bound of one read, not to its session."""
         state, cluster = exchange.request.state, self._cluster
-        if state is None or cluster.promises_nothing:
+        if state is None or cluster.has_no_offsets:
             return
         if cluster.is_foreign(state):
             # Brokers without KIP-1243 ignore the cluster id; those with it refuse the request themselves.
@@ -109,8 +110,10 @@ class Requirements:
                     self._sessions.require_broker(session, broker, received, from_effective=True)
                 if request.mixed or not from_effective:
                     self._sessions.require_broker(session, broker, received)
-        elif not self._cluster.promises_nothing:
+        elif not self._cluster.has_no_offsets:
             effective = effect is SessionEffect.HEAD_EFFECTIVE
+            if effective:
+                session.effect_required(received, self._cluster.view.brokers.values())
             # In addition to the promise: a broker may report only its own position here.
             session.bound.at_least(exchange.token, effective=effective)
             # Other responses of the controller are no writes: reads do not wait for them while controllers are down.

@@ -22,6 +22,11 @@ class Barrier(Enum):
     VISIBLE = "visible"
     EFFECTIVE = "effective"
 
+    @property
+    def awaits_effect(self) -> bool:
+        """Whether a change has to be in effect before it is used, and not only be shown."""
+        return self not in (Barrier.NONE, Barrier.VISIBLE)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateSettings:

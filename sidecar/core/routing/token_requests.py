@@ -6,84 +6,67 @@ into an offset. The same head tells whether a token from elsewhere names a recor
 on unchecked and binds no session.
 """
 
-from typing import Final
-
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Offset
-from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.actions import TokenAnswered, TokenRefusal
 from tidegate.sidecar.core.exchanges.events import TokenRequested
-from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+from tidegate.sidecar.core.routing.purgatory import NEXT_HEAD, DelayedOperation, Purgatory
+from tidegate.sidecar.core.sessions.bounds import WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
 
-PENDING_MAX: Final = 100
-"""Beyond these, the oldest is answered with a refusal."""
 
+class TokenRequest(DelayedOperation):
+    """A request that has no response yet."""
 
-class TokenRequests:
-    """The requests that have no response yet, each with its bound and its deadline, the oldest first."""
-
-    def __init__(self, cluster: Cluster, sessions: Sessions, turn: Turn) -> None:
-        self._cluster = cluster
+    def __init__(self, purgatory: Purgatory, sessions: Sessions, request: TokenRequested) -> None:
+        now_ms = purgatory.turn.now_ms
+        super().__init__(now_ms, now_ms + purgatory.settings.wait_timeout_ms, WaitReason.TOKEN)
+        self.request = request
+        self._purgatory = purgatory
+        self._cluster = purgatory.cluster
         self._sessions = sessions
-        self._turn = turn
-        self._pending: dict[TokenRequested, tuple[Bound, float]] = {}
+        self.on_reset()
 
-    def add(self, request: TokenRequested, wait_timeout_ms: int) -> None:
-        """Takes a request; `answer` responds to it, at once if possible."""
-        self._pending[request] = self._bound(request), self._turn.now_ms + wait_timeout_ms
+    def begin(self) -> None:
+        """Responds at once if that is possible, or if no more may wait."""
+        has_room = self._purgatory.has_room(self.size)
+        self._purgatory.add(self, NEXT_HEAD)
+        self.try_complete(self._cluster.view)
+        if self.is_waiting and not has_room:
+            self.on_expiration()
 
-    def _bound(self, request: TokenRequested) -> Bound:
-        """Returns what the session requires now, without promises on brokers: a later head includes what they had."""
-        turn = self._turn
-        bound = self._sessions.of(request.session_name, turn.seq, turn.now_ms).bound.capture()
+    def on_reset(self) -> None:
+        """Takes what the session requires now, without promises on brokers: a later head includes what they had."""
+        turn, request = self._purgatory.turn, self.request
+        bound = self._bound = self._sessions.of(request.session_name, turn.seq, turn.now_ms).bound.capture()
         for promise in (*bound.brokers.values(), *bound.effective_brokers.values()):
             bound.after_head(promise.seq, WaitReason.EARLIER_READ)
         if request.merged != UNKNOWN_OFFSET:
             bound.require_client_token(request.merged, turn.seq, self._cluster.view.head)
-        return bound
 
-    def reset(self) -> None:
-        """The log is another one, where the offsets so far mean nothing."""
-        for request, (_, deadline_ms) in self._pending.items():
-            self._pending[request] = self._bound(request), deadline_ms
-
-    def answer(self) -> None:
-        """Responds to the requests that need not wait any longer."""
-        done = [(request, result) for request in self._pending if (result := self._result(request)) is not None]
-        for request, result in done:
-            del self._pending[request]
-            session = self._sessions.find(request.session_name)
-            if session is not None and not isinstance(result, TokenRefusal) and not self._has_no_positions:
-                # If it was evicted, the next one of that name starts with the head, which includes this.
-                session.bound.at_least(request.merged)
-            self._turn.add(TokenAnswered(request, result))
-
-    @property
-    def _has_no_positions(self) -> bool:
+    def try_complete(self, woken_by: View) -> None:
+        """Responds once the head has resolved all promises."""
+        bound, cluster, merged = self._bound, self._cluster, self.request.merged
         # Brokers that reject this sidecar may show positions to another, which would trust a token that is too low.
-        return self._cluster.promises_nothing and bool(self._cluster.logged_in)
-
-    def _result(self, request: TokenRequested) -> Offset | TokenRefusal | None:
-        bound, deadline_ms = self._pending[request]
-        if self._has_no_positions:
-            return max(bound.visible, request.merged, Offset(0))
-        if self._cluster.view.head is not None:
-            bound.resolve_head(self._cluster.view.head)
-        if self._cluster.head_tracker.unavailable:
-            bound.do_without_head(self._cluster.highest_position)
+        if cluster.has_no_offsets and cluster.logged_in:
+            self._answer(max(bound.visible, merged, Offset(0)))
+            return
+        if cluster.view.head is not None:
+            bound.resolve_head(cluster.view.head)
+        if cluster.head_tracker.unavailable:
+            bound.fall_back_to_highest_offset(cluster.highest_position)
         if bound.unreachable:
-            return TokenRefusal.UNREACHED
-        if not bound.head_promised:
-            return max(bound.visible, bound.effective)
-        is_late = deadline_ms <= self._turn.now_ms or len(self._pending) > PENDING_MAX
-        return TokenRefusal.UNCONFIRMED if is_late else None
+            self._answer(TokenRefusal.UNREACHED)
+        elif not bound.head_promised:
+            # If the session was evicted, the next one of that name starts with the head, which includes this.
+            if (session := self._sessions.find(self.request.session_name)) is not None:
+                session.bound.at_least(merged)
+            self._answer(max(bound.visible, bound.effective))
 
-    def wakeup_ms(self) -> float:
-        """Returns the next deadline."""
-        return min((deadline_ms for _, deadline_ms in self._pending.values()), default=float("inf"))
+    def on_expiration(self) -> None:
+        """Refuses the request."""
+        self._answer(TokenRefusal.UNCONFIRMED)
 
-    @property
-    def awaits_head(self) -> bool:
-        """Whether a request waits for the head."""
-        return bool(self._pending)
+    def _answer(self, result: Offset | TokenRefusal) -> None:
+        self._purgatory.remove(self)
+        self._purgatory.turn.add(TokenAnswered(self.request, result))

@@ -1,62 +1,56 @@
 """The write barrier: the response to a metadata write waits until every live broker shows the change, or acts upon it.
 
-Then clients that do not use the sidecar read it too. A held write has a bound, as a held read has, but all brokers have
-to satisfy it: the next head turns its promise into an offset, and the probes of the brokers show who has reached that.
-All held writes share these probes.
+Then clients that do not use the sidecar can use it too. A held write has a bound, as a held read has, but all brokers
+have to satisfy it: the next head turns its promise into an offset, and probes show which brokers have reached that.
 
 A broker acts upon what it showed before its present position, so `effective` takes the next record of the log: up to
 half a second on an idle cluster. Some writes are proven earlier: a broker refuses records for a deleted topic as soon
 as it shows the deletion, and whether it serves a topic, enforces an ACL or knows a credential can be asked
-(`sidecar.net.brokers.effects`).
-
-Where there is no head, or a broker has no position, brokers are asked for the object that was written
-(`write_searches`). Once one has shown it, the highest position resolves the promise of the write.
+(`broker_checks`). Where there is no head, or a broker has no position, `write_searches` takes their place.
 
 No write may fail because it is held. A broker that is later than ``wait_timeout_ms`` is given up (`late_brokers`), a
 response leaves before the timeout in its request, and that to a write which changed nothing is not held at all.
-`sidecar.core.routing.gate` says what happens on the connections.
-
-Thousands of writes may be held, and every event asks whether one may leave. So the answer does not cost more with their
-number: a later write requires no less of the brokers than an earlier one, and is late no sooner. Hence the first ones
-tell, and the others are not looked at. Only the requests' own timeouts are in no order, and need a heap.
 """
 
-from collections.abc import Collection
-from dataclasses import dataclass
 from enum import Enum
-from heapq import heappop, heappush
 from itertools import islice
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
-from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Broker, Head
-from tidegate.sidecar.core.cluster.write_checks import WRITES
-from tidegate.sidecar.core.exchanges.actions import Deliver, GaveUp, ProveEffect, Released
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId
+from tidegate.sidecar.core.cluster.view import Broker, Head, View
+from tidegate.sidecar.core.cluster.write_checks import WRITES, CheckResult
+from tidegate.sidecar.core.exchanges.actions import GaveUp
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.events import WriteFound
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.exchanges.head_of_line import blocking_exchanges
-from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
+from tidegate.sidecar.core.routing.broker_checks import IN_FLIGHT_MAX, BrokerCheck, BrokerChecks, WriteChecks
 from tidegate.sidecar.core.routing.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
-from tidegate.sidecar.core.routing.write_searches import Search, WriteSearches
+from tidegate.sidecar.core.routing.purgatory import (
+    NEVER_MS,
+    NOTHING,
+    Awaited,
+    DelayedOperation,
+    Probes,
+    Progress,
+    Purgatory,
+)
+from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.write_searches import WriteSearch
 from tidegate.sidecar.core.routing.write_series import WriteSeries
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 GIVEN_UP: Final = "given_up"
 """The outcome of a hold that did not wait for all brokers."""
-_EFFECTIVE_IF_SHOWN: Final = frozenset({ApiKey.DELETE_TOPICS})
-_ASKED_BYTES_MAX: Final = 8192
-"""Larger requests wait for the next record: to read them would take long, and to ask for all that they name, too."""
-_ASKED_MAX: Final = 8
-"""How many of the oldest writes may ask brokers at a time: each does so every few milliseconds until it has effect.
+ASKING_MAX: Final = 16
+"""How many of the oldest writes may ask brokers at a time; as many searches again may outlast their holds.
 
 Where many more are held, the next record soon proves them.
 """
+_EFFECTIVE_IF_SHOWN: Final = frozenset({ApiKey.DELETE_TOPICS})
+_ASKED_BYTES_MAX: Final = 8192
+"""Larger requests wait for the next record: to read them would take long, and to ask for all that they name, too."""
 _TIMEOUT_MARGIN: Final = 0.1
 _TIMEOUT_MARGIN_MS_MIN: Final = 100
 """A response leaves this much before the timeout of its request: the client's clock started before it arrived here."""
@@ -75,399 +69,287 @@ class Cause(Enum):
     """Only its object could prove the write, and brokers do not tell, or none has shown it."""
 
 
-@dataclass(eq=False, slots=True, kw_only=True)
-class HeldWrite:
-    """A write whose response is held.
-
-    Attributes:
-        payload: the response.
-        bound: what every live broker has to satisfy.
-        search: which brokers have shown its object.
-        received: the event with which the response arrived.
-        since_ms: when the response arrived.
-        deadline_ms: when brokers that are behind are late.
-        proof_asked: whether it has effect was asked of brokers.
-        late_ms: see `Released`.
-    """
-
-    exchange: Exchange
-    payload: bytes
-    bound: Bound
-    search: Search
-    received: Seq
-    since_ms: float
-    deadline_ms: float
-    proof_asked: bool = False
-    late_ms: float = 0.0
-
-    @property
-    def size(self) -> int:
-        """The memory that it takes: its exchange keeps the request, too."""
-        return len(self.payload) + len(self.exchange.request.payload)
-
-
 class WriteBarrier:
-    """The held writes.
+    """Decides which responses to writes are held.
 
     Attributes:
-        settings: the current settings.
         writes: the held writes by exchange, the oldest first.
         late: the brokers that were given up.
-        searches: for the objects of writes.
     """
 
-    def __init__(self, settings: GateSettings, cluster: Cluster, turn: Turn) -> None:
-        self.settings = settings
-        self.writes: dict[Exchange, HeldWrite] = {}
-        self.late = LateBrokers(settings.wait_timeout_ms, turn)
-        self.searches = WriteSearches(cluster, turn)
-        self._promised: dict[Exchange, HeldWrite] = {}
-        self._waited_for_since_ms: dict[Exchange, float] = {}
-        self._highest = Bound()
-        self._bytes = 0
-        self._timeouts: list[tuple[float, Seq, ClientConnection]] = []
-        self._series = WriteSeries(turn)
-        self._not_shown: dict[Exchange, HeldWrite] = {}
-        self._found_behind = NEVER
-        self._cluster = cluster
-        self._turn = turn
-
-    def reconfigure(self, settings: GateSettings) -> None:
-        """Changes the settings. No held write may require more, or wait longer, than a later one."""
-        self.settings = settings
-        self.late.wait_timeout_ms = settings.wait_timeout_ms
-        for write in self.writes.values():
-            write.deadline_ms = min(write.deadline_ms, write.since_ms + settings.wait_timeout_ms)
-            if settings.write_barrier is not Barrier.EFFECTIVE:
-                write.bound.effective, write.bound.head_effective = UNKNOWN_OFFSET, NEVER
+    def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
+        self.questions = questions
+        self.purgatory = questions.purgatory
+        self.writes: dict[Exchange, HeldWrite] = self.purgatory.of_kind(HeldWrite)
+        self.late = late
+        self.series = WriteSeries(self.purgatory.turn)
 
     def hold(self, exchange: Exchange, payload: bytes, outcome: WriteOutcome) -> bool:
         """Holds the response to a metadata write; returns False if it has to be delivered instead."""
-        settings, now_ms = self.settings, self._turn.now_ms
-        if settings.write_barrier is Barrier.NONE:
+        purgatory = self.purgatory
+        if purgatory.settings.write_barrier is Barrier.NONE:
             return False
+        is_held = outcome is not WriteOutcome.NOTHING
+        if is_held:
+            write = HeldWrite(self, exchange, payload)
+            has_room = purgatory.has_room(write.size)
+            purgatory.add(write)
+            if not has_room:
+                write.release(Cause.STALLED)
         # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
         self._watch_timeout(exchange)
-        self._turn.wake_by(now_ms)
-        if outcome is WriteOutcome.NOTHING:
-            return False
-        write = self.writes[exchange] = self._not_shown[exchange] = HeldWrite(
-            exchange=exchange,
-            payload=payload,
-            bound=Bound(),
-            search=self.searches.add(exchange, payload, settings.wait_timeout_ms),
-            received=self._turn.seq,
-            since_ms=now_ms,
-            deadline_ms=now_ms + settings.wait_timeout_ms,
-        )
-        self._require_present_head(write)
-        self._bytes += write.size
-        if len(self.writes) > settings.held_requests_max or self._bytes > settings.held_bytes_max:
-            self._release(write, Cause.STALLED)
-            self._turn.add(Deliver(exchange.connection))
-        return True
+        return is_held
 
     def _watch_timeout(self, exchange: Exchange) -> None:
-        timeout_ms, now_ms = exchange.request.timeout_ms, self._turn.now_ms
+        timeout_ms, now_ms = exchange.request.timeout_ms, self.purgatory.turn.now_ms
         if timeout_ms <= 0:
             return
         leave_ms = exchange.arrived_ms + timeout_ms - max(timeout_ms * _TIMEOUT_MARGIN, _TIMEOUT_MARGIN_MS_MIN)
-        if self._series.runs_out_of_time(exchange):
+        if self.series.runs_out_of_time(exchange):
             leave_ms = now_ms
-        if leave_ms < now_ms + self.settings.wait_timeout_ms:
-            heappush(self._timeouts, (leave_ms, exchange.arrived, exchange.connection))
+        if leave_ms < now_ms + self.purgatory.settings.wait_timeout_ms and (writes := self.of(exchange.connection)):
+            writes[-1].leave_ms = min(writes[-1].leave_ms, leave_ms)
+            self.purgatory.wake(writes[-1])
 
-    def _require_present_head(self, write: HeldWrite) -> None:
-        exchange = write.exchange
-        shown_is_enough = exchange.request.api_key in _EFFECTIVE_IF_SHOWN
-        effective = self.settings.write_barrier is Barrier.EFFECTIVE and not shown_is_enough
-        write.bound = Bound()
-        write.bound.after_head(self._turn.seq, WaitReason.OWN_WRITE, effective=effective)
-        self._promised[exchange] = write
-
-    # What brokers show
-
-    def resolve_head(self, head: Head) -> None:
-        """See `Bound.resolve_head`."""
-        self.late.head_confirmed(head.offset)
-        # Without an epoch it is only the highest position, which may lack the writes.
-        if head.leader_epoch >= 0:
-            for write in list(self._promised.values()):
-                self._resolve(write, head)
-
-    def _resolve(self, write: HeldWrite, head: Head) -> None:
-        write.bound.resolve_head(head)
-        if not write.bound.head_promised:
-            write.search.located = True
-            del self._promised[write.exchange]
-        self._highest.visible = max(self._highest.visible, write.bound.visible)
-        self._highest.effective = max(self._highest.effective, write.bound.effective)
-
-    def write_found(self, event: WriteFound) -> None:
-        """A broker shows the object of a write."""
-        self.searches.found(event)
-        if event.was_late and (write := self.writes.get(event.exchange)) is not None:
-            write.late_ms = self._turn.now_ms - write.since_ms
-
-    def broker_changed(self, broker: Broker) -> None:
-        """A broker was probed, or may have restarted. If it has shown a write, the highest position includes that."""
-        self.late.broker_changed(broker)
-        for search in self.searches.located_by(broker):
-            exchange, offset = search.exchange, self._cluster.highest_position
-            if (session := exchange.connection.session) is not None:
-                # For reads at the brokers that are given up.
-                effective = exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE
-                session.bound.at_least(offset, effective=effective)
-            if (write := self._promised.get(exchange)) is not None:
-                self._resolve(write, Head(offset=offset, leader_epoch=-1, probe_sent=self._turn.seq))
-
-    def broker_gone(self, node_id: NodeId) -> None:
-        """A broker left or changed its address, so the connections of its clients are closed."""
-        self.late.forget(node_id)
-        self.searches.forget(node_id)
-        for connection in dict.fromkeys(write.exchange.connection for write in self.writes.values()):
-            if connection.node_id == node_id:
-                self.release_all(connection)
-
-    def reset_bounds(self) -> None:
-        """The log is another one, whose head the brokers have to reach."""
-        self.late.reset()
-        self._highest = Bound()
+    def reconfigure(self) -> None:
+        """Applies a shorter timeout, or a lower barrier, to the held writes; the caller wakes them."""
+        settings = self.purgatory.settings
+        self.late.wait_timeout_ms = settings.wait_timeout_ms
         for write in self.writes.values():
-            self._require_present_head(write)
-            self.searches.restart(write.search)
+            write.deadline_ms = min(write.deadline_ms, write.since_ms + settings.wait_timeout_ms)
+            if not settings.write_barrier.awaits_effect:
+                write.bound.effective, write.bound.head_effective = UNKNOWN_OFFSET, NEVER
+            self.purgatory.watch(write, NOTHING)
 
-    @property
-    def awaits_head(self) -> bool:
-        """Whether a write waits for the head."""
-        return bool(self._promised) and not self._cluster.promises_nothing
+    def of(self, connection: ClientConnection) -> list["HeldWrite"]:
+        """Returns the held writes of a connection, the oldest first."""
+        return [each for each in self.purgatory.of_connection(connection) if isinstance(each, HeldWrite)]
 
-    @property
-    def to_probe(self) -> set[NodeId]:
-        """The brokers whose positions writes wait for."""
-        if len(self._promised) == len(self.writes):
-            return set()
-        return {broker.node_id for broker in self._behind(self._highest)}
+    def first_of(self, connection: ClientConnection) -> "HeldWrite | None":
+        """Returns the oldest held write of a connection."""
+        return next((each for each in self.purgatory.of_connection(connection) if isinstance(each, HeldWrite)), None)
 
-    def _behind(self, bound: Bound) -> list[Broker]:
-        """Returns the brokers that are not known to satisfy the bound."""
-        return [broker for broker in self._brokers() if not _has(broker, bound)]
+    def holds(self, connection: ClientConnection) -> bool:
+        """Returns whether the response to a write of this connection is held."""
+        return self.first_of(connection) is not None
 
-    def _brokers(self) -> list[Broker]:
-        """Returns the brokers that matter; none where positions mean nothing."""
-        if self.settings.write_barrier is Barrier.NONE or self._cluster.promises_nothing:
+    def release_all(self, connection: ClientConnection) -> None:
+        """Lets the responses of a connection leave that is about to be closed."""
+        for write in self.of(connection):
+            write.release(Cause.STALLED)
+
+    def may_ask(self, write: "HeldWrite") -> bool:
+        """Returns whether a write is among those that may ask brokers now."""
+        return write in islice(self.writes.values(), ASKING_MAX)
+
+    def removed(self, write: "HeldWrite") -> None:
+        """Wakes the writes whose turn has come: to leave, or to ask brokers."""
+        self.series.released(write.exchange, write.since_ms)
+        next_to_ask = next(islice(self.writes.values(), ASKING_MAX - 1, None), None)
+        for other in (self.first_of(write.exchange.connection), next_to_ask):
+            if other is not None:
+                self.purgatory.wake(other)
+
+
+class HeldWrite(DelayedOperation):
+    """A write whose response is held.
+
+    Attributes:
+        bound: what every live broker has to satisfy.
+        leave_ms: when the timeout in its request, or in one behind it, is about to expire.
+    """
+
+    holds_response = True
+    exchange: Exchange
+
+    def __init__(self, barrier: WriteBarrier, exchange: Exchange, payload: bytes) -> None:
+        purgatory = self._purgatory = barrier.purgatory
+        now_ms, size = purgatory.turn.now_ms, len(payload) + len(exchange.request.payload)
+        super().__init__(now_ms, now_ms + purgatory.settings.wait_timeout_ms, WaitReason.WRITE_BARRIER, exchange, size)
+        self.leave_ms = NEVER_MS
+        self._barrier = barrier
+        self._late = barrier.late
+        self._payload = payload
+        self._received = purgatory.turn.seq
+        self._checks = WriteChecks(exchange.request, payload)
+        self._search: WriteSearch | None = None
+        self._was_missed = False
+        self._late_ms: float | None = None
+        self.on_reset()
+
+    def on_reset(self) -> None:
+        """Requires the present head."""
+        awaits_effect = self._purgatory.settings.write_barrier.awaits_effect
+        effective = awaits_effect and self.exchange.request.api_key not in _EFFECTIVE_IF_SHOWN
+        self.bound = Bound()
+        self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=effective)
+        self._asking: dict[NodeId, BrokerCheck] = {}
+        self._end_search()
+
+    def try_complete(self, woken_by: View) -> None:
+        """Releases the response if all brokers that are waited for have the write, or its client can wait no longer."""
+        purgatory, connection = self._purgatory, self.exchange.connection
+        self._resolve(woken_by)
+        self._search_if_needed()
+        self._measure_lateness(woken_by)
+        behind = self._behind()
+        retry_ms = self._check_effect(behind)
+        missing = [broker.node_id for broker in behind if not self._has(broker)] + self._not_found()
+        is_everywhere = all(self._late.has_given_up(node_id, self.exchange.request.api_key) for node_id in missing)
+        # Behind a response that waits, it would only start the stall clock of that one.
+        if is_everywhere and self._barrier.first_of(connection) is self:
+            self.release(Cause.STALLED)
+        elif self.leave_ms <= purgatory.turn.now_ms < self.deadline_ms:
+            for write in self._barrier.of(connection):
+                if write.exchange.arrived <= self.exchange.arrived:
+                    write.release(Cause.TIMEOUT)
+        elif retry_ms is None:
+            purgatory.pause(self)
+        else:
+            purgatory.watch(self, self._awaited(behind), min(retry_ms, self.leave_ms))
+
+    def on_expiration(self) -> None:
+        """Releases the response, and gives up the brokers that lack the write."""
+        self.release(Cause.LATE)
+
+    def on_stall(self) -> None:
+        """Releases the response."""
+        self.release(Cause.STALLED)
+
+    def on_client_closed(self, purgatory: Purgatory) -> None:
+        """Drops the response."""
+        self._complete("client_left")
+
+    def progress(self) -> Progress:
+        """Returns the offset that all brokers have to reach."""
+        awaited = self._late.awaited
+        return Progress(self.bound.offset, bool(awaited) and all(self.bound.is_shown_by(b) for b in awaited))
+
+    # Which brokers have it
+
+    def _resolve(self, woken_by: View) -> None:
+        for head in (woken_by.head, self._purgatory.cluster.view.head):
+            # Without an epoch it is only the highest position, which may lack the write.
+            if head is not None and head.leader_epoch >= 0:
+                self.bound.resolve_head(head)
+        if self._search is not None and self._search.offset is not None and self.bound.head_promised:
+            after = self._purgatory.turn.seq
+            self.bound.resolve_head(Head(offset=self._search.offset, leader_epoch=-1, probe_sent=after))
+        elif self._search is not None and self._search.offset is None:
+            self._search.offset = self.bound.offset
+
+    def _has(self, broker: Broker) -> bool:
+        """Returns whether a broker shows the write, and acts upon it as far as the barrier requires that."""
+        return self.bound.is_met_by(broker) or (self.bound.is_shown_by(broker) and self._has_passed(broker))
+
+    def _has_passed(self, broker: Broker) -> bool:
+        check = self._asking.get(broker.node_id)
+        return check is not None and check.incarnation == broker.incarnation and check.result is CheckResult.SHOWN
+
+    def _behind(self) -> list[Broker]:
+        """Returns the brokers with a position that are not known to have the write."""
+        if self._purgatory.settings.write_barrier is Barrier.NONE:
             return []
-        return [broker for broker in self._cluster.view.brokers.values() if broker.positions]
+        return [broker for broker in self._late.with_position if not self._has(broker)]
 
-    def _not_found(self, write: HeldWrite) -> list[NodeId]:
-        """Returns the brokers without a position that have not shown the object of a write."""
-        return [] if self.settings.write_barrier is Barrier.NONE else self.searches.missing(write.search)
-
-    def _is_everywhere(self, write: HeldWrite, slowest: Broker | None) -> bool:
-        """Returns whether all brokers that are waited for have a write."""
-        late = self.searches.late(write.exchange.request.api_key)
-        return (slowest is None or _has(slowest, write.bound)) and late.issuperset(self._not_found(write))
-
-    def has_given_up(self, node_id: NodeId, api_key: int = ApiKey.CREATE_TOPICS) -> bool:
-        """Returns whether a broker was too late, by its position or by the object of such a write."""
-        searches = self.searches
-        return node_id in self.late or (node_id in searches.late(api_key) and node_id in searches.without_position)
-
-    def _awaited(self) -> list[Broker]:
-        return [broker for broker in self._brokers() if broker.node_id not in self.late]
+    def _not_found(self) -> list[NodeId]:
+        """Returns the brokers without a position that have not shown the object of the write."""
+        if self._purgatory.settings.write_barrier is Barrier.NONE:
+            return []
+        return [node_id for node_id in self._late.without_position if node_id not in self._found]
 
     @property
-    def awaited(self) -> list[NodeId]:
-        """The brokers that writes wait for: those that matter and were not given up."""
-        return [broker.node_id for broker in self._awaited()]
+    def _found(self) -> dict[NodeId, bool]:
+        return {} if self._search is None else self._search.found
+
+    def _awaited(self, behind: list[Broker]) -> Awaited:
+        cluster = self._purgatory.cluster
+        if cluster.has_no_offsets:
+            return NOTHING
+        if self.bound.head_promised:
+            return Awaited(Probes(head=True), next_head=not cluster.head_is_refused)
+        node_ids = frozenset(broker.node_id for broker in behind)
+        return Awaited(Probes(brokers=node_ids), offsets=(self.bound.visible,), offsets_at=node_ids)
+
+    def _check_effect(self, behind: list[Broker]) -> float | None:
+        """Asks the brokers that show the write whether they act upon it.
+
+        Returns:
+            When to ask again; None if the write is long, and still being read.
+        """
+        request, checks, retry_ms = self.exchange.request, self._checks, NEVER_MS
+        showing = [broker for broker in behind if self.bound.is_shown_by(broker) and broker.node_id not in self._late]
+        fits = WRITES[request.api_key].shows_effect is not None and len(request.payload) <= _ASKED_BYTES_MAX
+        if not (showing and fits and self._barrier.may_ask(self)):
+            return retry_ms
+        if not checks.read_on():
+            return None
+        for broker in showing if checks.shows_effect and len(checks.checks) <= IN_FLIGHT_MAX else ():
+            check = self._asking.get(broker.node_id)
+            if check is None or check.incarnation != broker.incarnation:
+                check = BrokerCheck(self._barrier.questions, self, broker, checks.checks, self.exchange.connection)
+                self._asking[broker.node_id] = check
+            retry_ms = min(retry_ms, check.ask())
+        return retry_ms
+
+    def _search_if_needed(self) -> None:
+        is_needed = (self._purgatory.cluster.lacks_head and self.bound.head_promised) or self._late.without_position
+        if is_needed and self._search is None and self._barrier.may_ask(self):
+            questions = self._barrier.questions
+            self._search = WriteSearch(self, self.exchange, self._received, self._checks, questions, self._late)
+            self._search.offset = self.bound.offset
+            self._purgatory.add(self._search)
+
+    def _end_search(self) -> None:
+        if self._search is not None and self._search.is_waiting:
+            self._purgatory.remove(self._search)
+        self._search = None
+
+    def _measure_lateness(self, woken_by: View) -> None:
+        """Notes how long it took until all brokers showed the write, if a probe has found one without it."""
+        if self._late_ms is not None or self.bound.head_promised:
+            return
+        awaited, offset = self._late.awaited, self.bound.visible
+        seen = (*awaited, *(woken_by.brokers.get(broker.node_id, broker) for broker in awaited))
+        self._was_missed = self._was_missed or any(broker.was_below(offset, self._received) for broker in seen)
+        if all(broker.visible >= offset for broker in awaited):
+            self._late_ms = (self._purgatory.turn.now_ms - self.since_ms) * self._was_missed
 
     # Releasing
 
-    def release_due(self) -> Collection[ClientConnection]:
-        """Delivers the responses that need not wait any longer; returns their connections."""
-        released: dict[ClientConnection, None] = {}
-        self.searches.advance()
-        while due := self._due():
-            for write, cause in due:
-                self._release(write, cause)
-                released[write.exchange.connection] = None
-        for connection in released:
-            # After all of them: delivering one response delivers those behind it, too.
-            self._turn.add(Deliver(connection))
-        return released
-
-    def _due(self) -> list[tuple[HeldWrite, Cause]]:
-        """Returns writes to release; the brokers that are given up for them may have delayed others, too."""
-        if not self.writes:
-            self._timeouts.clear()
-            return []
-        now_ms, slowest = self._turn.now_ms, self._slowest()
-        self._measure_lateness()
-        due = []
-        waiting: list[ClientConnection] = []
-        for write in self.writes.values():
-            connection = write.exchange.connection
-            if write.deadline_ms <= now_ms:
-                due.append((write, Cause.LATE))
-            elif self._is_everywhere(write, slowest) and connection not in waiting:
-                # Behind a response that waits, it would only end the wait of that one.
-                due.append((write, Cause.STALLED))
-            else:
-                waiting.append(connection)
-                if len(waiting) == _ASKED_MAX:
-                    break
-        while not due and self._timeouts and self._timeouts[0][0] <= now_ms:
-            _, arrived, connection = heappop(self._timeouts)
-            due = [(write, Cause.TIMEOUT) for write in self._of(connection) if write.exchange.arrived <= arrived]
-        if due:
-            return due
-        for exchange, since_ms in self._waited_for_since_ms.items():
-            if since_ms + self._stall_limit_ms > now_ms:
-                break
-            due.append((self.writes[exchange], Cause.STALLED))
-        if not due and slowest is not None:
-            for write in islice(self.writes.values(), _ASKED_MAX):
-                if _shows(slowest, write.bound) and not _has(slowest, write.bound):
-                    self._prove_effect(write)
-        return due
-
-    def _measure_lateness(self) -> None:
-        """Sets ``late_ms`` of the writes that all brokers show by now."""
-        while (write := next(iter(self._not_shown.values()), None)) and not write.bound.head_promised:
-            if probes := [broker.probe_sent for broker in self._awaited() if not _shows(broker, write.bound)]:
-                # A probe that missed the oldest write has missed all that arrived before it was sent.
-                self._found_behind = max(self._found_behind, *probes)
-                return
-            self._end_lateness(write)
-
-    def _end_lateness(self, write: HeldWrite) -> None:
-        if self._not_shown.pop(write.exchange, None) and write.received < self._found_behind:
-            write.late_ms = self._turn.now_ms - write.since_ms
-
-    def _slowest(self) -> Broker | None:
-        """Returns one broker in the place of all that are waited for, with the lowest positions; None: there are none.
-
-        A comparison with it costs the same, however many brokers there are.
-        """
-        brokers = self._awaited()
-        if not brokers:
-            return None
-        visible, effective = min(b.visible for b in brokers), min(b.effective for b in brokers)
-        return Broker(node_id=brokers[0].node_id, visible=visible, effective=effective)
-
-    def _prove_effect(self, write: HeldWrite) -> None:
-        request = write.exchange.request
-        fits = WRITES[request.api_key].shows_effect is not None and len(request.payload) <= _ASKED_BYTES_MAX
-        if fits and not write.proof_asked:
-            write.proof_asked = True
-            self._turn.add(ProveEffect(write.exchange))
-
-    def effect_proven(self, exchange: Exchange) -> None:
-        """Brokers act upon a write: it needs no other proof."""
-        if (write := self.writes.get(exchange)) is not None:
-            write.bound.effective = UNKNOWN_OFFSET
-
-    def release_all(self, connection: ClientConnection) -> None:
-        """Delivers the responses of a connection that is about to be closed."""
-        writes = self._of(connection)
-        for write in writes:
-            self._release(write, Cause.STALLED)
-        if writes:
-            self._turn.add(Deliver(connection))
-
-    def _release(self, write: HeldWrite, cause: Cause) -> None:
-        """Ends the hold of a response.
+    def release(self, cause: Cause) -> None:
+        """Lets the response leave.
 
         Args:
             cause: why it does not wait for the brokers that are behind, if there are any.
         """
-        exchange, turn, behind = write.exchange, self._turn, self._behind(write.bound)
+        exchange, late, behind, found = self.exchange, self._late, self._behind(), self._found
         if cause is Cause.LATE:
-            for broker in behind:
-                if _is_to_blame(broker, write.bound):
-                    self.late.give_up(broker.node_id)
-        search, searches = write.search, self.searches
-        if cause is Cause.LATE and not search.found and (searches.is_unlocated(search) or not behind):
-            cause = Cause.UNPROVEN
-        causes = {node_id: Cause.UNPROVEN for node_id, is_proven in search.found.items() if not is_proven}
-        for node_id in (*(broker.node_id for broker in behind), *self._not_found(write)):
-            causes[node_id] = Cause.LATE if self.has_given_up(node_id, exchange.request.api_key) else cause
+            late.give_up_lagging(behind, self.bound)
+            is_unlocated = self._purgatory.cluster.lacks_head and self.bound.head_promised
+            if not found and (is_unlocated or not behind):
+                cause = Cause.UNPROVEN
+        causes = {node_id: Cause.UNPROVEN for node_id, is_proven in found.items() if not is_proven}
+        for node_id in (*(broker.node_id for broker in behind), *self._not_found()):
+            causes[node_id] = Cause.LATE if late.has_given_up(node_id, exchange.request.api_key) else cause
         for why in Cause:
             if node_ids := tuple(node_id for node_id in sorted(causes) if causes[node_id] is why):
-                turn.add(GaveUp(exchange, node_ids, why.value))
-        self._remove(write, GIVEN_UP if causes else "proven")
-        exchange.connection.add_response(exchange, write.payload)
+                self._purgatory.turn.add(GaveUp(exchange, node_ids, why.value))
+        self._complete(GIVEN_UP if causes else "proven")
+        self._purgatory.respond(exchange, self._payload)
 
-    def _remove(self, write: HeldWrite, outcome: str) -> None:
-        del self.writes[write.exchange]
-        self._promised.pop(write.exchange, None)
-        self.searches.released(write.search)
-        self._waited_for_since_ms.pop(write.exchange, None)
-        self._bytes -= write.size
-        self._end_lateness(write)
+    def _complete(self, outcome: str) -> None:
+        purgatory, session = self._purgatory, self.exchange.connection.session
+        self._measure_lateness(purgatory.cluster.view)
+        late_ms = (purgatory.turn.now_ms - self.since_ms) * self._was_missed if self._late_ms is None else self._late_ms
+        purgatory.complete(self, outcome, max(late_ms, 0.0 if self._search is None else self._search.late_ms))
         if outcome != "proven":
             # Else clients that never wait for the whole timeout would wait for a dead broker every time.
-            self.late.give_up_overdue(b for b in self._awaited() if not b.up or b.probe_sent > write.received)
-        held_ms = self._turn.now_ms - write.since_ms
-        self._turn.add(Released(write.exchange, WaitReason.WRITE_BARRIER.value, outcome, held_ms, write.late_ms))
-        self._series.released(write.exchange, write.since_ms)
-        # Only the first writes are looked at, and these are others now.
-        self._turn.wake_by(self._turn.now_ms)
-
-    # Connections
-
-    def holds(self, connection: ClientConnection) -> bool:
-        """Returns whether a response of this connection is held."""
-        return bool(self.writes) and bool(self._of(connection))
-
-    def response_waits(self, connection: ClientConnection) -> None:
-        """Limits how long the other responses of a connection wait behind a held one, if any do.
-
-        Not for connections of admin clients, which carry no data: nobody but the writer itself waits there.
-        """
-        if not self.writes or not connection.carries_data:
-            return
-        for exchange in blocking_exchanges(connection):
-            if exchange in self.writes:
-                self._waited_for_since_ms.setdefault(exchange, self._turn.now_ms)
-        self._turn.wake_by(self._stall_ends_ms())
-
-    @property
-    def _stall_limit_ms(self) -> float:
-        limit_ms = self.settings.stall_limit_ms
-        return float("inf") if limit_ms is None else limit_ms
-
-    def _stall_ends_ms(self) -> float:
-        return next(iter(self._waited_for_since_ms.values()), float("inf")) + self._stall_limit_ms
-
-    def client_closed(self, connection: ClientConnection) -> None:
-        """Removes the responses of a closed connection."""
-        for write in self._of(connection):
-            self._remove(write, "client_left")
-
-    def _of(self, connection: ClientConnection) -> list[HeldWrite]:
-        return [self.writes[exchange] for exchange in connection.unanswered if exchange in self.writes]
-
-    def wakeup_ms(self) -> float:
-        """Returns when `release_due` next has a response that waited long enough."""
-        oldest = next(iter(self.writes.values()), None)
-        if oldest is None:
-            return float("inf")
-        timeout_ms = self._timeouts[0][0] if self._timeouts else float("inf")
-        return min(oldest.deadline_ms, self._stall_ends_ms(), timeout_ms)
-
-
-def _is_to_blame(broker: Broker, bound: Bound) -> bool:
-    """Returns whether it is a broker's own fault that it does not satisfy the bound."""
-    # While the head is unknown, live brokers are not to blame; nor while no record proves the effect of what they show.
-    return not broker.up or (not bound.head_promised and broker.visible < bound.visible)
-
-
-def _shows(broker: Broker, bound: Bound) -> bool:
-    """Returns whether the responses of a broker show what the bound requires, whoever its client is."""
-    return not bound.head_promised and broker.visible >= bound.visible
-
-
-def _has(broker: Broker, bound: Bound) -> bool:
-    """Returns whether a broker also acts upon it, as far as the bound requires that."""
-    return _shows(broker, bound) and broker.effective >= bound.effective
+            self._late.give_up_overdue(b for b in self._late.awaited if not b.up or b.probe_sent > self._received)
+        if session is not None and self.exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE:
+            brokers = self._late.with_position
+            proven = [b for b in brokers if self._has_passed(b) or (self._has(b) and self.bound.effective >= 0)]
+            session.effect_proven(self._received, proven)
+        if len(purgatory.of_kind(WriteSearch)) > 2 * ASKING_MAX:
+            self._end_search()
+        self._barrier.removed(self)

@@ -1,184 +1,139 @@
-"""Which brokers are asked for the object of a held write, where the metadata log does not tell who has it.
+"""Finds out which brokers have a write by asking for its object, where the metadata log does not tell.
 
     no head       the highest position may lack the write. It has it once a broker has shown the object and was probed
                   after that: the write is *located*, and the barrier goes on as with a head
     no position   such a broker has to show the object itself
 
 A search ends with the deadline of its write. It may outlast the hold: the session still learns where the write is, and
-a broker that was given up can show that it is prompt again. What is asked: `sidecar.core.cluster.write_checks`.
+a broker that was given up can show that it is prompt again.
 """
 
-from dataclasses import dataclass, field
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset, Seq
-from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.exchanges.actions import SearchWrite
-from tidegate.sidecar.core.exchanges.events import WriteFound
+from tidegate.sidecar.core.cluster.view import View
+from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.exchanges.turn import Turn
+from tidegate.sidecar.core.routing.broker_checks import BrokerCheck, BrokerChecks, WriteChecks
+from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation
+from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker
 
-RUNNING_MAX: Final = 16
-"""Searches for held writes at a time; as many again may outlast their holds."""
 BLIND_WAIT_MS_MAX: Final = 1000
 """The wait for what brokers do not tell: twice what a healthy broker of Kafka 3.9 takes to show a write."""
 
 
-@dataclass(eq=False, slots=True, kw_only=True)
-class Search:
-    """The search for one write.
+class WriteSearch(DelayedOperation):
+    """The search for one write; it wakes ``held`` when it has found something.
+
+    Args:
+        received: the event with which the response to the write arrived.
 
     Attributes:
-        payload: the response to the write.
-        received, since_ms: when that arrived.
-        timeout_ms: how long after that the search ends.
-        floor: the highest position after that. A broker below it is not asked: its object may match by being old.
-        shown_by: the brokers with a position that have shown it, and were not probed since.
-        located: the highest position, or the head, is known or assumed to include the write.
+        offset: a position that includes the write; None until it is located.
         found: the brokers that need not be asked any more; False for one that does not tell.
+        late_ms: how long a broker took that responded without the object at first; 0 if none did.
     """
 
-    exchange: Exchange
-    payload: bytes
-    received: Seq
-    since_ms: float
-    timeout_ms: float
-    floor: Offset | None = None
-    shown_by: dict[NodeId, AfterBroker] = field(default_factory=dict)
-    located: bool = False
-    is_held: bool = True
-    found: dict[NodeId, bool] = field(default_factory=dict)
+    def __init__(
+        self,
+        held: DelayedOperation,
+        write: Exchange,
+        received: Seq,
+        checks: WriteChecks,
+        questions: BrokerChecks,
+        late: LateBrokers,
+    ) -> None:
+        super().__init__(held.since_ms, held.deadline_ms)
+        self.offset: Offset | None = None
+        self.found: dict[NodeId, bool] = {}
+        self.late_ms = 0.0
+        self._held = held
+        self._write = write
+        self._received = received
+        self._checks = checks
+        self._questions = questions
+        self._purgatory = questions.purgatory
+        self._cluster = questions.purgatory.cluster
+        self._late = late
+        self._floor: Offset | None = None
+        self._shown_by: dict[NodeId, AfterBroker] = {}
+        self._asking: dict[NodeId, BrokerCheck] = {}
 
-    @property
-    def blind_until_ms(self) -> float:
-        """When a broker that does not tell is assumed to have the write; there is time left for late ones."""
-        return self.since_ms + min(BLIND_WAIT_MS_MAX, self.timeout_ms / 3)
-
-
-class WriteSearches:
-    """The searches of all held writes; where the log tells everything, none is ever started.
-
-    Attributes:
-        running: those for which brokers are asked.
-    """
-
-    def __init__(self, cluster: Cluster, turn: Turn) -> None:
-        self.running: dict[Exchange, Search] = {}
-        self._late: dict[int, set[NodeId]] = {}
-        self._queued: dict[Exchange, Search] = {}
-        self._cluster = cluster
-        self._turn = turn
-
-    def add(self, exchange: Exchange, payload: bytes, timeout_ms: float) -> Search:
-        """Returns the search for a write whose response has just arrived."""
-        turn = self._turn
-        search = self._queued[exchange] = Search(
-            exchange=exchange, payload=payload, received=turn.seq, since_ms=turn.now_ms, timeout_ms=timeout_ms
-        )
-        return search
-
-    def restart(self, search: Search) -> None:
-        """Known positions mean nothing any more, so a held write has to be found again."""
-        search.floor, search.located, search.found, search.shown_by = None, False, {}, {}
-        if search.exchange not in self.running:
-            self._queued[search.exchange] = search
-
-    def released(self, search: Search) -> None:
-        """The response is no longer held."""
-        search.is_held = False
-        self._queued.pop(search.exchange, None)
-        if sum(not each.is_held for each in self.running.values()) > RUNNING_MAX:
-            del self.running[search.exchange]
-
-    def advance(self) -> None:
-        """Ends the searches that are done or overdue, and starts the next ones."""
-        for search in list(self.running.values()):
-            is_overdue = self._turn.now_ms >= search.since_ms + search.timeout_ms
-            if is_overdue and search.found:
-                # What no broker shows was overwritten, and nobody is to blame.
-                self.late(search.exchange.request.api_key).update(self.missing(search))
-            if is_overdue or not (self.missing(search) or self._may_need_locating(search)):
-                del self.running[search.exchange]
-        if self._queued and (self._lacks_head or self.without_position):
-            for _ in range(min(len(self._queued), RUNNING_MAX - sum(each.is_held for each in self.running.values()))):
-                exchange = next(iter(self._queued))
-                self.running[exchange] = self._queued.pop(exchange)
-                self._turn.add(SearchWrite(exchange))
-        head = self._cluster.view.head
-        for search in self.running.values():
-            if search.floor is None and head is not None and head.probe_sent > search.received:
-                search.floor = head.offset
-
-    def found(self, event: WriteFound) -> None:
-        """Takes what a broker has shown."""
-        search, broker = self.running.get(event.exchange), self._cluster.view.brokers.get(event.node_id)
-        if search is None or broker is None:
+    def try_complete(self, woken_by: View) -> None:
+        """Takes the answers so far, and asks the brokers that are due."""
+        if not self._checks.read_on():
+            self._purgatory.pause(self)
             return
-        search.found[event.node_id] = event.is_proven
-        if self._turn.now_ms <= search.since_ms + search.timeout_ms / 2:
-            self.late(search.exchange.request.api_key).discard(event.node_id)
-        if event.node_id not in self.without_position:
-            search.shown_by[event.node_id] = AfterBroker(broker.incarnation, self._turn.seq)
+        self._locate()
+        head = self._cluster.view.head
+        if self._floor is None and head is not None and head.probe_sent > self._received:
+            self._floor = head.offset
+        retry_ms = min((self._ask(node_id) for node_id in self.to_ask()), default=NEVER_MS)
+        # It also goes on while there is a head, which may be refused again before it has responded.
+        if self._missing() or (self.offset is None and not self._cluster.has_no_offsets):
+            self._purgatory.watch(self, Awaited(next_probe=frozenset(self._cluster.view.brokers)), retry_ms)
+        else:
+            self._purgatory.remove(self)
 
-    def located_by(self, broker: Broker) -> list[Search]:
-        """Returns the writes that a broker's new position is the first to include. If it has restarted, none."""
-        located = []
-        for search in self.running.values():
-            promise = search.shown_by.get(broker.node_id)
-            if promise is None or search.located:
-                continue
-            if promise.resolved_by(broker):
-                search.located = True
-                located.append(search)
-            elif promise.incarnation != broker.incarnation:
-                del search.shown_by[broker.node_id], search.found[broker.node_id]
-        return located
+    def on_expiration(self) -> None:
+        """Gives up the brokers that lack what others have shown. What no broker shows was overwritten."""
+        self._purgatory.remove(self)
+        for node_id in self._missing() if self.found else ():
+            self._late.give_up(node_id, self._write.request.api_key)
 
-    def to_ask(self, exchange: Exchange) -> list[NodeId]:
-        """Returns the brokers to ask for a write now."""
-        search, cluster = self.running.get(exchange), self._cluster
-        if search is None:
-            return []
-        node_ids = self.missing(search)
-        if self.is_unlocated(search) and search.floor is not None:
-            floor = min(search.floor, cluster.highest_position)
-            node_ids += [
-                b.node_id for b in cluster.view.brokers.values() if b.up and b.positions and b.visible >= floor
-            ]
-        return [node_id for node_id in node_ids if node_id not in search.found]
+    def to_ask(self) -> list[NodeId]:
+        """Returns the brokers to ask now. One below the highest position may show an older object that matches."""
+        node_ids, cluster = self._late.without_position, self._cluster
+        if self.offset is None and cluster.lacks_head and self._floor is not None:
+            floor = min(self._floor, cluster.highest_position)
+            node_ids += [b.node_id for b in self._late.with_position if b.up and b.visible >= floor]
+        return [node_id for node_id in node_ids if node_id not in self.found]
 
-    def late(self, api_key: int) -> set[NodeId]:
-        """Returns the brokers that are asked but not waited for: they missed a write of this kind that others showed.
+    def _missing(self) -> list[NodeId]:
+        return [node_id for node_id in self._late.without_position if node_id not in self.found]
 
-        Without one log, topics, ACLs and credentials reach a broker in different ways, so each may be late alone.
-        """
-        return self._late.setdefault(api_key, set())
+    def _ask(self, node_id: NodeId) -> float:
+        """Goes on with one broker; returns when to do so again."""
+        broker, turn = self._cluster.view.brokers[node_id], self._purgatory.turn
+        has_position = broker.positions and not self._cluster.has_no_offsets
+        in_effect = self._purgatory.settings.write_barrier.awaits_effect and not has_position
+        check = self._asking.get(node_id)
+        if check is None or check.incarnation != broker.incarnation:
+            check = self._asking[node_id] = BrokerCheck(
+                self._questions, self, broker, self._checks.checks, self._write.connection, in_effect=in_effect
+            )
+        retry_ms = check.ask()
+        if check.result is None:
+            return retry_ms
+        is_proven = check.result is CheckResult.SHOWN and (self._checks.shows_effect or not in_effect)
+        timeout_ms = self.deadline_ms - self.since_ms
+        # A broker that does not tell is given time instead, and there is time left for late ones.
+        blind_until_ms = self.since_ms + min(BLIND_WAIT_MS_MAX, timeout_ms / 3)
+        if not is_proven and turn.now_ms < blind_until_ms:
+            return blind_until_ms
+        self.found[node_id] = is_proven
+        if check.was_late:
+            self.late_ms = turn.now_ms - self.since_ms
+        if turn.now_ms <= self.since_ms + timeout_ms / 2:
+            self._late.was_prompt(node_id, self._write.request.api_key)
+        if has_position:
+            self._shown_by[node_id] = AfterBroker(broker.incarnation, turn.seq)
+        self._purgatory.wake(self._held)
+        return NEVER_MS
 
-    def forget(self, node_id: NodeId) -> None:
-        """A broker has left; the next one with its id is waited for."""
-        for node_ids in self._late.values():
-            node_ids.discard(node_id)
-
-    def missing(self, search: Search) -> list[NodeId]:
-        """Returns the brokers without a position that have not shown a write."""
-        return [node_id for node_id in self.without_position if node_id not in search.found]
-
-    def is_unlocated(self, search: Search) -> bool:
-        """Returns whether the positions have to wait for a broker that shows a write."""
-        return self._lacks_head and not search.located
-
-    def _may_need_locating(self, search: Search) -> bool:
-        # Also while there is a head: it may be refused again before it has responded.
-        return not search.located and not self._cluster.promises_nothing
-
-    @property
-    def without_position(self) -> list[NodeId]:
-        """The live brokers whose positions are unknown, or mean nothing."""
-        none_has = self._cluster.promises_nothing
-        return [b.node_id for b in self._cluster.view.brokers.values() if b.up and (none_has or not b.positions)]
-
-    @property
-    def _lacks_head(self) -> bool:
-        return self._cluster.head_is_refused and not self._cluster.promises_nothing
+    def _locate(self) -> None:
+        """Sets `offset` once a broker that has shown the object was probed again, unless it has restarted."""
+        for node_id, promise in list(self._shown_by.items()) if self.offset is None else ():
+            broker = self._cluster.view.brokers.get(node_id)
+            if broker is None or broker.incarnation != promise.incarnation:
+                del self._shown_by[node_id], self.found[node_id]
+            elif promise.resolved_by(broker):
+                self.offset = self._cluster.highest_position
+                if (session := self._write.connection.session) is not None:
+                    # For reads at the brokers that are given up.
+                    effective = self._write.request.session_effect is SessionEffect.HEAD_EFFECTIVE
+                    session.bound.at_least(self.offset, effective=effective)
+                self._purgatory.wake(self._held)
+                return

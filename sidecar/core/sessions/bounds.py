@@ -7,12 +7,14 @@ sent after it resolves it for all reads that wait.
 Pure values; knows nothing of when probes are sent.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from types import MappingProxyType
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset, Seq
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
+from tidegate.sidecar.core.cluster.view import Broker, Channel, Head, View
 
 
 class WaitReason(Enum):
@@ -29,6 +31,8 @@ class WaitReason(Enum):
     CLIENT_STATE = "client state"
     WRITE_BARRIER = "write barrier"
     NEW_TOPIC = "new topic"
+    BROKER_POSITION = "broker position"
+    TOKEN = "token"  # noqa: S105 - no secret
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,8 @@ class AcknowledgedWrite:
 
 _BEST_EFFORT: Final = frozenset({WaitReason.NEW_SESSION, WaitReason.LOST_BROKER, WaitReason.EARLIER_READ})
 """Reasons that only require what earlier responses have shown, not an acknowledged write."""
+
+NO_PROCESSES: Final[Mapping[NodeId, int]] = MappingProxyType({})
 
 GONE: Final = -1
 """Not an incarnation: the broker left the cluster or changed its address."""
@@ -83,6 +89,8 @@ class Bound:
     Attributes:
         visible: the offset that the broker's image must have.
         effective: the offset that must be effective on the broker, for every read.
+        in_effect_on: the incarnations of brokers that need not reach ``effective``: checks have shown that they act
+            upon the writes for which it is required.
         head: the latest promise on the head that is not resolved, `NEVER` if there is none.
         head_best_effort: the same, where the highest position replaces the head while that is unavailable.
         head_why: the reason of the later one of the two.
@@ -101,6 +109,7 @@ class Bound:
 
     visible: Offset = UNKNOWN_OFFSET
     effective: Offset = UNKNOWN_OFFSET
+    in_effect_on: Mapping[NodeId, int] = field(default_factory=lambda: NO_PROCESSES)
     head: Seq = NEVER
     head_best_effort: Seq = NEVER
     lost: Offset = UNKNOWN_OFFSET
@@ -119,7 +128,7 @@ class Bound:
     def capture(self) -> "Bound":
         """Returns a copy for one read, which does not rise with the session."""
         copy = Bound()
-        copy.visible, copy.effective = self.visible, self.effective
+        copy.visible, copy.effective, copy.in_effect_on = self.visible, self.effective, self.in_effect_on
         copy.head, copy.head_best_effort, copy.head_why = self.head, self.head_best_effort, self.head_why
         copy.head_effective, copy.lost = self.head_effective, self.lost
         copy.brokers, copy.effective_brokers = dict(self.brokers), dict(self.effective_brokers)
@@ -205,7 +214,14 @@ class Bound:
         if self.client_token_since:
             self._check_client_token(head)
 
-    def do_without_head(self, offset: Offset) -> None:
+    def resolve(self, view: View) -> None:
+        """Resolves the promises that were made before the probes of this view were sent."""
+        for node_id in self.to_probe & view.brokers.keys():
+            self.resolve_broker(view.brokers[node_id])
+        if view.head is not None:
+            self.resolve_head(view.head)
+
+    def fall_back_to_highest_offset(self, offset: Offset) -> None:
         """The head is unavailable: requires the highest position instead, except for acknowledged writes."""
         if self.head_best_effort:
             self.at_least(max(offset, self.lost))
@@ -257,6 +273,28 @@ class Bound:
             self.at_least(from_effective.offset)
             del self.effective_brokers[node_id]
 
+    # Comparing it with a position
+
+    def is_shown_by(self, broker: Broker) -> bool:
+        """Returns whether the image of a broker has the head and the offset that are required."""
+        return not self.head_promised and broker.visible >= self.visible
+
+    def is_met_by(self, broker: Broker) -> bool:
+        """Returns whether the broker also acts upon them, as far as that is required."""
+        return self.is_shown_by(broker) and self.is_effective_on(broker)
+
+    def is_effective_on(self, broker: Broker) -> bool:
+        """Returns whether a broker acts upon the writes that have to be effective."""
+        if self.head_effective:
+            return False
+        return broker.effective >= self.effective or self.in_effect_on.get(broker.node_id) == broker.incarnation
+
+    @property
+    def offset(self) -> Offset | None:
+        """The offset that is required; None if there is none, or a promise on the head is not resolved."""
+        offset = max(self.visible, self.effective)
+        return None if self.head_promised or offset == UNKNOWN_OFFSET else offset
+
     @property
     def to_probe(self) -> set[NodeId]:
         """The brokers with unresolved promises."""
@@ -306,6 +344,8 @@ def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool
         return False
     covered = position_covers(broker, channel)
     required = bound.effective
+    if covered and required != UNKNOWN_OFFSET and bound.is_effective_on(broker):
+        required = UNKNOWN_OFFSET
     if effective:
         required = max(required, bound.visible, _effective_elsewhere(bound, broker, covered=covered) or UNKNOWN_OFFSET)
     return required == UNKNOWN_OFFSET or (covered and broker.effective >= required)

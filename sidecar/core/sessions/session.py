@@ -1,12 +1,12 @@
 """Sessions: the clients that share one bound, and the promises that each session waits for."""
 
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import Enum
 
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Head
-from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import GONE, NO_PROCESSES, Bound, WaitReason
 
 
 class Scope(Enum):
@@ -24,13 +24,37 @@ class Session:
         clients: open connections that belong to it.
     """
 
-    __slots__ = ("bound", "clients", "last_seen_ms", "name")
+    __slots__ = ("_access_writes", "_in_effect_on", "bound", "clients", "last_seen_ms", "name")
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.bound = Bound()
         self.clients = 0
         self.last_seen_ms = 0.0
+        self._access_writes: set[Seq] = set()
+        self._in_effect_on = NO_PROCESSES
+
+    def effect_required(self, write: Seq, brokers: Iterable[Broker]) -> None:
+        """The bound is about to require the effect of a write; `effect_proven` has to follow."""
+        if not self._access_writes:
+            self._in_effect_on = {b.node_id: b.incarnation for b in brokers if self.bound.is_effective_on(b)}
+        self._access_writes.add(write)
+        self.bound.in_effect_on = NO_PROCESSES
+
+    def effect_proven(self, write: Seq, brokers: Iterable[Broker]) -> None:
+        """These brokers act upon that write. Those that act upon all such writes need not show a later record."""
+        if write not in self._access_writes:
+            return
+        self._access_writes.remove(write)
+        self._in_effect_on = {
+            b.node_id: b.incarnation for b in brokers if self._in_effect_on.get(b.node_id) == b.incarnation
+        }
+        if not self._access_writes:
+            self.bound.in_effect_on = self._in_effect_on
+
+    def reset(self) -> None:
+        """Requires nothing any more."""
+        self.bound, self._access_writes = Bound(), set()
 
 
 def session_name(scope: Scope, connection_id: int, client_id: str | None) -> str:
@@ -152,7 +176,8 @@ class Sessions:
         """Discards all offsets, because the log is another one."""
         self._awaiting_broker.clear()
         for session in self:
-            former, session.bound = session.bound, Bound()
+            former = session.bound
+            session.reset()
             effective = former.head_effective != NEVER or former.effective != UNKNOWN_OFFSET
             self.require_head(session, seq, WaitReason.NEW_SESSION, effective=effective)
 

@@ -12,12 +12,14 @@ from tidegate.context import ConsistencyContext
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is_bootstrap
 from tidegate.sidecar.core.cluster.state import Cluster, Guarantee
 from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 from tidegate.sidecar.core.exchanges.recent_words import sentence
 from tidegate.sidecar.core.messages.addresses import NodePorts
+from tidegate.sidecar.core.routing.held_reads import HeldRead
+from tidegate.sidecar.core.routing.purgatory import DelayedOperation
+from tidegate.sidecar.core.routing.token_requests import TokenRequest
 from tidegate.sidecar.core.sessions.apis import api_name
-from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import Bound
 from tidegate.sidecar.core.sessions.session import Session
 from tidegate.sidecar.core.sidecar import Sidecar
 
@@ -176,45 +178,28 @@ def held_rows(core: Sidecar, now_ms: float) -> list[Row]:
     `waits_for` is null until a probe has turned the promise into an offset; `deadline_ms` is the remaining time.
     `waits_for_effect`: brokers show that offset, but it is not known to be in effect there.
     """
-    gate, brokers = core.gate, core.cluster.view.brokers
-
-    def row(
-        exchange: Exchange,
-        why: WaitReason,
-        offset: Offset | None,
-        since_ms: float,
-        deadline_ms: float,
-        *,
-        is_shown: bool,
-    ) -> Row:
-        return {
-            "session": exchange.connection.session_name,
-            "api": api_name(exchange.request.api_key),
-            "waits_for": offset,
-            "waits_for_effect": is_shown,
-            "why": why.value,
-            "held_ms": round(now_ms - since_ms),
-            "deadline_ms": max(0, round(deadline_ms - now_ms)),
-        }
-
-    rows = [
-        row(exchange, read.why, _awaited(read.bound), exchange.eligible_ms, read.deadline_ms, is_shown=read.is_visible)
-        for exchange, read in gate.held.items()
-    ]
-    lowest = min((brokers[node_id].visible for node_id in gate.barrier.awaited), default=UNKNOWN_OFFSET)
-    for exchange, write in gate.barrier.writes.items():
-        offset = _awaited(write.bound)
-        is_shown = offset is not None and offset <= lowest
-        rows.append(
-            row(exchange, WaitReason.WRITE_BARRIER, offset, write.since_ms, write.deadline_ms, is_shown=is_shown)
-        )
-    for exchange, held in gate.leader_waits.responses.items():
-        rows.append(row(exchange, WaitReason.NEW_TOPIC, None, held.since_ms, held.deadline_ms, is_shown=False))
+    rows = [_held_row(operation, now_ms) for operation in core.gate.purgatory.held]
     return sorted(rows, key=lambda row: -row["held_ms"])
 
 
-def _awaited(bound: Bound) -> Offset | None:
-    return None if bound.head_promised else _required(bound)
+def _held_row(operation: DelayedOperation, now_ms: float) -> Row:
+    assert operation.why is not None, "it is of a client"
+    if isinstance(operation, TokenRequest):
+        session, api = operation.request.session_name, "/token"
+    else:
+        assert operation.exchange is not None, "it is of a Kafka client"
+        session, api = operation.exchange.connection.session_name, api_name(operation.exchange.request.api_key)
+    since_ms = operation.exchange.eligible_ms if isinstance(operation, HeldRead) else operation.since_ms
+    progress = operation.progress()
+    return {
+        "session": session,
+        "api": api,
+        "waits_for": progress.offset,
+        "waits_for_effect": progress.waits_for_effect,
+        "why": operation.why.value,
+        "held_ms": round(now_ms - since_ms),
+        "deadline_ms": max(0, round(operation.deadline_ms - now_ms)),
+    }
 
 
 def recent_rows(core: Sidecar, now_ms: float) -> list[Row]:

@@ -1,22 +1,20 @@
 """The sidecar's own connections to all brokers: those of the watcher, and what it needs for clients besides."""
 
-import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from tidegate.codec.api_keys import ApiKey
+from tidegate.codec import CodecError
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.actions import CloseChannel, OpenChannel, Rediscover, Unwatch, Watch
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
-from tidegate.sidecar.core.cluster.known_topics import serves
-from tidegate.sidecar.core.exchanges.actions import Action, AskLeader, ProveEffect, SearchWrite
-from tidegate.sidecar.core.exchanges.events import LeaderAnswered
+from tidegate.sidecar.core.cluster.write_checks import Describe
+from tidegate.sidecar.core.exchanges.actions import Action, AskBroker
+from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.channels import Channels
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.discovery import Discovery
-from tidegate.sidecar.net.brokers.effects import NotProvable, search_write, wait_for_effect
 from tidegate.sidecar.net.brokers.watcher import Watcher
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
@@ -24,6 +22,7 @@ from tidegate.sidecar.net.driver import Driver
 
 _ANSWER_BYTES_MAX: Final = 262_144
 """The longest response that `Links.call` decodes: the Metadata of some thousand partitions."""
+_NO_ANSWER: Final = {"versions": NoAnswer.UNSUPPORTED, "login": NoAnswer.LOGIN_REFUSED}
 
 
 class Links(Watcher):
@@ -33,7 +32,6 @@ class Links(Watcher):
         super().__init__(driver, driver.core.cluster, connector)
         self.discovery = Discovery(self, bootstrap, connector.timeout_ms)
         self._driver = driver
-        self._asking_leaders: set[asyncio.Task[None]] = set()
         self._channels: dict[NodeId, Channels] = {}
 
     def execute(self, action: Action) -> None:
@@ -49,15 +47,8 @@ class Links(Watcher):
                 links[node_id].start_task(channels[node_id].open_channel(identity))
             case CloseChannel(node_id, identity) if node_id in links:
                 channels[node_id].close_channel(identity)
-            case SearchWrite(exchange) if link := links.get(exchange.connection.node_id):
-                link.start_task(search_write(driver, self, exchange))
-            case ProveEffect(exchange) if link := links.get(exchange.connection.node_id):
-                link.start_task(wait_for_effect(driver, self, exchange))
-            case AskLeader():
-                # No task of the link: the core waits for the answer even if the leader is no longer watched.
-                task = asyncio.create_task(self._ask_leader(action))
-                self._asking_leaders.add(task)
-                task.add_done_callback(self._asking_leaders.discard)
+            case AskBroker(node_id=node_id) if node_id in links:
+                links[node_id].start_task(self._ask(action))
             case Rediscover():
                 self.discovery.refresh()
 
@@ -92,26 +83,33 @@ class Links(Watcher):
 
         Raises:
             BrokerUnavailable: the connection fails, or the broker does not respond in time.
-            NotProvable: the listener has no SASL, or does not offer the mechanism.
+            LoginFailed: the listener has no SASL, or does not offer the mechanism.
         """
         if self.connector.access.login is None:
-            raise NotProvable
+            raise LoginFailed("the listener has no SASL")
         connection = await self.link(node_id).connect(None, priority=priority)
         try:
             async with in_time(self.cluster.pace.timeout_ms, "no response to a login in time"):
                 return await known_credential(connection, mechanism, username)
-        except LoginFailed as error:
-            raise NotProvable from error
         finally:
             connection.close()
 
-    async def _ask_leader(self, action: AskLeader) -> None:
-        """Asks whether it serves new partitions; ends with its connection at the latest."""
+    async def _ask(self, question: AskBroker) -> None:
+        """Reports a broker's answer; ends with its connection at the latest."""
+        node_id, check = question.node_id, question.check
+        answer: Mapping[str, Any] | NoAnswer
         try:
-            verdict = serves(await self.call(action.node_id, ApiKey.LIST_OFFSETS, action.led.offsets_request()))
-        except (BrokerUnavailable, LongResponse):
-            verdict = None
-        self._driver.handle(LeaderAnswered(action.node_id, action.led, verdict))
+            if isinstance(check, Describe):
+                answer = await self.call(node_id, check.api_key, check.request, question.identity)
+            else:
+                priority = Priority.NORMAL if question.is_repeat else Priority.CLIENT
+                known = await self.known_credential(node_id, check.mechanism, check.username, priority)
+                answer = {} if known is None else {"salt": known[0], "iterations": known[1]}
+        except (LongResponse, LoginFailed, CodecError):
+            answer = NoAnswer.UNSUPPORTED
+        except BrokerUnavailable as error:
+            answer = _NO_ANSWER.get(error.cause, NoAnswer.UNREACHABLE)
+        self._driver.handle(BrokerAnswered(question.number, answer))
 
     def close_channels(self, identity: Identity) -> None:
         """Closes an identity's channels to all brokers without reporting it to the core."""

@@ -218,6 +218,7 @@ function showHeld(held) {
 
 function awaited(held) {
   if (held.why === "new topic") return "the leaders to be ready";
+  if (held.why === "broker position") return "the next probe of the broker that responded";
   if (held.why === "connecting") return "a connection to its broker";
   if (held.waits_for === null) return "the end of the metadata log";
   const offset = `offset ${number(held.waits_for)}`;

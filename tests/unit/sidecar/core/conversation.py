@@ -5,8 +5,11 @@ Keeps the sequence numbers of probes, so that a test names only the broker that 
 
 import logging
 
+from tidegate.codec import decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
+from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
     LogMessage,
@@ -35,16 +38,14 @@ from tidegate.sidecar.core.cluster.leadership import WAKING_MS
 from tidegate.sidecar.core.cluster.probing import Pace
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
-    AskLeader,
+    AskBroker,
     CloseClient,
     Decided,
     Deliver,
     GaveUp,
     Prevented,
-    ProveEffect,
     Refuse,
     Released,
-    SearchWrite,
     Send,
     TokenAnswered,
     TokenRefusal,
@@ -53,6 +54,7 @@ from tidegate.sidecar.core.exchanges.actions import (
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import (
+    BrokerAnswered,
     ClientClosed,
     Event,
     RequestReceived,
@@ -121,6 +123,7 @@ class Conversation:
         self.probes: dict[int, Seq] = {}
         self.head_probes: dict[int, Seq] = {}
         self.last: list[Exchange] = []
+        self.questions: list[AskBroker] = []
         self.prevented = 0
         self._channels = 0
         self.described(*range(1, brokers + 1))
@@ -130,6 +133,8 @@ class Conversation:
         """Reports an event; returns the actions, without probes."""
         lines = []
         for action in self.core.handle(event, self.now_ms):
+            if isinstance(action, AskBroker):
+                self.questions.append(action)
             if isinstance(action, Probe):
                 self.probes[action.node_id] = action.sent
             elif isinstance(action, ProbeHead):
@@ -205,6 +210,13 @@ class Conversation:
         self.now_ms += ms
         return self(Tick())
 
+    def settle(self) -> list[str]:
+        """The ticks that the core asks for at once, while it works through what was woken."""
+        lines = []
+        while self.core.wakeup_ms() <= self.now_ms:
+            lines += self(Tick())
+        return lines
+
     def channel(self, node_id: int, *, position: int = -1, identity: Identity = OWN) -> list[str]:
         """A channel for routed reads opens."""
         self._channels += 1
@@ -220,6 +232,16 @@ class Conversation:
         """The channel to a broker closes."""
         channel = self.core.cluster.channels[NodeId(node_id), identity]
         return self(ChannelClosed(NodeId(node_id), channel.channel_id, identity))
+
+    def answers(self, node_id: int, answer) -> list[str]:
+        """A broker answers the oldest check that it was sent: with the fields of a response, or not at all."""
+        question = next(each for each in self.questions if each.node_id == node_id)
+        self.questions.remove(question)
+        if isinstance(answer, dict):
+            key = question.check.api_key
+            version = known_versions(key)[-1]
+            answer = decode_response(key, version, encode_response(key, version, answer))
+        return self(BrokerAnswered(question.number, answer))
 
     def token(self, session_name: str = "service", *, merged: int = -1) -> list[str]:
         """Somebody asks for the token of a session, or merges one into it."""
@@ -287,7 +309,13 @@ class Conversation:
         return lines
 
     def respond(
-        self, exchange: Exchange, *, creates: bool = False, token: int | None = None, cluster_id: str | None = CLUSTER
+        self,
+        exchange: Exchange,
+        *,
+        creates: bool = False,
+        token: int | None = None,
+        cluster_id: str | None = CLUSTER,
+        payload: bytes = b"response",
     ) -> list[str]:
         """The broker responds, with this token in the header."""
         upstream = exchange.channel is exchange.connection.upstream
@@ -299,9 +327,19 @@ class Conversation:
         if upstream:
             assert exchange.connection.upstream_responded() is exchange
         state = None if token is None else ConsistencyState(cluster_id=cluster_id, consistency_token=token)
-        lines = self(ResponseReceived(exchange, b"response", creates=creates, state=state))
+        lines = self(ResponseReceived(exchange, payload, creates=creates, state=state))
         self.delivered(exchange.connection)
         return lines
+
+    def write(self, client: ClientConnection, api_key: ApiKey, request, response, *, client_id: str = "") -> list[str]:
+        """A client sends a write with this body, and its broker responds with that one."""
+        version = known_versions(api_key)[-1]
+        header = encode_request_header(
+            RequestHeader(api_key=api_key, api_version=version, correlation_id=0, client_id="")
+        )
+        self.request(client, api_key, payload=header + encode_request(api_key, version, request), api_version=version)
+        self.last[-1].request.client_id = client_id
+        return self.respond(self.last[-1], payload=response_of(api_key, version, response))
 
     def reject(self, exchange: Exchange, rejection: Rejection) -> list[str]:
         """The broker rejects a read because of its stamp."""
@@ -318,6 +356,12 @@ class Conversation:
     def delivered(self, client: ClientConnection) -> list[str]:
         """The responses that can be delivered now."""
         return [_name(exchange) for exchange in client.take_ready()]
+
+
+def response_of(api_key: ApiKey, version: int, body) -> bytes:
+    """The payload of a response."""
+    header = encode_response_header(ResponseHeader(correlation_id=0), api_key, version)
+    return header + encode_response(api_key, version, body)
 
 
 def _name(exchange: Exchange) -> str:
@@ -351,12 +395,8 @@ def _describe(action: Action) -> str:
             return f"reset probe of {node_id}"
         case Released(exchange, why, outcome):
             return f"release {_name(exchange)}: {outcome} ({why})"
-        case ProveEffect(exchange):
-            return f"prove effect of {_name(exchange)}"
-        case AskLeader(node_id, led):
-            return f"ask {node_id} for {', '.join(led.partitions)}"
-        case SearchWrite(exchange):
-            return f"search {_name(exchange)}"
+        case AskBroker(_, node_id, check):
+            return f"ask {node_id}: {apis.api_name(check.api_key)}"
         case GaveUp(exchange, node_ids, cause):
             return f"{_name(exchange)} gives up {', '.join(map(str, node_ids))}: {cause}"
         case _:

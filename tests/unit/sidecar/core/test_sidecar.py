@@ -116,7 +116,7 @@ def test_reads_of_a_broken_channel_keep_their_order() -> None:
     assert list(talk.core.gate.held) == [second], "it requires more than the first and may only follow it"
     talk.close_channel(2)
     assert list(talk.core.gate.held) == [first], "the earlier one is in front again"
-    assert talk.core.gate.holds.bytes == len(first.request.payload)
+    assert talk.core.gate.purgatory.bytes == len(first.request.payload)
     assert talk.close(first.connection)[0].endswith("client_left (own write)")
     assert not talk.core.gate.held
 

@@ -236,7 +236,7 @@ async def test_reads_above_the_hold_limits_close_their_connection(cluster: FakeC
             assert closed(sidecar, "client", "too_many_held") == 1
             cluster.brokers[1].position = offset
             assert await first.receive(MetadataResponse)
-        assert sidecar.app.driver.core.gate.holds.bytes == 0
+        assert sidecar.app.driver.core.gate.purgatory.bytes == 0
 
 
 # Explained failures

@@ -12,10 +12,10 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Describe, Finding
+from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, CheckResult, Describe
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, SessionEffect
 
-SHOWN, UNKNOWN, NOT_YET, REFUSED = Finding
+SHOWN, UNKNOWN, NOT_YET, REFUSED = CheckResult
 OLD, NEW = b"o" * 16, b"n" * 16
 
 
@@ -119,8 +119,8 @@ def test_only_with_zookeeper_the_name_of_a_deleted_topic_is_tried():
         [{"broker_ids": [1, 1]}],
     )
     codes = ("TOPIC_ALREADY_EXISTS", "INVALID_REPLICA_ASSIGNMENT", "NOT_CONTROLLER", "TOPIC_AUTHORIZATION_FAILED")
-    findings = [tried.judge({"topics": [{"error_code": ErrorCode[code]}]}) for code in codes]
-    assert findings == [NOT_YET, SHOWN, SHOWN, REFUSED]
+    results = [tried.judge({"topics": [{"error_code": ErrorCode[code]}]}) for code in codes]
+    assert results == [NOT_YET, SHOWN, SHOWN, REFUSED]
 
 
 def test_only_a_broker_itself_describes_its_configs():

@@ -279,7 +279,7 @@ def test_on_timeout_error_refuses_the_read() -> None:
         "refuse Metadata: the head of the metadata log could not be confirmed within 300 ms",
     ]
     assert talk.refuse(read) == ["deliver"]
-    assert talk.core.gate.holds.bytes == 0
+    assert talk.core.gate.purgatory.bytes == 0
 
 
 def test_on_timeout_stale_uses_the_clients_own_broker() -> None:
@@ -326,7 +326,7 @@ def test_a_closed_client_frees_its_held_read() -> None:
     talk.request(client, METADATA)
     assert talk.close(client) == ["release Metadata: client_left (new session)"]
     assert not talk.core.gate.held
-    assert talk.core.gate.holds.bytes == 0
+    assert talk.core.gate.purgatory.bytes == 0
 
 
 @pytest.mark.parametrize(

@@ -14,10 +14,10 @@ from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.events import ProbeDelayed
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics, serves
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
-from tidegate.sidecar.core.exchanges.events import LeaderAnswered, ResponseReceived
+from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.settings import Barrier
 
-ASKED = ["ask 2 for orders"]
+ASKED = ["ask 2: ListOffsets"]
 MISSING = {"name": "orders", "error_code": 3}
 
 
@@ -45,7 +45,6 @@ class Reader:
         self.talk.head(quorum(10))
         self.talk.shows(1, 10)
         self.talk.respond(self.talk.last[-1])
-        self.new = None
 
     def reads(self, *topics):
         assert "send Metadata upstream" in self.talk.request(self.client, METADATA)
@@ -53,16 +52,16 @@ class Reader:
 
     def gets(self, *topics):
         new = find_new(self.talk.core.gate.leader_waits.known, *topics)
-        self.new = self.new or new
         return self.talk(ResponseReceived(self.client.upstream_responded(), b"response", new_topics=new))
 
     def leader_says(self, verdict, node_id=2):
-        return self.talk(LeaderAnswered(node_id, self.new.leaders[node_id], verdict))
+        error_code = {True: 0, False: 6, None: 29}[verdict]
+        return self.talk.answers(node_id, {"topics": [{"partitions": [{"error_code": error_code}]}]})
 
 
 def test_response_waits_until_every_leader_serves_and_refreshes_do_not():
     reader = Reader()
-    assert reader.reads(topic(leaders=(1, 2))) == ["ask 1 for orders", *ASKED]
+    assert reader.reads(topic(leaders=(1, 2))) == ["ask 1: ListOffsets", *ASKED]
     assert reader.leader_says(True, 1) + reader.leader_says(False) == []
     assert reader.talk.core.wakeup_ms() <= reader.talk.now_ms + 5
     assert reader.talk.wait(5) == ASKED
@@ -166,9 +165,11 @@ def test_what_is_new(version):
     assert leaders(topic("wide", leaders=[1] * 1000)) == {1: ({}, False)}
 
 
-@pytest.mark.parametrize(("codes", "verdict"), [((0, 0), True), ((0, 3), False), ((6,), False), ((3, 29), None)])
+@pytest.mark.parametrize(
+    ("codes", "verdict"), [((0, 0), "SHOWN"), ((0, 3), "NOT_YET"), ((6,), "NOT_YET"), ((3, 29), "UNKNOWN")]
+)
 def test_what_a_leader_says(codes, verdict):
-    assert serves({"topics": [{"partitions": [{"error_code": code} for code in codes]}]}) is verdict
+    assert serves({"topics": [{"partitions": [{"error_code": code} for code in codes]}]}).name == verdict
 
 
 def test_a_response_that_is_larger_than_the_memory_for_held_ones_is_not_held():

@@ -7,9 +7,16 @@ import pytest
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, at_rest
-from tests.unit.sidecar.core.routing.test_write_barrier import GIVEN_UP, PROVEN, conversation, writes
-from tidegate.sidecar.core.exchanges.events import EffectProven
+from tests.unit.sidecar.core.routing.test_write_barrier import (
+    GIVEN_UP,
+    PROVEN,
+    conversation,
+    serves_topic,
+    shows_topic,
+    writes,
+)
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
+from tidegate.sidecar.core.routing.write_barrier import ASKING_MAX
 
 
 def holding(count: int, *, connections: int) -> Conversation:
@@ -20,6 +27,7 @@ def holding(count: int, *, connections: int) -> Conversation:
         writes(talk, clients[number % connections])
     heads(talk, 11)
     talk.shows(1, 11)
+    talk.settle()
     assert len(talk.core.gate.barrier.writes) == count
     return talk
 
@@ -27,7 +35,9 @@ def holding(count: int, *, connections: int) -> Conversation:
 def heads(talk: Conversation, offset: int) -> None:
     """The first was requested before the last write, the second after it."""
     talk.head(quorum(offset))
+    talk.settle()
     talk.head(quorum(offset))
+    talk.settle()
 
 
 def another_write(talk: Conversation) -> None:
@@ -50,10 +60,12 @@ def test_few_writes_prove_effect_at_a_time() -> None:
     for _ in range(20):
         writes(talk, talk.client(1))
     heads(talk, 30)
-    talk.shows(1, 30)
-    asked = talk.shows(2, 30)
-    assert asked == ["prove effect of CreateTopics"] * 8
-    assert talk(EffectProven(talk.last[0])) == [PROVEN[0], asked[0], "deliver"]
+    asked = talk.shows(1, 30) + talk.shows(2, 30)
+    assert asked == ["ask 1: Metadata"] * ASKING_MAX + ["ask 2: Metadata"] * ASKING_MAX
+    shows_topic(talk, 1)
+    shows_topic(talk, 2)
+    talk.questions.reverse()
+    assert serves_topic(talk) == [PROVEN[0], "ask 1: Metadata", "ask 2: Metadata", "deliver"]
 
 
 def test_requests_count_as_memory() -> None:

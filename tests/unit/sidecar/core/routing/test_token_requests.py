@@ -5,7 +5,6 @@ from tests.unit.sidecar.core.routing.test_gate import at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import LoginRefused
 from tidegate.sidecar.core.routing.settings import GateSettings
-from tidegate.sidecar.core.routing.token_requests import PENDING_MAX
 
 METADATA, CREATE = ApiKey.METADATA, ApiKey.CREATE_TOPICS
 TIMEOUT_MS = GateSettings().wait_timeout_ms
@@ -102,9 +101,9 @@ def test_another_log_starts_the_request_again() -> None:
 
 
 def test_the_number_of_waiting_requests_is_limited() -> None:
-    talk = Conversation()
+    talk = Conversation(settings=GateSettings(held_requests_max=5))
     at_rest(talk, 1, 2)
-    for _ in range(PENDING_MAX):
+    for _ in range(5):
         assert talk.token(merged=11) == []
     assert talk.token(merged=11)[0] == "token: UNCONFIRMED"
 

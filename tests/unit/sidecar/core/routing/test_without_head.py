@@ -153,7 +153,7 @@ def test_without_a_head_responses_wait_for_their_brokers_position() -> None:
     talk.shows(1, 10)
     assert talk.shows(2, 10)[-1] == "send Metadata upstream"
     assert talk.respond(talk.last[-1]) == []
-    assert talk.shows(1, 12) == ["deliver"]
+    assert talk.shows(1, 12) == ["release Metadata: proven (broker position)", "deliver"]
     other = talk.client(2)
     talk.down(1)
     assert talk.request(other, METADATA) == []
@@ -192,7 +192,7 @@ def test_without_a_head_a_broken_channel_delivers_one_response() -> None:
     assert talk.shows(1, 12)[-1] == "send Metadata upstream"
     assert talk.shows(1, 13) == [], "nobody has answered that yet"
     assert talk.respond(talk.last[-1]) == []
-    assert talk.shows(1, 14) == ["deliver"]
+    assert talk.shows(1, 14) == ["release Metadata: proven (broker position)", "deliver"]
 
 
 @pytest.mark.logs("the metadata log was recreated")

@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at_rest
 from tests.unit.sidecar.core.routing.test_stalls import answered, sends
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.events import EffectProven, ResponseBlocked, UpstreamClosed
+from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseBlocked, UpstreamClosed
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 
 CONFIGS = ApiKey.INCREMENTAL_ALTER_CONFIGS
@@ -31,8 +31,17 @@ def conversation(
 
 def writes(talk: Conversation, client: ClientConnection) -> list[str]:
     """A client creates a topic, and its broker responds."""
-    talk.request(client, CREATE)
-    return talk.respond(talk.last[-1])
+    return talk.write(client, CREATE, {"topics": [{"name": "orders"}]}, {"topics": [{"name": "orders"}]})
+
+
+def shows_topic(talk: Conversation, node_id: int) -> list[str]:
+    """A broker that is asked for that topic shows it; broker 2 leads it."""
+    return talk.answers(node_id, {"topics": [{"name": "orders", "partitions": [{"leader_id": 2}]}]})
+
+
+def serves_topic(talk: Conversation, error_code: int = 0) -> list[str]:
+    """Broker 2 responds to ListOffsets for it."""
+    return talk.answers(2, {"topics": [{"name": "orders", "partitions": [{"error_code": error_code}]}]})
 
 
 def written(talk: Conversation, *, at: int = 11) -> ClientConnection:
@@ -91,10 +100,49 @@ def test_deletion_of_a_topic_has_effect_once_shown() -> None:
 def test_leaders_prove_the_effect_of_new_topics() -> None:
     talk = conversation(Barrier.EFFECTIVE)
     written(talk)
-    assert talk.shows(1, 11) == []
-    assert talk.shows(2, 11) == ["prove effect of CreateTopics"]
+    assert talk.shows(1, 11) + talk.shows(2, 11) == ["ask 1: Metadata", "ask 2: Metadata"]
     assert talk.shows(2, 11) == [], "once is enough"
-    assert talk(EffectProven(talk.last[-1])) == PROVEN
+    assert shows_topic(talk, 1) + shows_topic(talk, 2) == ["ask 2: ListOffsets"]
+    assert serves_topic(talk, 6) + talk.wait(10) == ["ask 2: Metadata"]
+    assert shows_topic(talk, 2) + serves_topic(talk) == ["ask 2: ListOffsets", *PROVEN]
+
+
+def test_a_broker_that_cannot_be_asked_needs_a_later_position_and_no_other_does() -> None:
+    talk = conversation(Barrier.EFFECTIVE)
+    written(talk)
+    talk.shows(1, 11)
+    talk.shows(2, 11)
+    assert shows_topic(talk, 1) + talk.answers(2, NoAnswer.UNSUPPORTED) + talk.wait(500) == []
+    assert talk.shows(2, 12) == PROVEN
+
+
+def test_an_answer_does_not_count_for_the_next_process_of_its_broker() -> None:
+    talk = conversation(Barrier.EFFECTIVE)
+    written(talk)
+    talk.shows(1, 11)
+    assert shows_topic(talk, 1) + talk.down(1) + talk.shows(2, 11) == ["ask 2: Metadata"]
+    talk.up(1, at=11)
+    assert shows_topic(talk, 2) + serves_topic(talk) == ["ask 2: ListOffsets"]
+    assert shows_topic(talk, 1) == PROVEN
+
+
+def grants(talk: Conversation, client: ClientConnection) -> list[str]:
+    return talk.write(client, ACLS, {"creations": [{"resource_name": "orders"}]}, {"results": [{}]})
+
+
+@pytest.mark.parametrize("earlier_is_proven", [True, False])
+def test_a_read_does_not_wait_again_for_an_acl_that_was_proven(earlier_is_proven: bool) -> None:
+    talk = conversation(Barrier.EFFECTIVE, brokers=1)
+    client, earlier = talk.client(1), talk.client(1)
+    grants(talk, earlier)
+    grants(talk, client)
+    talk.head(quorum(11))
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    talk.answers(1, {"resources": [{}]} if earlier_is_proven else NoAnswer.UNSUPPORTED)
+    assert talk.answers(1, {"resources": [{}]}) == ["release CreateAcls: proven (write barrier)", "deliver"]
+    talk.close(earlier)
+    assert talk.request(client, METADATA) == (["send Metadata upstream"] if earlier_is_proven else [])
 
 
 def test_without_leaders_a_later_position_proves_new_topics() -> None:
@@ -102,7 +150,7 @@ def test_without_leaders_a_later_position_proves_new_topics() -> None:
     written(talk)
     talk.shows(1, 11)
     assert talk.shows(1, 12) == PROVEN
-    assert talk(EffectProven(talk.last[-1])) == [], "too late"
+    assert shows_topic(talk, 1) == [], "too late"
 
 
 def test_writes_at_the_same_time_share_probes() -> None:
@@ -266,9 +314,9 @@ def test_served_topics_end_no_earlier_wait() -> None:
     writes(talk, client)
     talk.head(quorum(12))
     talk.head(quorum(12))
-    talk.shows(1, 12)
-    assert talk.shows(2, 12) == ["prove effect of CreateTopics"]
-    assert talk(EffectProven(talk.last[-1])) == talk.wait(200) == [], "its response could not leave before the first"
+    assert talk.shows(1, 12) + talk.shows(2, 12) == ["ask 1: Metadata", "ask 2: Metadata"]
+    assert shows_topic(talk, 1) + shows_topic(talk, 2) == ["ask 2: ListOffsets"]
+    assert serves_topic(talk) == talk.wait(200) == [], "its response could not leave before the first"
     talk.shows(1, 13)
     assert talk.shows(2, 13) == [CONFIGS_PROVEN[0], *PROVEN], "each hold ends before its response is delivered"
 

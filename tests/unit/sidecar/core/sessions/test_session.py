@@ -100,7 +100,7 @@ def test_a_changed_broker_redeems_or_moves_its_promises() -> None:
     last = replace(broker, visible=9)
     sessions.broker_changed(last, Broker(node_id=NodeId(1), up=True, incarnation=1, visible=3, probe_sent=Seq(6)))
     assert (session.bound.visible, session.bound.head_promised, sessions.awaits_head) == (8, 5, True)
-    session.bound.do_without_head(3)
+    session.bound.fall_back_to_highest_offset(3)
     assert (session.bound.visible, session.bound.head_promised) == (9, 0), "what the former process was known to show"
 
 

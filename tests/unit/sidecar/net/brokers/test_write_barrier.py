@@ -87,7 +87,7 @@ async def test_broker_that_is_given_up_is_logged_and_counted(
         gate = sidecar.app.driver.core.gate
         patient = gate.settings
         await sends_write(sidecar, client)
-        await until(lambda: gate.barrier.to_probe == {2})
+        await until(lambda: gate.wanted_probes() == ({2}, False))
         gate.reconfigure(replace(patient, wait_timeout_ms=1))
         assert (await client.receive(CreateTopicsResponse)).topics
         gate.reconfigure(patient)

@@ -14,9 +14,10 @@ from tests.support.workload.spread import login_settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing import write_searches
+from tidegate.sidecar.core.routing.broker_checks import CHECKS_MAX
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
-from tidegate.sidecar.net.brokers.effects import CHECKS_MAX, NotProvable
+from tidegate.sidecar.net.credentials.sasl import LoginFailed
 
 CREDENTIAL = {"name": "carol", "mechanism": 1, "iterations": 4096, "salt": b"new"}
 REFUSAL = {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
@@ -87,7 +88,7 @@ async def test_what_cannot_be_asked_is_counted_and_is_no_error(cluster, tmp_path
     assert min(count, CHECKS_MAX) <= asked <= count + 1
 
 
-@pytest.mark.parametrize(("last", "expected"), [((b"new", 4096), set()), (NotProvable(), {"unproven"})])
+@pytest.mark.parametrize(("last", "expected"), [((b"new", 4096), set()), (LoginFailed(), {"unproven"})])
 async def test_a_new_password_is_known_by_its_salt(cluster, tmp_path, last, expected):
     described = {"results": [{"user": "carol", "credential_infos": [{"mechanism": 1, "iterations": 4096}]}]}
     respond(cluster, ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, lambda asked: described)

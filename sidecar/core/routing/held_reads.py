@@ -1,0 +1,117 @@
+"""A held read: a gated read that waits for a broker that has caught up with its session.
+
+`sidecar.core.routing.gate` decides which reads are held, and what happens at the deadline. This module says what can
+change that decision, so that the purgatory wakes the read for nothing else.
+"""
+
+from typing import Protocol
+
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
+from tidegate.sidecar.core.cluster.view import Broker, Channel, View
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.decide import Candidates
+from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Progress
+from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason, position_covers
+
+
+class Router(Protocol):
+    """The part of the gate that a held read calls."""
+
+    def retry_held_read(self, held: "HeldRead", woken_by: View) -> None:
+        """Sends the read if a broker has caught up."""
+
+    def give_up(self, held: "HeldRead") -> None:
+        """Ends the read as ``on_timeout`` says."""
+
+
+class HeldRead(DelayedOperation):
+    """A held read, always the first in the queue of its connection.
+
+    Attributes:
+        follows: the only channel that it may be sent on, behind an earlier read of its connection; None: any.
+        is_visible: a broker's image has all that is required, but it is not known to be effective there.
+    """
+
+    __slots__ = ("_router", "bound", "follows", "is_visible")
+    exchange: Exchange
+    why: WaitReason
+
+    def __init__(
+        self, router: Router, exchange: Exchange, bound: Bound, why: WaitReason, since_ms: float, deadline_ms: float
+    ) -> None:
+        super().__init__(since_ms, deadline_ms, why, exchange, len(exchange.request.payload))
+        self.bound = bound
+        self.follows: Channel | None = None
+        self.is_visible = False
+        self._router = router
+
+    def try_complete(self, woken_by: View) -> None:
+        """Has the gate decide again."""
+        self._router.retry_held_read(self, woken_by)
+
+    def on_expiration(self) -> None:
+        """Has the gate end it."""
+        self._router.give_up(self)
+
+    def on_reset(self) -> None:
+        """It captures a new bound."""
+        self.exchange.bound = None
+        self.bound = Bound()
+
+    def progress(self) -> Progress:
+        """Returns the offset that it requires."""
+        return Progress(self.bound.offset, self.is_visible)
+
+    def awaited(self, view: View, candidates: Candidates | None, opening: NodeId | None) -> Awaited:
+        """Returns what may let it be sent.
+
+        Args:
+            candidates: where it may be sent; None: nowhere, whatever the positions are.
+            opening: a broker that has caught up, but has no channel yet. If that fails to open, it is ordered again.
+        """
+        bound, own = self.bound, self.exchange.connection.node_id
+        promised = frozenset(bound.to_probe)
+        if bound.head_promised:
+            return Awaited(Probes(head=True, brokers=promised), next_head=True, next_probe=promised)
+        next_probe = set(promised if opening is None else promised | {opening})
+        for channel in (candidates.upstream, *candidates.channels) if candidates else ():
+            broker = None if channel is None else view.brokers.get(channel.node_id)
+            if channel is not None and broker is not None and not position_covers(broker, channel):
+                next_probe.add(channel.node_id)
+        offsets = {bound.visible, bound.effective, bound.change, *(p.offset for p in bound.effective_brokers.values())}
+        only = own if self.exchange.is_pinned else None if self.follows is None else self.follows.node_id
+        probes = Probes(brokers=promised, nearest=own) if only is None else Probes(brokers=promised | {only})
+        return Awaited(
+            probes,
+            next_probe=frozenset(next_probe),
+            offsets=tuple(sorted(offsets - {UNKNOWN_OFFSET})),
+            offsets_at=None if only is None else frozenset({only, own}),
+        )
+
+
+def reason(exchange: Exchange, bound: Bound, broker: Broker | None) -> WaitReason:
+    """Returns what a read waits for; ``broker`` is the client's own."""
+    if bound.client_token_since:
+        return WaitReason.CLIENT_STATE
+    if bound.head_promised:
+        return bound.head_why
+    if exchange.connection.upstream is None and exchange.is_pinned:
+        return WaitReason.CONNECTING
+    if bound.to_probe:
+        return WaitReason.EARLIER_READ
+    visible = (
+        broker is not None and not broker.lists_no_brokers and broker.visible >= max(bound.visible, bound.effective)
+    )
+    return WaitReason.NOT_EFFECTIVE if visible else WaitReason.BROKER_BEHIND
+
+
+def explain(held: HeldRead, now_ms: float) -> str:
+    """Returns why a read timed out, as a clause for log and response."""
+    waited = f"within {now_ms - held.exchange.eligible_ms:.0f} ms"
+    if held.bound.unreachable:
+        return f"the client requires metadata offset {held.bound.client_token}, which is above the head of the log"
+    if held.bound.head_promised:
+        return f"the head of the metadata log could not be confirmed {waited}"
+    if held.is_visible:
+        return f"on no broker was the session's last change in effect {waited}"
+    return f"no broker had caught up with the session {waited}"

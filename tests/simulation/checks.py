@@ -1,0 +1,70 @@
+"""Writes with real bodies, and what simulated brokers answer when the core asks for their objects."""
+
+from functools import cache
+
+from tidegate.codec import encode_request, encode_response
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
+from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
+
+ASK_MS = 2.0
+"""How long a broker takes to answer a check."""
+
+
+@cache
+def request_payload(api_key, api_version, name):
+    """A write that creates or deletes the topic of this name, or creates an ACL for it."""
+    header = RequestHeader(api_key=api_key, api_version=api_version, correlation_id=0, client_id="")
+    body = {"topics": [{"name": name}], "topic_names": [name], "creations": [{"resource_name": name}]}
+    return encode_request_header(header) + encode_request(api_key, api_version, body)
+
+
+@cache
+def response_payload(api_key, api_version, name):
+    header = encode_response_header(ResponseHeader(correlation_id=0), api_key, api_version)
+    body = {"topics": [{"name": name}], "responses": [{"name": name}], "results": [{}]}
+    return header + encode_response(api_key, api_version, body)
+
+
+class Checks:
+    """Answers on the probe connections, so only the process that the core knows can respond.
+
+    Attributes:
+        offsets: of each object that was written, by name.
+    """
+
+    def __init__(self, driver):
+        self._driver = driver
+        self.offsets = {}
+
+    def ask(self, question):
+        self._driver.clock.after(ASK_MS, self._respond, question)
+
+    def _respond(self, question):
+        driver = self._driver
+        broker = driver.core.cluster.view.brokers.get(question.node_id)
+        if not driver.dead and broker is not None:
+            process = driver.process_of.get((broker.node_id, broker.incarnation))
+            is_alive = process is not None and process.alive
+            answer = self._answer(question.check, process) if is_alive else NoAnswer.UNREACHABLE
+            driver.handle(BrokerAnswered(question.number, answer))
+
+    def _answer(self, check, process):
+        name = check.request.get("resource_name_filter") or check.request["topics"][0]["name"]
+        offset = self.offsets[name]
+        if (offset + process.node_id) % 5 == 0:
+            self._driver.world.counts["checks unsupported"] += 1
+            return NoAnswer.UNSUPPORTED
+        is_shown, has_effect = process.visible >= offset, process.effective >= offset
+        self._driver.world.counts[f"checks {'passed' if has_effect else 'too early'}"] += 1
+        if check.api_key == ApiKey.DESCRIBE_ACLS:
+            return {"error_code": 0, "resources": [{}] * has_effect}
+        if check.api_key == ApiKey.LIST_OFFSETS:
+            error_code = 0 if has_effect else ErrorCode.NOT_LEADER_OR_FOLLOWER
+            return {"topics": [{"name": name, "partitions": [{"partition_index": 0, "error_code": error_code}]}]}
+        if is_shown == name.startswith("deleted"):
+            return {"topics": [{"name": name, "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "partitions": []}]}
+        # Any broker may lead a partition.
+        partitions = [{"partition_index": 0, "leader_id": process.node_id, "isr_nodes": []}]
+        return {"topics": [{"name": name, "error_code": 0, "partitions": partitions}]}
