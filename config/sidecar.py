@@ -50,7 +50,7 @@ SaslMechanism: TypeAlias = Annotated[
 ]
 Level: TypeAlias = Literal["eventual", "session", "linearizable"]
 Scope: TypeAlias = Literal["connection", "client_id", "service"]
-WriteBarrier: TypeAlias = Literal["none", "visible", "effective"]
+WriteBarrier: TypeAlias = Literal["none", "visible", "effective", "on_use", "auto"]
 OnTimeout: TypeAlias = Literal["error", "freshest", "stale", "close"]
 AllowedHosts: TypeAlias = Annotated[tuple[HostPattern, ...], Entries(0, 1000), SPLIT_AT_COMMAS]
 
@@ -271,8 +271,8 @@ class Consistency(Section):
     """After `wait_timeout_ms`: an error, the response of the most recent broker or of any, or a closed connection."""
     stall_limit_ms: Annotated[int, Whole(1, 300_000)] | None = 100
     """Maximum time that other requests, such as produce and fetch, wait behind a held one; null for no limit."""
-    write_barrier: WriteBarrier = "effective"
-    """Metadata writes wait until brokers show them, or act on them; the default at level `eventual` is `none`."""
+    write_barrier: WriteBarrier = "auto"
+    """Who waits for a metadata write, and for what: the writer or the first use. `none` at level `eventual`."""
     expose_state: Flag = False
     """Whether ConsistencyState stays in responses to clients."""
 

@@ -375,6 +375,8 @@ class App:
             await drain.finish(driver, self._stop_now)
         else:
             await self._finish_for_successor(self._handing_over_s)
+        # A successor would not know of them either.
+        await drain.wait_for_writes(driver, self._stop_now)
         self._sockets.close()
         for task in tasks:
             task.cancel()

@@ -52,7 +52,7 @@ class Factory:
         identity: `client`: the clients log in themselves, with their own options, and without TLS. `sidecar`: they need
             no login, and every process on this machine can use the sidecar's.
         level: `consistency.level` of a sidecar of the factory's own; by default `session`.
-        write_barrier: its `consistency.write_barrier`; by default `effective`: when a call that changes metadata
+        write_barrier: its `consistency.write_barrier`; by default `auto`: when a call that changes metadata
             returns, the change can be used.
 
     Attributes:
@@ -76,7 +76,7 @@ class Factory:
         command_config: str | Path | None = None,
         identity: Literal["client", "sidecar"] = "client",
         level: Literal["session", "linearizable"] | None = None,
-        write_barrier: Literal["none", "visible", "effective"] | None = None,
+        write_barrier: Literal["none", "visible", "effective", "on_use", "auto"] | None = None,
     ) -> None:
         check_security(security)
         names_brokers = bootstrap is not None or command_config is not None

@@ -75,7 +75,7 @@ consistency:
   wait_timeout_ms: 3000                   # maximum time that a request is held
   on_timeout: error                       # then: error (retriable) | freshest | stale | close
   stall_limit_ms: 100                     # maximum time that produce and fetch wait behind a held request; null: no limit
-  write_barrier: effective                # metadata writes wait for all brokers: none | visible | effective
+  write_barrier: auto                     # who waits for a write: none | visible | effective | on_use | auto
   expose_state: false                     # leave ConsistencyState in responses to clients
 
 limits:

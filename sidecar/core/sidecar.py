@@ -6,6 +6,7 @@ The driver (`sidecar.net.driver`) has to:
 - send a `Tick` at `wakeup_ms` at the latest;
 - forward plain requests on their own connection (`ClientConnection.forward`), and try `fast_path` for gated reads and
   their responses: only what that declines is an event;
+- hold back a request that `Sidecar.delays_use`, and report `UseRequested`;
 - stop reading from a client while `ClientConnection.room` is 0.
 
 What an event tells of the brokers goes first to `Cluster`, then to `Gate`, which has everything that waits for them and
@@ -56,6 +57,7 @@ from tidegate.sidecar.core.exchanges.events import (
     TokenRequested,
     UpstreamClosed,
     UpstreamOpened,
+    UseRequested,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
@@ -129,6 +131,10 @@ class Sidecar:
         connection = self.connections[self._last_id] = ClientConnection(self._last_id, node_id, identity)
         return connection
 
+    def delays_use(self, connection: ClientConnection, api_key: int) -> bool:
+        """Returns whether a request that is not gated has to wait for writes that were acknowledged at once."""
+        return self.gate.barrier.pending.delays(connection, api_key, self.connections.values())
+
     def handle(self, event: Event, now_ms: float) -> list[Action]:
         """Handles one event; returns the resulting actions."""
         turn, cluster, gate = self.turn, self.cluster, self.gate
@@ -164,6 +170,9 @@ class Sidecar:
         match event:
             case RequestReceived(connection, request, correlation_id):
                 gate.request(connection, request, correlation_id)
+            case UseRequested(connection, api_key):
+                if not connection.closed:
+                    gate.barrier.pending.hold(connection, api_key)
             case ResponseReceived():
                 self._response(event)
             case LeaderChanged(exchange, state):
@@ -253,9 +262,9 @@ class Sidecar:
             self.gate.recent.answered(exchange, session.bound, broker, self.turn.now_ms)
         exchange.new_topics = event.new_topics
         if event.creates:
-            self.gate.create_topics(exchange)
+            self.gate.create_topics(exchange, event.topic_errors or {})
         else:
-            self.gate.response(exchange, event.payload, leader_changed=event.leader_changed)
+            self.gate.response(exchange, event.payload, event.topic_errors or {}, leader_changed=event.leader_changed)
         if self.cluster.view is not view:
             self._position_changed(view, channel.node_id)
 
@@ -399,6 +408,7 @@ class Sidecar:
 
     def _want_probes(self) -> None:
         node_ids, head = self._wanted_probes = self.gate.wanted_probes()
+        self.cluster.head_tracker.want_through(self.gate.purgatory.wanted_heads_through())
         if self.cluster.has_no_offsets:
             self.cluster.want(frozenset(), head=False)
         else:

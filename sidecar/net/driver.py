@@ -38,10 +38,12 @@ from tidegate.sidecar.core.exchanges.actions import (
     Prevented,
     Refuse,
     Released,
+    ResumeClient,
     Send,
     TokenAnswered,
     TokenRefusal,
     Unanswered,
+    WatchUses,
 )
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import (
@@ -319,6 +321,13 @@ class Driver:
                 self.links.execute(action)
             case AskBroker():
                 self.links.execute(action)
+            case WatchUses():
+                for connection, client in self._clients.items():
+                    if not connection.is_running:
+                        client.watch_uses()
+            case ResumeClient(connection):
+                if (client := self._clients.get(connection)) is not None:
+                    client.resume_use()
             case TokenAnswered(request, result):
                 answer = self._token_requests.pop(request)
                 if not answer.cancelled():

@@ -75,6 +75,12 @@ class ClientHandle(UpstreamOwner, Protocol):
     def send_upstream(self, payload: bytes) -> None:
         """Sends one request to the client's own broker."""
 
+    def watch_uses(self) -> None:
+        """See `WatchUses`."""
+
+    def resume_use(self) -> None:
+        """See `ResumeClient`."""
+
     def respond_plain(self, exchange: Exchange, payload: bytes) -> None:
         """Sends the response to a plain request, after all earlier ones."""
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from tests.simulation.requests import note_of
 from tests.simulation.trace import Violation
+from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -26,16 +27,26 @@ def live_brokers_have_the_write(driver: "Driver", exchange: Exchange, given_up: 
     if note.generation != world.generation or note.response is None or world.scenario.write_barrier is Barrier.NONE:
         return
     offset = note.response.offset
+    needs_effect = world.scenario.write_barrier in (Barrier.EFFECTIVE, Barrier.AUTO) and not note.planned.recreates
     for broker in driver.core.cluster.view.brokers.values():
         process = driver.process_of.get((broker.node_id, broker.incarnation))
         if broker.node_id in given_up or process is None or not process.alive:
             continue
         world.counts["writes checked"] += 1
-        has = process.effective if world.scenario.write_barrier is Barrier.EFFECTIVE else process.visible
+        has = process.effective if needs_effect else process.visible
         if has < offset:
             raise Violation(
                 "live_brokers_have_the_write", f"{note} is at {offset}, broker {broker.node_id} has {has} only"
             )
+
+
+def writes_are_held_without_a_head(driver: "Driver", exchange: Exchange, actions: Collection[object]) -> None:
+    """Where DescribeQuorum is refused, nothing could tell later who has a write, so `on_use` holds it too."""
+    is_held = exchange in driver.core.gate.barrier.writes or any(
+        isinstance(action, Released) and action.exchange is exchange for action in actions
+    )
+    if not (is_held or exchange.connection.closed or driver.world.scenario.write_barrier is Barrier.NONE):
+        raise Violation("writes_are_held_without_a_head", f"{note_of(exchange)} was acknowledged at once")
 
 
 def held_writes_end_in_time(driver: "Driver", _event: Event) -> None:

@@ -53,7 +53,8 @@ class Checks:
     def _answer(self, check, process):
         name = check.request.get("resource_name_filter") or check.request["topics"][0]["name"]
         offset = self.offsets[name]
-        if (offset + process.node_id) % 5 == 0:
+        # The answer for a topic that several writes have changed would need its id.
+        if name == "recreated" or (offset + process.node_id) % 5 == 0:
             self._driver.world.counts["checks unsupported"] += 1
             return NoAnswer.UNSUPPORTED
         is_shown, has_effect = process.visible >= offset, process.effective >= offset
@@ -63,7 +64,7 @@ class Checks:
         if check.api_key == ApiKey.LIST_OFFSETS:
             error_code = 0 if has_effect else ErrorCode.NOT_LEADER_OR_FOLLOWER
             return {"topics": [{"name": name, "partitions": [{"partition_index": 0, "error_code": error_code}]}]}
-        if is_shown == name.startswith("deleted"):
+        if not is_shown:
             return {"topics": [{"name": name, "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "partitions": []}]}
         # Any broker may lead a partition.
         partitions = [{"partition_index": 0, "leader_id": process.node_id, "isr_nodes": []}]

@@ -4,12 +4,19 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.simulation import freshness_invariants, order_invariants
+from tests.simulation import freshness_invariants, order_invariants, use_invariants
 from tests.simulation.links import Link, Work
 from tests.simulation.requests import BrokerResponse, Note, PlannedRequest, Seen, note_of, request_of
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.events import ClientClosed, RequestReceived, UpstreamClosed, UpstreamOpened
+from tidegate.sidecar.core.exchanges.events import (
+    ClientClosed,
+    RequestReceived,
+    UpstreamClosed,
+    UpstreamOpened,
+    UseRequested,
+)
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.session import Scope, session_name
@@ -48,7 +55,8 @@ class Client:
         self.routed_reads: dict[Exchange, Channel] = {}
         self.floor: dict[tuple[int, str], Seen] = {}
         self.flexible = driver.world.scenario.carries_state and driver.world.state_random.random() < 0.8
-        self.closed = False
+        self.closed = self.has_produced = False
+        self._held_use: tuple[PlannedRequest, int, int] | None = None
         self._count = 0
         self._unsent: list[tuple[Exchange, Work]] = []
         self._is_open = False
@@ -63,7 +71,7 @@ class Client:
 
     def read_on(self) -> None:
         """Lets the sidecar read requests, as many as the core accepts."""
-        while self.unread and not self.closed and self.connection.room() > 0:
+        while self.unread and not self.closed and self._held_use is None and self.connection.room() > 0:
             self._take(self.unread.popleft())
 
     def leave(self) -> None:
@@ -79,8 +87,30 @@ class Client:
 
     def _take(self, planned: PlannedRequest) -> None:
         driver, connection = self.driver, self.connection
-        self._count += 1
         planned = driver.world.varied(driver.world.with_token(planned) if self.flexible else planned)
+        use = planned, driver.acknowledged.visible, driver.acknowledged.effective
+        if planned.api_key in (ApiKey.PRODUCE, ApiKey.FIND_COORDINATOR) and driver.core.delays_use(
+            connection, planned.api_key
+        ):
+            use_invariants.running_clients_are_not_held(connection)
+            self._held_use = use
+            driver.handle(UseRequested(connection, planned.api_key))
+        else:
+            self._pass_on(*use)
+
+    def resume_use(self) -> None:
+        """Goes on with the request that has waited for pending writes."""
+        use, self._held_use = self._held_use, None
+        if not self.closed:
+            self._pass_on(*use)
+            self.read_on()
+
+    def _pass_on(self, planned: PlannedRequest, visible: int, effective: int) -> None:
+        driver, connection = self.driver, self.connection
+        if planned.api_key in (ApiKey.PRODUCE, ApiKey.FIND_COORDINATOR) and not self.has_produced:
+            use_invariants.a_first_use_finds_all_writes_in_effect(driver, connection, visible, effective)
+            connection.is_running = self.has_produced = planned.api_key is ApiKey.PRODUCE
+        self._count += 1
         note = Note(self, planned, self._count, driver.world.log.committed, driver.world.generation)
         request = request_of(note)
         self.expected.append(note)
@@ -140,4 +170,7 @@ class Client:
         self.expected.popleft()
         if note.response is not None:
             freshness_invariants.reads_of_a_client_never_go_back(self, exchange, note, note.response)
+        if note.writes and note.generation == self.driver.world.generation:
+            use_invariants.no_broker_has_the_former_topic(self.driver, note)
+            self.driver.acknowledged.add(note)
         self.driver.world.counts["responses"] += 1

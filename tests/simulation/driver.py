@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, assert_never
 
-from tests.simulation import barrier_invariants, freshness_invariants, invariants, order_invariants
+from tests.simulation import barrier_invariants, freshness_invariants, invariants, order_invariants, use_invariants
 from tests.simulation.brokers import Process
 from tests.simulation.channels import Channels
 from tests.simulation.checks import Checks, response_payload
@@ -21,6 +21,7 @@ from tests.simulation.metadata_log import CommitHistory
 from tests.simulation.probes import Probes
 from tests.simulation.requests import SHOWING_METADATA, BrokerResponse, note_of, seen_in
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
     LogMessage,
@@ -44,9 +45,11 @@ from tidegate.sidecar.core.exchanges.actions import (
     Prevented,
     Refuse,
     Released,
+    ResumeClient,
     Send,
     TokenAnswered,
     Unanswered,
+    WatchUses,
 )
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -96,6 +99,7 @@ class Driver:
         self.watched: dict[int, int] = {}
         self.before = invariants.Before()
         self.given_up: dict[Exchange, set[int]] = {}
+        self.acknowledged = use_invariants.Acknowledged()
         self.dead = False
         self._events: deque[Event] = deque()
         self._reading: Counter[ClientConnection] = Counter()
@@ -139,7 +143,10 @@ class Driver:
             self.channels.close_identity(event.identity)
         elif isinstance(event, ClientClosed):
             self._client_closed(event.connection)
+        had_head = not core.cluster.head_is_refused
         actions = core.handle(event, now_ms)
+        if isinstance(event, ResponseReceived) and note_of(event.exchange).writes and not had_head:
+            barrier_invariants.writes_are_held_without_a_head(self, event.exchange, actions)
         for action in actions:
             if not isinstance(action, (Decided, Deliver)):
                 world.trace.add(now_ms, seq, "action", action)
@@ -219,9 +226,17 @@ class Driver:
                 self.checks.ask(action)
             case GaveUp(exchange, node_ids, cause):
                 self.world.counts[f"gave up {cause}"] += 1
+                # Where no broker tells, the offset of the write is only assumed.
+                node_ids = self.world.nodes if cause == "unproven" else node_ids
                 self.given_up.setdefault(exchange, set()).update(node_ids)
+                self.acknowledged.given_up.update(node_ids)
             case Released(exchange, why, outcome):
                 self.world.counts[f"released {outcome}"] += 1
+                self.world.counts[f"held for {why}"] += 1
+                if why == WaitReason.FIRST_USE.value and outcome != "proven":
+                    self.acknowledged.given_up.add(exchange.connection.node_id)
+                if why == WaitReason.NEW_TOPIC.value and exchange.response is None and outcome == "proven":
+                    note_of(exchange).sent_again()
                 if why == WaitReason.WRITE_BARRIER.value:
                     given_up = self.given_up.pop(exchange, set())
                     if outcome != "client_left":
@@ -234,7 +249,11 @@ class Driver:
                     note.sent_again()
             case TokenAnswered(request, result):
                 self.world.token_answered(request, result)
-            case LogMessage() | Prevented():
+            case ResumeClient(connection):
+                self.clock.after(0.0, self.clients[connection].resume_use)
+            case LogMessage(_, message) if message.startswith("acknowledged writes were not known"):
+                self.acknowledged.given_up.update(self.world.nodes)
+            case LogMessage() | Prevented() | WatchUses():
                 pass
             case _:
                 assert_never(action)
@@ -292,10 +311,11 @@ class Driver:
             return
         if note.planned.api_key is ApiKey.API_VERSIONS:
             connection.upstream_reported(response.visible)
+        missing = {note.object_name: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION} if not exchange.is_repeated else {}
         if response.creates:
             note.sent_again()
             self.world.counts["creates"] += 1
-            self.handle(ResponseReceived(exchange, RESPONSE, creates=True, state=state))
+            self.handle(ResponseReceived(exchange, RESPONSE, creates=True, state=state, topic_errors=missing))
             return
         note.state = "answered"
         if exchange.kind is Kind.PLAIN and note.planned.api_key not in SHOWING_METADATA and not note.planned.moved:
@@ -310,12 +330,16 @@ class Driver:
             return
         if exchange.kind is Kind.READ:
             freshness_invariants.proven_reads_are_fresh(self.world, exchange, note, response)
+            use_invariants.reads_show_the_writes_of_all_sessions(self, exchange, response)
+            use_invariants.a_repeated_read_shows_its_topics(self, exchange, response)
         self.world.see(exchange.connection.session_name, note, seen_in(exchange, response))
         payload = RESPONSE
         if note.writes:
             self.checks.offsets[note.object_name] = response.offset
             payload = response_payload(exchange.request.api_key, exchange.request.api_version, note.object_name)
-        self.handle(ResponseReceived(exchange, payload, leader_changed=note.planned.moved, state=state))
+        self.handle(
+            ResponseReceived(exchange, payload, leader_changed=note.planned.moved, state=state, topic_errors=missing)
+        )
 
     def _decided(self, exchange: Exchange, decision: str, seq: Seq) -> None:
         note = note_of(exchange)

@@ -7,7 +7,7 @@ others with the event or action that they concern. More are in `freshness_invari
 
 from collections import Counter
 from copy import copy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from tests.simulation.barrier_invariants import held_writes_end_in_time
@@ -29,7 +29,8 @@ from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.decide import Forward, decide
 from tidegate.sidecar.core.routing.position_waits import PositionWait
-from tidegate.sidecar.core.sessions.bounds import Bound
+from tidegate.sidecar.core.routing.topic_creation import HeldCreation
+from tidegate.sidecar.core.sessions.bounds import Bound, satisfies
 
 if TYPE_CHECKING:
     from tests.simulation.driver import Driver
@@ -152,9 +153,12 @@ def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
         bound.resolve(cluster.view)
         decision = decide(gate.channels.candidates(exchange, bound, held.follows), cluster.view, cluster.loads, NEVER)
         # What a connection has told of its broker wakes nothing: the next probe tells the same.
-        if (
-            isinstance(decision, Forward)
-            and decision.channel.position <= cluster.view.brokers[decision.channel.node_id].visible
+        channel = decision.channel if isinstance(decision, Forward) else None
+        if channel is not None and satisfies(
+            bound,
+            cluster.view.brokers[channel.node_id],
+            replace(channel, position=-1),
+            effective=exchange.request.effective,
         ):
             raise Violation("nothing_sleeps_that_could_go_on", f"{note_of(exchange)} could be sent")
     for exchange, write in gate.barrier.writes.items():
@@ -204,6 +208,7 @@ def the_core_does_not_spin(ticks: int) -> None:
 def loads_are_correct(driver: "Driver", _event: Event) -> None:
     """The load of a broker is the number of requests in flight, and waiting responses count with their size."""
     truth: Counter[Load] = Counter()
+    purgatory = driver.core.gate.purgatory
     loads = {channel.load for channel in driver.core.cluster.channels.values()} | set(
         driver.core.cluster.loads.values()
     )
@@ -213,7 +218,7 @@ def loads_are_correct(driver: "Driver", _event: Event) -> None:
             truth[upstream.load] += len(client.upstream_in_flight)
         for channel in client.routed_reads.values():
             truth[channel.load] += 1
-    for exchange in driver.core.gate.purgatory.of_kind(PositionWait):
+    for exchange in (*purgatory.of_kind(PositionWait), *purgatory.of_kind(HeldCreation)):
         if exchange.channel is not None and exchange.channel is not exchange.connection.upstream:
             truth[exchange.channel.load] += 1
     for client in driver.clients.values():
@@ -303,7 +308,7 @@ def every_request_has_a_response(world: "World") -> None:
         if client.expected or client.unread:
             waiting = [f"{note} ({note.state})" for note in client.expected]
             raise Violation("every_request_has_a_response", f"{client.name}: {waiting}, unread {len(client.unread)}")
-    if world.driver.core.gate.purgatory.held:
+    if world.driver.core.gate.purgatory.held or world.driver.core.gate.barrier.pending.is_waiting:
         raise Violation("every_request_has_a_response", "something is held")
 
 

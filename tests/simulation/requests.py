@@ -20,10 +20,13 @@ if TYPE_CHECKING:
 
 
 READS = frozenset({ApiKey.METADATA, ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_LOG_DIRS})
-WRITES = frozenset({ApiKey.CREATE_TOPICS, ApiKey.CREATE_ACLS})
+WRITES = frozenset({ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, ApiKey.CREATE_ACLS})
 """Repeated here to detect a mistake in the core's table."""
 SHOWING_METADATA = frozenset({ApiKey.DESCRIBE_QUORUM, ApiKey.FIND_COORDINATOR})
 """Plain requests whose responses show metadata."""
+
+RECREATED = "recreated"
+"""The topic that is deleted, and created again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +38,7 @@ class PlannedRequest:
         pinned: only its own broker can respond.
         missing: its topics do not exist.
         fails: a write that changes nothing.
+        recreates: a write that deletes or creates `RECREATED`.
         moved: a Produce response with a new leader.
         token_offset: the offset in its ConsistencyState, relative to what is committed on arrival; None: no state.
         other_cluster: that state has another cluster id.
@@ -45,6 +49,7 @@ class PlannedRequest:
     pinned: bool = False
     missing: bool = False
     fails: bool = False
+    recreates: bool = False
     moved: bool = False
     token_offset: int | None = None
     other_cluster: bool = False
@@ -96,6 +101,8 @@ class Note:
         number: its place among the requests of its connection.
         arrived_ms: when it arrived; ``behind_write``: behind a write without a response.
         committed: the committed offset when it arrived, in the log ``generation``.
+        acknowledged, deleted: the last write, and the last deletion, that any client had been told of by then.
+        created: the offset of the topics that it has created, once that is committed.
         state: waiting, sent, or answered.
         decision: the latest decision of the core.
         seen: what its session had seen when the core captured its bound.
@@ -108,13 +115,16 @@ class Note:
     """
 
     __slots__ = (
+        "acknowledged",
         "arrived_ms",
         "behind_write",
         "captured",
         "channel",
         "client",
         "committed",
+        "created",
         "decision",
+        "deleted",
         "generation",
         "may_be_resent",
         "number",
@@ -138,6 +148,9 @@ class Note:
         self.generation = generation
         self.state: str = "waiting"
         self.decision = ""
+        self.acknowledged = client.driver.acknowledged.visible
+        self.deleted = client.driver.acknowledged.deleted
+        self.created: int | None = None
         self.captured = False
         self.may_be_resent = self.without_head = False
         self.sent_again_ms = self.arrived_ms
@@ -171,7 +184,7 @@ class Note:
     @property
     def object_name(self) -> str:
         """The name of what a write changes."""
-        return f"{self.client.connection.connection_id}-{self.number}"
+        return RECREATED if self.planned.recreates else f"{self.client.connection.connection_id}-{self.number}"
 
     def __str__(self) -> str:
         return f"{self.client.name}#{self.number} {self.planned.api_key.name}"

@@ -141,8 +141,14 @@ def scenario_of(seed: int) -> Scenario:
         strict_state=random.random() < 0.25,
         stall_limit_ms=random.choice((None, 20, 100)),
         **_responses(Random(f"answers {seed}")),
-        write_barrier=Random(f"write barrier {seed}").choice((Barrier.NONE, *Barrier)),
+        write_barrier=_barrier_of(Random(f"write barrier {seed}")),
     )
+
+
+def _barrier_of(random: Random) -> Barrier:
+    """No run is long enough for `auto` to change over, but it keeps track of the writes that leave early."""
+    alike = random.choice(((Barrier.NONE,), (Barrier.ON_USE,), (Barrier.VISIBLE,), (Barrier.EFFECTIVE, Barrier.AUTO)))
+    return random.choice(alike)
 
 
 def _responses(random: Random) -> dict[str, Any]:

@@ -4,7 +4,7 @@ from typing import Final
 
 import pytest
 
-from tests.simulation import barrier_bugs, data_bugs  # noqa: F401 - registers its own
+from tests.simulation import barrier_bugs, data_bugs, use_bugs  # noqa: F401 - registers its own
 from tests.simulation.bugs import BUGS, Bug
 from tests.simulation.scenario import KINDS
 from tests.simulation.trace import Violation

@@ -15,7 +15,6 @@ from tidegate.sidecar.core.cluster.known_topics import LedPartitions, NewTopics
 from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.leader_waits import LeaderWait
-from tidegate.sidecar.core.routing.settings import Barrier
 
 pytestmark = [pytest.mark.no_cover, pytest.mark.slow]
 
@@ -35,7 +34,7 @@ class DriverWithTopics(Driver):
 
     def _carry_out(self, action, seq):
         match action:
-            case Released(exchange, "new topic", "proven"):
+            case Released(exchange, "new topic", "proven") if exchange.response is not None:
                 self._leaders_serve_the_topic(exchange)
         super()._carry_out(action, seq)
 
@@ -57,7 +56,7 @@ def leaders_checked(monkeypatch):
     monkeypatch.setattr("tests.simulation.world.Driver", DriverWithTopics)
     worlds = ((seed, World(seed)) for seed in count())
     checked = 0
-    for seed, world in islice(((s, w) for s, w in worlds if w.scenario.write_barrier is Barrier.EFFECTIVE), SEEDS):
+    for seed, world in islice(((s, w) for s, w in worlds if w.scenario.write_barrier.awaits_effect), SEEDS):
         try:
             world.run()
         except Exception as error:

@@ -22,7 +22,7 @@ from tidegate.sidecar.core.sessions.session import Sessions
 SEEDS = (1000 if os.environ.get("TIDEGATE_NIGHTLY") else 6) * len(KINDS)
 KEPT_BY_REQUESTS = {
     "level": (Level.EVENTUAL, Level.SESSION, Level.LINEARIZABLE),
-    "write_barrier": (Barrier.NONE, Barrier.VISIBLE, Barrier.EFFECTIVE),
+    "write_barrier": (Barrier.NONE, Barrier.ON_USE, Barrier.VISIBLE, Barrier.AUTO, Barrier.EFFECTIVE),
     "wait_timeout_ms": (3000, 400, 150),
     "held_requests_max": (100, 2),
 }
@@ -36,7 +36,7 @@ class ReloadingWorld(World):
     def __init__(self, seed, keys):
         self._loaded = {}
         super().__init__(seed)
-        self._keys = keys
+        self._keys, self.reloads = keys, True
         self._loaded = {key: getattr(self.scenario, key) for key in VALUES}
         self._former = []
         self._reload_random = Random(f"reloads {seed}")

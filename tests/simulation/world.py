@@ -27,7 +27,7 @@ from tidegate.sidecar.core.exchanges.actions import TokenRefusal
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import TokenRequested
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.settings import GateSettings
+from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.sidecar import Sidecar
 
 SETTLE_MS = 300.0
@@ -40,6 +40,7 @@ class World:
 
     Attributes:
         generation: counts the metadata logs; what was seen of an earlier one means nothing.
+        reloads: the settings change during the run.
         healed: all faults have ended.
         log_replaced: the log was replaced, and the sidecar has not detected it yet.
         counts: how often each thing happened, to assert that everything does.
@@ -67,6 +68,9 @@ class World:
         for node_id in range(1, scenario.brokers + 1):
             self.join(node_id)
         self.generation = 0
+        self.reloads = False
+        self._forwarding: dict[Process, list[Callable[[], None]]] = {}
+        self._creating: Counter[Process] = Counter()
         self.log_replaced = False
         self.refused = scenario.refused != "never"
         self.cluster_id = "cluster-0"
@@ -233,7 +237,7 @@ class World:
 
     def work_of(self, exchange: Exchange, *, read_only: bool) -> Work:
         """Returns what a broker does for this request."""
-        planned = note_of(exchange).planned
+        planned, is_repeated = note_of(exchange).planned, exchange.is_repeated
 
         def work(process: Process, then: Then) -> None:
             def written(offset: int) -> None:
@@ -247,17 +251,32 @@ class World:
             elif planned.api_key is ApiKey.DESCRIBE_QUORUM:
                 self.log.describe_quorum(process.node_id, lambda response: written(response.high_watermark - 1))
             elif planned.missing and not read_only:
-                self.log.append(lambda _offset: None)
+                self._create_topics(process, note_of(exchange))
                 self.look(process, then)
             elif planned.api_key is ApiKey.METADATA and process.visible < process.names_from:
                 then(self._broker_response(process, rejection=Rejection.NO_BROKERS))
             else:
-                then(self._broker_response(process, creates=planned.missing and read_only))
+                then(self._broker_response(process, creates=planned.missing and read_only and not is_repeated))
 
         return work
 
+    def _create_topics(self, process: Process, note: Note) -> None:
+        """The broker forwards the creation without waiting for it, and whatever it forwards next only after it."""
+
+        def committed(offset: int) -> None:
+            note.created = offset if note.created is None else note.created
+            self._creating[process] -= 1
+            for forward in () if self._creating[process] else self._forwarding.pop(process, ()):
+                forward()
+
+        self._creating[process] += 1
+        self.clock.after(self.answer_random.uniform(0, 40), self.log.append, committed)
+
     def describe_quorum(self, process: Process, then: Then) -> None:
         """Forwards DescribeQuorum to a controller, or refuses it."""
+        if self._creating[process]:
+            self._forwarding.setdefault(process, []).append(partial(self.describe_quorum, process, then))
+            return
         if self.refused:
             then(None)
             return
@@ -356,9 +375,19 @@ class World:
         return not self.healed and self.answer_random.random() < self.scenario.throttled
 
     def varied(self, planned: PlannedRequest) -> PlannedRequest:
-        """Returns the same request, or sometimes another plain one whose response shows metadata."""
+        """Returns the same request, or sometimes another plain one whose response shows metadata.
+
+        With `on_use` there are more of these, which are uses, and a topic is deleted and created again.
+        """
         if planned.api_key is ApiKey.API_VERSIONS and self.answer_random.random() < 0.5:
             return PlannedRequest(api_key=ApiKey.FIND_COORDINATOR)
+        if self.healed or self.scenario.write_barrier is not Barrier.ON_USE:
+            return planned
+        if planned.api_key not in WRITES and self.answer_random.random() < 0.4:
+            return PlannedRequest(api_key=ApiKey.FIND_COORDINATOR)
+        if planned.api_key is ApiKey.CREATE_TOPICS:
+            api_key = self.answer_random.choice((ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, None))
+            return planned if api_key is None else PlannedRequest(api_key=api_key, recreates=True)
         return planned
 
     def with_token(self, planned: PlannedRequest) -> PlannedRequest:

@@ -85,6 +85,8 @@ class FakeBroker:
             ApiKey.METADATA: lambda request: cluster.metadata(),
             ApiKey.DESCRIBE_CLUSTER: lambda request: cluster.description(),
             ApiKey.DESCRIBE_QUORUM: lambda request: cluster.quorum(),
+            ApiKey.DESCRIBE_GROUPS: lambda request: {},
+            ApiKey.DESCRIBE_TRANSACTIONS: lambda request: {},
         }
         self.asked: list[FakeRequest] = []
         self.position: int | None = cluster.offset

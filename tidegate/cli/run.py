@@ -23,7 +23,7 @@ from tidegate.config.sidecar import SidecarConfig
 @click.option(
     "--write-barrier",
     metavar="BARRIER",
-    help="What metadata writes wait for: none, visible or effective.  [default: effective; none at level eventual]",
+    help="Who waits for a write: none, visible, effective, on_use or auto.  [default: auto; none at level eventual]",
 )
 @click.option(
     "--identity",

@@ -51,6 +51,8 @@ class HeadTracker:
         self._attempts = pace.start
         self._preferred: NodeId | None = None
         self._wanted = False
+        self._wanted_through: frozenset[NodeId] = frozenset()
+        self._confirmed_through: dict[NodeId, Seq] = {}
         self._last_was_refused = False
         self._round_trip_ms = 0.0
         self._leadership = Leadership()
@@ -71,6 +73,7 @@ class HeadTracker:
             known, event.response, sent=event.sent, sent_ms=sent_ms, now=self._turn.seq, now_ms=now_ms
         )
         if verdict is Verdict.CONFIRMED or verdict is Verdict.REGRESSED:
+            self._confirmed_through[event.via] = event.sent
             self.problem = self._unanswered_ms = None
             self.unavailable = False
         else:
@@ -127,6 +130,7 @@ class HeadTracker:
     def forget(self, node_id: NodeId) -> None:
         """The broker left the cluster, or changed its address."""
         self.lost(node_id)
+        self._confirmed_through.pop(node_id, None)
         self.refusals.pop(node_id, None)
 
     def prefer(self, node_id: NodeId) -> None:
@@ -137,12 +141,22 @@ class HeadTracker:
         """Requests the head as often as allowed, until the next call with False."""
         self._wanted = wanted
 
+    def want_through(self, node_ids: frozenset[NodeId]) -> None:
+        """Prefers these brokers until the next call."""
+        self._wanted_through = node_ids
+
+    def was_confirmed_through(self, node_id: NodeId, since: Seq) -> bool:
+        """Returns whether a head counted that was requested through this broker after that event."""
+        return self._confirmed_through.get(node_id, NEVER) > since
+
     def probe(self, live: Collection[NodeId]) -> None:
         """Sends the requests that are due."""
         now_ms, seq = self._turn.now_ms, self._turn.seq
         while self._due_ms(live) <= now_ms:
             free = sorted(n for n in live if n not in self._in_flight and self._refused.get(n, now_ms) <= now_ms)
             via = self._preferred if self._preferred in free else free[self._attempts % len(free)]
+            if needed := self._wanted_through.intersection(free):
+                via = min(needed, key=lambda node_id: self._confirmed_through.get(node_id, NEVER))
             self._preferred = None
             self._in_flight[via] = (seq, now_ms)
             self._last_sent_ms = now_ms

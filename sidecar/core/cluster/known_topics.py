@@ -19,7 +19,7 @@ from tidegate.sidecar.core.cluster.write_checks import CheckResult, Describe
 TOPICS_MAX: Final = 100_000
 _MISSING_MAX: Final = 1024
 _LISTS_MAX: Final = 256
-_NAME_CHARS_MAX: Final = 249
+NAME_CHARS_MAX: Final = 249
 """Kafka's limit. Brokers repeat any name that a client asks for."""
 _MISSING: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
 _NOT_YET: Final = frozenset({*_MISSING, ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.OFFSET_NOT_AVAILABLE})
@@ -112,7 +112,7 @@ class KnownTopics:
         for topic in listed_topics(payload, api_version, start):
             if pace.is_due(topic.offset):
                 yield
-            if len(topic.name) > _NAME_CHARS_MAX:
+            if len(topic.name) > NAME_CHARS_MAX:
                 continue
             if topic.error_code in _MISSING:
                 self._note_missing(topic.name)

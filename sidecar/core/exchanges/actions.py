@@ -80,6 +80,18 @@ class AskBroker:
     is_repeat: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class WatchUses:
+    """Writes are pending: from now on, ask `PendingWrites.delays` before forwarding a request that it `watches`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ResumeClient:
+    """Forward the request of `events.UseRequested`, and read on."""
+
+    connection: ClientConnection
+
+
 class TokenRefusal(Enum):
     """Why a request for a token has no token in its response."""
 
@@ -137,6 +149,8 @@ Action = (
     | CloseClient
     | Released
     | AskBroker
+    | WatchUses
+    | ResumeClient
     | TokenAnswered
     | GaveUp
     | Unanswered

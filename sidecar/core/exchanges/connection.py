@@ -76,6 +76,9 @@ class ClientConnection:
         session_name: see `sidecar.core.sessions.session.session_name`; set by the driver before the first request.
         in_flight_max, waiting_bytes_max: limits of `in_flight` and `waiting_bytes`; set by the driver.
         carries_data: a producer or a consumer uses it.
+        is_running: the same, also with ``acks=0`` or commits alone: its requests never wait for pending writes.
+        has_committed, client_id: set by the driver, the latter with the first commit or request for data.
+        used_after: the last pending write that a request has waited for.
         end_cause: why it is closing: its broker is gone, and responses that wait are still delivered; empty before.
         waiting_bytes: total size of the responses that wait for an earlier one.
         waiting_request_bytes: total size of the gated requests that wait, or were sent to other brokers.
@@ -98,6 +101,10 @@ class ClientConnection:
     closed: bool = False
     end_cause: str = ""
     carries_data: bool = False
+    is_running: bool = False
+    has_committed: bool = False
+    client_id: str | None = None
+    used_after: Seq = NEVER
     waiting_bytes: int = 0
     waiting_request_bytes: int = 0
     left_with_broker: Exchange | None = None

@@ -75,6 +75,14 @@ class RequestReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class UseRequested:
+    """A request has to wait for pending writes. The driver reads no further until `actions.ResumeClient`."""
+
+    connection: ClientConnection
+    api_key: int
+
+
+@dataclass(frozen=True, slots=True)
 class ResponseReceived:
     """A broker responded to a gated request, or to a plain one that affects the session.
 
@@ -85,6 +93,7 @@ class ResponseReceived:
         state: the ConsistencyState in its header, if the broker implements KIP-1243.
         rejection: why the client does not get this response, so that the read is rerouted.
         new_topics: those in a Metadata response whose leaders may not be ready.
+        topic_errors: by name, where topics are missing that the request would create or has created.
     """
 
     exchange: Exchange
@@ -94,6 +103,7 @@ class ResponseReceived:
     state: ConsistencyState | None = None
     rejection: Rejection | None = None
     new_topics: NewTopics | None = None
+    topic_errors: Mapping[str, int] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,6 +180,7 @@ Event = (
     | IdentityChanged
     | IdentityGone
     | RequestReceived
+    | UseRequested
     | ResponseReceived
     | LeaderChanged
     | ResponseBuilt

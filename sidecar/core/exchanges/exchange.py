@@ -34,7 +34,7 @@ class Request:
             0: it creates none.
         response_is_opaque: the response is delivered as it comes; nothing in it is read.
         is_data: sent by producers and consumers only (`sidecar.core.sessions.apis.DATA`).
-        payload: the frame without its size, with any correlation id; empty for a plain request.
+        payload: the frame without its size, with any correlation id; empty for a plain request but FindCoordinator.
         state: the ConsistencyState that the client itself has put into the header.
         client_id: of a gated request, for reports; its beginning if it is long.
         timeout_ms: the timeout in a write; 0 or less: it says nothing of how long its client waits.
@@ -94,6 +94,9 @@ class Exchange:
     Attributes:
         kind: of the request.
         creates: a Metadata request whose topics were missing: it is sent unchanged, and may create them.
+        missing: those topics, while the request may be repeated to show them (`topic_creation`).
+        created_by: a head that includes them, once the request is repeated; else -1.
+        session_bound: what the read requires without the pending writes of other sessions; None if it has none.
         bound: what the read requires, captured when it became eligible; None before.
         channel: where it was sent; None while it waits.
         incarnation: the incarnation of the broker that is expected to respond; -1: unknown.
@@ -127,11 +130,13 @@ class Exchange:
         "connection",
         "correlation_id",
         "counted",
+        "created_by",
         "creates",
         "eligible_ms",
         "held_or_upstream_ms",
         "incarnation",
         "kind",
+        "missing",
         "new_topics",
         "overtaken",
         "pinned",
@@ -144,6 +149,7 @@ class Exchange:
         "response",
         "sent",
         "sent_ms",
+        "session_bound",
         "stalled",
         "stamp",
         "state",
@@ -172,6 +178,9 @@ class Exchange:
         self.queued_ms = 0.0
         self.blocked_since_ms = 0.0
         self.bound: Bound | None = None
+        self.session_bound: Bound | None = None
+        self.missing: tuple[str, ...] = ()
+        self.created_by: Offset = UNKNOWN_OFFSET
         self.channel: Channel | None = None
         self.incarnation = -1
         self.process = -1
@@ -201,9 +210,14 @@ class Exchange:
         return self.request.topics_end > 0 and not self.creates
 
     @property
+    def is_repeated(self) -> bool:
+        """Whether it has been sent with topic creation already, so that its next response stands."""
+        return self.created_by != UNKNOWN_OFFSET
+
+    @property
     def may_be_resent(self) -> bool:
         """Whether it may be sent again instead of delivering its response; until then nothing may overtake it."""
-        return self.stamp is not None or self.is_read_only
+        return self.stamp is not None or self.is_read_only or bool(self.missing)
 
     def record_process(self, channel: Channel, broker: Broker | None, seq: Seq) -> None:
         """Records which process responds to what is sent on ``channel`` now.

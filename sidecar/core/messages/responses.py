@@ -14,15 +14,15 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.fields import response_fields
 from tidegate.codec.headers import ResponseHeader, encode_response_header, response_body_offset
 from tidegate.codec.older_metadata import older_metadata
-from tidegate.codec.pausing import Pausing
+from tidegate.codec.pausing import Pace, Pausing
 from tidegate.codec.registry import known_versions
 from tidegate.codec.skipping import skip_with_pauses
 from tidegate.codec.splice import replace_brokers, replace_coordinators
-from tidegate.codec.topics import any_has_error, without_leaders
+from tidegate.codec.topics import any_has_error, listed_topics, without_leaders
 from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.known_topics import NewTopics
+from tidegate.sidecar.core.cluster.known_topics import NAME_CHARS_MAX, NewTopics
 from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.addresses import NodePorts, rewrite_brokers, rewrite_coordinators, rewrite_endpoints
@@ -32,6 +32,7 @@ from tidegate.sidecar.core.messages.software import Software
 from tidegate.sidecar.core.messages.timeouts import ClusterFacts, needs_request_body, timeout_response
 from tidegate.sidecar.core.messages.versions import narrow_api_versions, read_api_versions
 
+TOPIC_ERRORS_MAX: Final = 1024
 _THROTTLE: Final = "throttle_time_ms"
 _ID_FIELDS: Final = {ApiKey.METADATA: "node_id", ApiKey.DESCRIBE_CLUSTER: "broker_id"}
 
@@ -182,6 +183,24 @@ def misses_topics(payload: bytes, api_version: int) -> Pausing[bool]:
     """
     start = response_body_offset(payload, ApiKey.METADATA, api_version)
     return any_has_error(payload, api_version, start, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
+
+def topic_errors(payload: bytes, api_version: int) -> Pausing[dict[str, int]]:
+    """Returns the errors of the first `TOPIC_ERRORS_MAX` topics of a Metadata response that have one, by name.
+
+    Raises:
+        codec.CodecError: the response is malformed.
+    """
+    start = response_body_offset(payload, ApiKey.METADATA, api_version)
+    errors, pace = dict[str, int](), Pace(start)
+    for topic in listed_topics(payload, api_version, start):
+        if topic.error_code and len(topic.name) <= NAME_CHARS_MAX:
+            errors[topic.name] = topic.error_code
+            if len(errors) == TOPIC_ERRORS_MAX:
+                break
+        if pace.is_due(topic.offset):
+            yield
+    return errors
 
 
 def in_version_of(request: Request, payload: bytes) -> Pausing[bytes]:

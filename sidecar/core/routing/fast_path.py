@@ -119,7 +119,7 @@ class FastPath:
         broker = cluster.view.brokers.get(upstream.node_id)
         if broker is None or not broker.positions or broker.carries_state or cluster.head_is_refused:
             return None
-        if not _is_same_process(session.bound, broker):
+        if not _is_same_process(session.bound, broker) or self._requirements.pending.required_of_reads(connection):
             return None
         route = self._routes[connection] = UpstreamRoute(session, upstream, broker)
         return route

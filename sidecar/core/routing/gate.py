@@ -4,20 +4,24 @@ Combines the order of each connection (`ClientConnection`), the bounds of sessio
 cluster (`Cluster`), and the choice of a broker (`channels`, `decide`). Every method runs in one turn of the core, and
 adds its actions to it. Whatever waits does so in the `purgatory`, which the gate tells what is learned of the cluster:
 
-    held_reads       a read, for a broker that has caught up with its session
-    position_waits   the response to a read, for the next probe of its broker; only where there is no head
-    leader_waits     a Metadata response, for the leaders of its new topics
-    write_barrier    the response to a write, for all brokers
-    token_requests   a request for the token of a session, for the head
+    held_reads         a read, for a broker that has caught up with its session
+    position_waits     the response to a read, for the next probe of its broker; only where there is no head
+    topic_creation     a Metadata request that creates topics, for the head that includes them
+    leader_waits       a Metadata response, for the leaders of its new topics
+    coordinator_waits  a FindCoordinator response, for the coordinators of a new internal topic
+    write_barrier      the response to a write, for all brokers
+    pending_writes     a use of metadata, for writes that were acknowledged at once
+    token_requests     a request for the token of a session, for the head
 
 Three things end the wait of a read without a proof: its deadline (``wait_timeout_ms``), the limit for the produce and
 fetch responses behind it (`stalls`), and a broker that hangs with routed reads in flight (`channels`). Then the read is
 sent to a broker that may be behind (`fallback`), or ends with an error.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
@@ -31,6 +35,7 @@ from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
 from tidegate.sidecar.core.routing.broker_checks import BrokerChecks
 from tidegate.sidecar.core.routing.channels import Channels
+from tidegate.sidecar.core.routing.coordinator_waits import CoordinatorWaits
 from tidegate.sidecar.core.routing.decide import Candidates, Forward, Hold, decide
 from tidegate.sidecar.core.routing.fallback import STALLED, Fallback
 from tidegate.sidecar.core.routing.held_reads import HeldRead, explain, reason
@@ -42,6 +47,7 @@ from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, P
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.stalls import Stalls
+from tidegate.sidecar.core.routing.topic_creation import TopicCreation
 from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
@@ -67,7 +73,9 @@ class Gate:
         self.late = LateBrokers(self.purgatory)
         self.barrier = WriteBarrier(self.checks, self.late)
         self.leader_waits = LeaderWaits(self.checks, self.late)
-        self.requirements = Requirements(settings.level, cluster, sessions, turn)
+        self.coordinator_waits = CoordinatorWaits(self.checks, self.late)
+        self.creation = TopicCreation(self.purgatory, self)
+        self.requirements = Requirements(settings.level, cluster, sessions, self.barrier.pending, turn)
         self.prevented = PreventedReads(turn)
         self.recent = RecentReads()
         self._cluster = cluster
@@ -96,11 +104,16 @@ class Gate:
             # Until the write has been sent, no more requests are read from the client.
             self.response_blocked(connection)
 
-    def response(self, exchange: Exchange, payload: bytes, *, leader_changed: bool) -> None:
+    def response(
+        self, exchange: Exchange, payload: bytes, topic_errors: Mapping[str, int], *, leader_changed: bool
+    ) -> None:
         """Takes the response of a broker, and records it before any client of its session reads again."""
         if exchange.overtaken:
             self.requirements.record(exchange, self._turn.seq, leader_changed=False)
             self.send_again(exchange)
+        elif self.creation.hold(exchange, payload, topic_errors):
+            self.requirements.record(exchange, self._turn.seq, leader_changed=False)
+            self.resume(exchange.connection)
         elif hold_for_position(self.purgatory, self, exchange, payload):
             self.resume(exchange.connection)
         else:
@@ -130,6 +143,8 @@ class Gate:
             is_held = self.barrier.hold(exchange, payload, outcome)
             if not is_held and connection.session is not None:
                 connection.session.effect_proven(received, ())
+        elif exchange.request.api_key == ApiKey.FIND_COORDINATOR:
+            is_held = self.coordinator_waits.hold(exchange, payload)
         else:
             is_held = self.leader_waits.hold(exchange, payload)
         if is_held:
@@ -143,13 +158,10 @@ class Gate:
         self._turn.add(Deliver(exchange.connection))
         self.resume(exchange.connection)
 
-    def create_topics(self, exchange: Exchange) -> None:
-        """Sends a Metadata request again, now with topic creation allowed, because topics are missing.
-
-        For the order of requests it stays a read: brokers respond without waiting for the new topics.
-        """
+    def create_topics(self, exchange: Exchange, topic_errors: Mapping[str, int]) -> None:
+        """Sends a Metadata request again, now with topic creation allowed, because topics are missing."""
         self.requirements.record(exchange, self._turn.seq, leader_changed=False)
-        exchange.creates = True
+        self.creation.topics_are_missing(exchange, topic_errors)
         self.send_again(exchange)
 
     def rejected(self, exchange: Exchange, rejection: Rejection) -> None:
@@ -171,6 +183,8 @@ class Gate:
         self._turn.wake_by(self.stalls.wakeup_ms())
         if blocking is not None and (held := self.held.get(blocking)) is not None:
             self._check_stall(held)
+        elif blocking is not None and blocking.missing and (creation := self.purgatory.of_exchange(blocking)):
+            creation.on_stall()
 
     def _responses_in_the_way(self, connection: ClientConnection) -> list[DelayedOperation]:
         """Returns the held responses that later ones of a producer or consumer wait for."""
@@ -324,13 +338,14 @@ class Gate:
         """Resolves promises with a new head."""
         if (head := self._cluster.view.head) is not None:
             self._sessions.head_confirmed(head)
-            self.late.head_confirmed(head.offset)
+            self.barrier.head_confirmed(head)
         self.purgatory.head_changed()
 
     def reset_bounds(self) -> None:
         """Discards all offsets in sessions and in what waits, because they belong to another log."""
         self._sessions.reset(self._turn.seq)
-        self.late.reset()
+        self.barrier.reset()
+        self.coordinator_waits.reset()
         self.purgatory.reset()
 
     def wanted_probes(self) -> tuple[set[NodeId], bool]:
@@ -403,7 +418,7 @@ class Gate:
             return
         if (held := self.held.get(exchange)) is not None:
             channel = self._fallback.channel_after_stall(exchange, held.bound, held.follows, stall_is_over=is_over)
-            if channel is connection.upstream and not is_over and not held.is_visible:
+            if channel is connection.upstream and not (is_over or held.is_visible or exchange.is_repeated):
                 return
             exchange.stalled = True
             if channel is not None:
@@ -430,6 +445,12 @@ class Gate:
     def give_up(self, held: HeldRead) -> None:
         """Ends a held read that no broker has caught up with."""
         exchange, connection = held.exchange, held.exchange.connection
+        if exchange.session_bound is not None and exchange.bound is not None:
+            # The writes of other sessions make no read fail.
+            exchange.bound, exchange.session_bound = exchange.session_bound, None
+            self._advance(connection)
+            if not held.is_waiting:
+                return
         channel, outcome = self._fallback.after_timeout(held)
         if channel is not None:
             self._send_unproven(exchange, channel, held.bound, outcome)
@@ -472,7 +493,7 @@ class Gate:
         if bound is not None:
             self.recent.decided(exchange, bound, self._cluster.view.brokers, turn.now_ms, decision, channel, held_why)
         # It delays produce or fetch: there is no time to check first whether topics are missing.
-        exchange.creates |= exchange.stalled
+        exchange.creates |= exchange.stalled and not exchange.is_repeated
         exchange.record_process(channel, self._cluster.view.brokers.get(channel.node_id), turn.seq)
         connection.sent(exchange, channel, turn.now_ms)
         if channel is not connection.upstream:
@@ -535,10 +556,13 @@ class Gate:
     def _check_stall(self, held: HeldRead) -> None:
         """Ends a hold at once if it has delayed produce or fetch up to the limit.
 
-        So too if the read only waits for a change to become effective, which may take until the next record of the log.
+        So too if the read only waits for a change to become effective, which may take until the next record of the log,
+        or for topics that it has created itself: a producer asks for these again anyway.
         """
         connection, now_ms = held.exchange.connection, self._turn.now_ms
-        at_once = held.is_visible and head_of_line.blocking_read(connection) is held.exchange
+        at_once = (held.is_visible or held.exchange.is_repeated) and head_of_line.blocking_read(
+            connection
+        ) is held.exchange
         if self.stalls.check(connection, now_ms, at_once=at_once):
             self._turn.wake_by(now_ms)
 

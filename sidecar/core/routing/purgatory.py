@@ -16,7 +16,7 @@ Knows nothing of why an operation waits: each kind has its own module in this fo
 
 from abc import ABC, abstractmethod
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar
@@ -29,7 +29,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.settings import GateSettings
-from tidegate.sidecar.core.sessions.bounds import WaitReason
+from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 SLICE: Final = 24
 """How many operations are looked at in one turn: a few milliseconds, with the requests that they send."""
@@ -43,12 +43,14 @@ class Probes(NamedTuple):
     """What has to be probed as often as allowed while an operation waits.
 
     Attributes:
+        head_through: the broker that the head has to be asked through; None: any.
         nearest: the client's own broker, if any broker will do; then those with the highest positions are probed.
     """
 
     head: bool = False
     brokers: frozenset[NodeId] = NO_BROKERS
     nearest: NodeId | None = None
+    head_through: NodeId | None = None
 
 
 class Awaited(NamedTuple):
@@ -81,6 +83,14 @@ class Awaited(NamedTuple):
 
 NOTHING: Final = Awaited()
 NEXT_HEAD: Final = Awaited(Probes(head=True), next_head=True)
+
+
+def awaited_at(bound: Bound, brokers: Iterable[Broker]) -> Awaited:
+    """Returns what has to happen next before each of these brokers meets a bound that has no promises on brokers."""
+    if bound.head_promised:
+        return NEXT_HEAD
+    node_ids = frozenset(broker.node_id for broker in brokers)
+    return Awaited(Probes(brokers=node_ids), offsets=(bound.visible, bound.effective), offsets_at=node_ids)
 
 
 class Progress(NamedTuple):
@@ -353,6 +363,10 @@ class Purgatory:
             if probes.nearest is not None:
                 nearest.add(probes.nearest)
         return (node_ids | _most_recent(self.cluster.view, nearest) if nearest else node_ids), head
+
+    def wanted_heads_through(self) -> frozenset[NodeId]:
+        """Returns the brokers through which the head has to be asked."""
+        return frozenset(probes.head_through for probes in self._probes if probes.head_through is not None)
 
     # Groups and timers
 

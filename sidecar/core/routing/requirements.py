@@ -4,6 +4,8 @@ A response is recorded before any client of its session can read again; a read c
 eligible (ARCHITECTURE.md, "Promises").
 """
 
+from copy import copy
+
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
@@ -12,6 +14,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
+from tidegate.sidecar.core.routing.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
 from tidegate.sidecar.core.sessions.levels import Level, required
@@ -25,10 +28,11 @@ class Requirements:
         level: the current consistency level.
     """
 
-    def __init__(self, level: Level, cluster: Cluster, sessions: Sessions, turn: Turn) -> None:
+    def __init__(self, level: Level, cluster: Cluster, sessions: Sessions, pending: PendingWrites, turn: Turn) -> None:
         self.level = level
         self._cluster = cluster
         self._sessions = sessions
+        self.pending = pending
         self._turn = turn
 
     def join(self, connection: ClientConnection) -> Session:
@@ -50,10 +54,24 @@ class Requirements:
                 Bound() if self._cluster.has_no_offsets else required(self.level, session.bound, exchange.arrived)
             )
             self._add_client_token(exchange, exchange.bound)
+            self._add_writes(exchange, exchange.bound)
         exchange.bound.resolve(self._cluster.view)
         if self._cluster.head_tracker.unavailable:
             exchange.bound.fall_back_to_highest_offset(self._cluster.highest_position)
         return exchange.bound
+
+    def _add_writes(self, exchange: Exchange, bound: Bound) -> None:
+        """Adds the writes that are not in its session: its own creation of topics, and pending ones of others."""
+        exchange.session_bound = None
+        if self.level is Level.EVENTUAL or self._cluster.has_no_offsets:
+            return
+        if (head := self._cluster.view.head) is not None:
+            # The log may have been replaced since.
+            bound.at_least(min(exchange.created_by, head.offset))
+        if (writes := self.pending.required_of_reads(exchange.connection)) is not None:
+            exchange.session_bound = copy(bound)
+            bound.brokers, bound.effective_brokers = dict(bound.brokers), dict(bound.effective_brokers)
+            bound.include(writes)
 
     def _add_client_token(self, exchange: Exchange, bound: Bound) -> None:
         """Adds the client's own ConsistencyState to the bound of one read, not to its session."""

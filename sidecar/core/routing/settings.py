@@ -21,6 +21,8 @@ class Barrier(Enum):
     NONE = "none"
     VISIBLE = "visible"
     EFFECTIVE = "effective"
+    ON_USE = "on_use"
+    AUTO = "auto"
 
     @property
     def awaits_effect(self) -> bool:

@@ -8,6 +8,9 @@ half a second on an idle cluster. Some writes are proven earlier: a broker refus
 as it shows the deletion, and whether it serves a topic, enforces an ACL or knows a credential can be asked
 (`broker_checks`). Where there is no head, or a broker has no position, `write_searches` takes their place.
 
+With `on_use`, and with `auto` during a bulk job (`write_series`), a response is not held: `pending_writes` makes the
+next use of metadata wait instead.
+
 No write may fail because it is held. A broker that is later than ``wait_timeout_ms`` is given up (`late_brokers`), a
 response leaves before the timeout in its request, and that to a write which changed nothing is not held at all.
 """
@@ -17,6 +20,7 @@ from itertools import islice
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.cluster.write_checks import WRITES, CheckResult
@@ -25,7 +29,9 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.broker_checks import IN_FLIGHT_MAX, BrokerCheck, BrokerChecks, WriteChecks
+from tidegate.sidecar.core.routing.deleted_topics import DeletedTopics
 from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.purgatory import (
     NEVER_MS,
     NOTHING,
@@ -34,10 +40,11 @@ from tidegate.sidecar.core.routing.purgatory import (
     Probes,
     Progress,
     Purgatory,
+    awaited_at,
 )
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.write_searches import WriteSearch
-from tidegate.sidecar.core.routing.write_series import WriteSeries
+from tidegate.sidecar.core.routing.write_series import BULK_MS, WriteSeries
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -54,6 +61,19 @@ _ASKED_BYTES_MAX: Final = 8192
 _TIMEOUT_MARGIN: Final = 0.1
 _TIMEOUT_MARGIN_MS_MIN: Final = 100
 """A response leaves this much before the timeout of its request: the client's clock started before it arrived here."""
+
+_NOW_ON_USE: Final = (
+    "Its next ones are acknowledged at once, and wait at their first use through this sidecar. "
+    "Clients that go past the sidecar need `tidegate wait` after the job, or consistency.write_barrier: effective"
+)
+_FASTER: Final = (
+    "Bulk provisioning is faster with many changes in one request, which share one wait; "
+    "or with consistency.write_barrier: auto, and one `tidegate wait` at the end"
+)
+_FASTER_WITH_HEAD: Final = (
+    "Bulk provisioning is faster with many changes in one request, which share one wait; "
+    "or where the sidecar can find the head of the metadata log, see `tidegate lag`"
+)
 
 
 class Cause(Enum):
@@ -75,6 +95,7 @@ class WriteBarrier:
     Attributes:
         writes: the held writes by exchange, the oldest first.
         late: the brokers that were given up.
+        pending: the writes that were acknowledged early.
     """
 
     def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
@@ -82,23 +103,57 @@ class WriteBarrier:
         self.purgatory = questions.purgatory
         self.writes: dict[Exchange, HeldWrite] = self.purgatory.of_kind(HeldWrite)
         self.late = late
+        self.pending = PendingWrites(self.purgatory, late)
+        self.deleted = DeletedTopics()
         self.series = WriteSeries(self.purgatory.turn)
+        self._logged: set[str] = set()
 
     def hold(self, exchange: Exchange, payload: bytes, outcome: WriteOutcome) -> bool:
         """Holds the response to a metadata write; returns False if it has to be delivered instead."""
-        purgatory = self.purgatory
+        purgatory, request = self.purgatory, exchange.request
         if purgatory.settings.write_barrier is Barrier.NONE:
             return False
-        is_held = outcome is not WriteOutcome.NOTHING
+        has_changed = outcome is not WriteOutcome.NOTHING
+        if has_changed and request.api_key == ApiKey.DELETE_TOPICS:
+            self.deleted.add(request, payload, purgatory.turn.seq, self.late.awaited)
+        is_held = has_changed and not self._waits_on_use(exchange)
         if is_held:
             write = HeldWrite(self, exchange, payload)
             has_room = purgatory.has_room(write.size)
             purgatory.add(write)
             if not has_room:
                 write.release(Cause.STALLED)
+        elif has_changed:
+            self.pending.add(exchange)
         # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
         self._watch_timeout(exchange)
+        if not is_held and self.series.is_bulk(exchange):
+            self.series.released(exchange, purgatory.turn.now_ms)
         return is_held
+
+    def _waits_on_use(self, exchange: Exchange) -> bool:
+        barrier, is_bulk = self.purgatory.settings.write_barrier, self.series.is_bulk(exchange)
+        is_wanted = barrier is Barrier.ON_USE or (barrier is Barrier.AUTO and is_bulk)
+        on_use = is_wanted and self.pending.is_possible
+        advice = _NOW_ON_USE if on_use else _FASTER_WITH_HEAD if is_wanted else _FASTER
+        if is_bulk and advice not in self._logged:
+            self._logged.add(advice)
+            waited = f"have waited {BULK_MS // 1000} s for brokers"
+            # The sidecar of a factory logs nothing below a warning.
+            text = f"metadata writes in a row of client {exchange.request.client_id!r} {waited}. {advice}"
+            self.purgatory.turn.add(LogMessage("warning", text))
+        return on_use and not self.deleted.are_created_by(exchange.request, self.late.awaited)
+
+    def head_confirmed(self, head: Head) -> None:
+        """Takes a new head."""
+        self.late.head_confirmed(head.offset)
+        self.pending.head_confirmed(head)
+        self.deleted.head_confirmed(head)
+
+    def reset(self) -> None:
+        """The log is another one."""
+        self.late.reset()
+        self.deleted.reset()
 
     def _watch_timeout(self, exchange: Exchange) -> None:
         timeout_ms, now_ms = exchange.request.timeout_ms, self.purgatory.turn.now_ms
@@ -229,9 +284,7 @@ class HeldWrite(DelayedOperation):
 
     def _resolve(self, woken_by: View) -> None:
         for head in (woken_by.head, self._purgatory.cluster.view.head):
-            # Without an epoch it is only the highest position, which may lack the write.
-            if head is not None and head.leader_epoch >= 0:
-                self.bound.resolve_head(head)
+            self.bound.resolve_confirmed_head(head)
         if self._search is not None and self._search.offset is not None and self.bound.head_promised:
             after = self._purgatory.turn.seq
             self.bound.resolve_head(Head(offset=self._search.offset, leader_epoch=-1, probe_sent=after))
@@ -266,10 +319,10 @@ class HeldWrite(DelayedOperation):
         cluster = self._purgatory.cluster
         if cluster.has_no_offsets:
             return NOTHING
-        if self.bound.head_promised:
-            return Awaited(Probes(head=True), next_head=not cluster.head_is_refused)
-        node_ids = frozenset(broker.node_id for broker in behind)
-        return Awaited(Probes(brokers=node_ids), offsets=(self.bound.visible,), offsets_at=node_ids)
+        if self.bound.head_promised and cluster.head_is_refused:
+            # Its search needs the probes, and wakes it.
+            return Awaited(Probes(head=True))
+        return awaited_at(self.bound, behind)
 
     def _check_effect(self, behind: list[Broker]) -> float | None:
         """Asks the brokers that show the write whether they act upon it.
@@ -346,6 +399,11 @@ class HeldWrite(DelayedOperation):
         if outcome != "proven":
             # Else clients that never wait for the whole timeout would wait for a dead broker every time.
             self._late.give_up_overdue(b for b in self._late.awaited if not b.up or b.probe_sent > self._received)
+        on_use = (
+            purgatory.settings.write_barrier in (Barrier.ON_USE, Barrier.AUTO) and self._barrier.pending.is_possible
+        )
+        if on_use and purgatory.turn.now_ms < self.deadline_ms and not all(map(self._has, self._late.awaited)):
+            self._barrier.pending.add(self.exchange)
         if session is not None and self.exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE:
             brokers = self._late.with_position
             proven = [b for b in brokers if self._has_passed(b) or (self._has(b) and self.bound.effective >= 0)]

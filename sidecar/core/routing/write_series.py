@@ -6,13 +6,13 @@ Clients are told apart by their client id, because they spread their writes over
 from dataclasses import dataclass
 from typing import Final
 
-from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
 
 GAP_MS: Final = 5000
 """A longer time between two writes ends a series; a script needs seconds to start one of Kafka's tools."""
-HINT_AFTER_MS: Final = 10_000
+BULK_MS: Final = 10_000
+"""A series is a bulk job once its writes have waited this long in all, and for most of its time."""
 CLIENTS_MAX: Final = 1000
 FALLS_MIN: Final = 3
 """How many timeouts in a row must have fallen by the time that passed. kafka-go mixes fixed timeouts of 5000 and
@@ -42,11 +42,13 @@ class _Countdown:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Series:
-    """How long the writes have waited in all, when the latest wait ended, and what their timeouts show."""
+    """When it began, how long its writes have waited in all, when the latest left, and what their timeouts show."""
 
+    since_ms: float
     waited_ms: float
     released_ms: float
     countdown: _Countdown
+    is_bulk: bool = False
 
 
 class WriteSeries:
@@ -54,24 +56,30 @@ class WriteSeries:
 
     def __init__(self, turn: Turn) -> None:
         self._series: dict[str, _Series] = {}
-        self._has_hinted = False
         self._turn = turn
 
     def released(self, exchange: Exchange, since_ms: float) -> None:
-        """Adds a wait that ends now; time in which several writes waited counts once."""
-        request, now_ms = exchange.request, self._turn.now_ms
-        waited_ms, countdown = now_ms - since_ms, _Countdown()
-        if (before := self._continued_by(exchange)) is not None:
-            countdown = before.countdown
-            waited_ms = before.waited_ms + now_ms - max(since_ms, before.released_ms)
-            if waited_ms >= HINT_AFTER_MS and since_ms >= before.released_ms:
-                self._hint(request.client_id)
+        """Adds a write whose response leaves now; time in which several writes waited counts once."""
+        request, now_ms, before = exchange.request, self._turn.now_ms, self._continued_by(exchange)
+        # Else a service that has written now and then for hours could never be found to run a bulk job.
+        if before is None or (not before.is_bulk and since_ms - before.since_ms > 2 * before.waited_ms + BULK_MS):
+            before = _Series(since_ms=exchange.arrived_ms, waited_ms=0.0, released_ms=since_ms, countdown=_Countdown())
+        waited_ms = before.waited_ms + now_ms - max(since_ms, before.released_ms)
         self._series.pop(request.client_id, None)
         self._series[request.client_id] = _Series(
-            waited_ms=waited_ms, released_ms=now_ms, countdown=countdown.after(exchange)
+            since_ms=before.since_ms,
+            waited_ms=waited_ms,
+            released_ms=now_ms,
+            countdown=before.countdown.after(exchange),
+            is_bulk=before.is_bulk or (waited_ms >= BULK_MS and 2 * waited_ms > now_ms - before.since_ms),
         )
         if len(self._series) > CLIENTS_MAX:
             del self._series[next(iter(self._series))]
+
+    def is_bulk(self, exchange: Exchange) -> bool:
+        """Returns whether a write continues a bulk job."""
+        series = self._continued_by(exchange)
+        return series is not None and series.is_bulk
 
     def runs_out_of_time(self, exchange: Exchange) -> bool:
         """Returns whether writes share one deadline, and have waited for longer than is left until it.
@@ -87,14 +95,3 @@ class WriteSeries:
     def _continued_by(self, exchange: Exchange) -> _Series | None:
         series = self._series.get(exchange.request.client_id)
         return series if series is not None and exchange.arrived_ms <= series.released_ms + GAP_MS else None
-
-    def _hint(self, client_id: str) -> None:
-        if not self._has_hinted:
-            self._has_hinted = True
-            text = (
-                f"metadata writes in a row of client {client_id!r} have waited {HINT_AFTER_MS // 1000} s for brokers. "
-                "Bulk provisioning is faster with many changes in one request, which share one wait; "
-                "or with consistency.write_barrier: none, and one `tidegate wait` at the end"
-            )
-            # The sidecar of a factory logs nothing below a warning.
-            self._turn.add(LogMessage("warning", text))

@@ -194,4 +194,22 @@ DATA: Final = frozenset(
 )
 """Sent by producers and consumers, not by admin clients: on such connections no read may delay the others for long."""
 
+_NO_USES: Final = frozenset(
+    {
+        ApiKey.API_VERSIONS,
+        ApiKey.GET_TELEMETRY_SUBSCRIPTIONS,
+        ApiKey.PUSH_TELEMETRY,
+        # The controller responds.
+        ApiKey.DESCRIBE_QUORUM,
+        ApiKey.LIST_PARTITION_REASSIGNMENTS,
+    }
+)
+
+
+def is_use(api_key: int) -> bool:
+    """Returns whether a broker judges a request that is not gated by its own topics, ACLs or credentials."""
+    is_plain = TRAITS.get(api_key, PLAIN).kind is Kind.PLAIN
+    return api_key == ApiKey.SASL_HANDSHAKE or (is_plain and api_key not in _NO_USES)
+
+
 GATED_READS: Final = frozenset(key for key, traits in TRAITS.items() if traits.kind is Kind.READ)

@@ -10,7 +10,6 @@ Pure values; knows nothing of when probes are sent.
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from types import MappingProxyType
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset, Seq
@@ -31,6 +30,8 @@ class WaitReason(Enum):
     CLIENT_STATE = "client state"
     WRITE_BARRIER = "write barrier"
     NEW_TOPIC = "new topic"
+    NEW_COORDINATOR = "new coordinator"
+    FIRST_USE = "first use"
     BROKER_POSITION = "broker position"
     TOKEN = "token"  # noqa: S105 - no secret
 
@@ -47,7 +48,7 @@ class AcknowledgedWrite:
 _BEST_EFFORT: Final = frozenset({WaitReason.NEW_SESSION, WaitReason.LOST_BROKER, WaitReason.EARLIER_READ})
 """Reasons that only require what earlier responses have shown, not an acknowledged write."""
 
-NO_PROCESSES: Final[Mapping[NodeId, int]] = MappingProxyType({})
+NO_PROCESSES: Final[Mapping[NodeId, int]] = {}
 
 GONE: Final = -1
 """Not an incarnation: the broker left the cluster or changed its address."""
@@ -180,6 +181,14 @@ class Bound:
         if effective:
             self.effective = max(self.effective, offset)
 
+    def include(self, writes: "Bound") -> None:
+        """Requires what another bound does that has only offsets, and promises on the head for writes."""
+        self.at_least(writes.visible)
+        self.after_head(writes.head, WaitReason.OWN_WRITE)
+        if writes.head_effective or writes.effective != UNKNOWN_OFFSET:
+            self.effective, self.in_effect_on = max(self.effective, writes.effective), NO_PROCESSES
+            self.head_effective = max(self.head_effective, writes.head_effective)
+
     def require_client_token(self, offset: Offset, arrived: Seq, head: Head | None) -> None:
         """Requires the offset in the client's own ConsistencyState, once a head has confirmed that it exists.
 
@@ -213,6 +222,11 @@ class Bound:
             self.head_effective = NEVER
         if self.client_token_since:
             self._check_client_token(head)
+
+    def resolve_confirmed_head(self, head: Head | None) -> None:
+        """The same, unless the head is only the highest position, which may lack a write."""
+        if head is not None and head.leader_epoch >= 0:
+            self.resolve_head(head)
 
     def resolve(self, view: View) -> None:
         """Resolves the promises that were made before the probes of this view were sent."""

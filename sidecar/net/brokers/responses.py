@@ -38,6 +38,7 @@ from tidegate.sidecar.core.messages.responses import (
     read_response,
     rewritten_api_versions,
     throttle_time_ms,
+    topic_errors,
 )
 from tidegate.sidecar.core.messages.versions import READ_HERE
 from tidegate.sidecar.core.sessions.apis import Kind
@@ -164,6 +165,7 @@ class Responses:
             if state is not None and not client.gets_state:
                 payload = strip_response(payload, api_key, api_version)
             reading = yield from self._read(exchange, payload, api_version, ports)
+            errors = (yield from topic_errors(payload, api_version)) if reading is None or exchange.missing else None
         except (CodecError, PortsExhausted) as error:
             self._close(client, error)
             return
@@ -171,7 +173,7 @@ class Responses:
             # Meanwhile the client has disconnected, or the channel was lost and the read was routed again.
             return
         if reading is None:
-            driver.handle(ResponseReceived(exchange, b"", creates=True, state=state))
+            driver.handle(ResponseReceived(exchange, b"", creates=True, state=state, topic_errors=errors))
             return
         if reading.lists_no_brokers:
             driver.handle(ResponseReceived(exchange, reading.payload, state=state, rejection=Rejection.NO_BROKERS))
@@ -194,6 +196,7 @@ class Responses:
                     leader_changed=reading.leader_changed,
                     state=state,
                     new_topics=reading.new_topics,
+                    topic_errors=errors,
                 )
             )
 
@@ -208,7 +211,7 @@ class Responses:
         self, exchange: Exchange, payload: bytes, api_version: int, ports: NodePorts
     ) -> Pausing[RewrittenResponse | None]:
         """Returns the response for the client; None if topics are missing that the request would create."""
-        request, complete = exchange.request, exchange.is_read_only
+        request, complete = exchange.request, exchange.is_read_only and not exchange.is_repeated
         if request.api_key not in READ_HERE:
             return RewrittenResponse(payload)
         if (known := self.cache.find(ports, request, payload)) is not None:
@@ -229,7 +232,7 @@ class Responses:
             return replace(reading, lists_no_brokers=True)
         if (new_topics := (yield from self._new_topics(request, reading.payload))) is not None:
             return replace(reading, new_topics=new_topics)
-        if request.kind is Kind.READ:
+        if request.kind is Kind.READ and not exchange.is_repeated:
             self.cache.keep(ports, request, payload, reading.payload, complete=complete)
         return reading
 

@@ -312,6 +312,14 @@ class Client(ClientProtocol):
         if self.relay.held:
             self.upstream.reauthenticate()
 
+    def watch_uses(self) -> None:
+        """Has the relay pass the next request of each kind to the dispatcher."""
+        self.relay.forget()
+
+    def resume_use(self) -> None:
+        """Goes on with the request that has waited for pending writes."""
+        self._dispatcher.resume_use()
+
     # Responses
 
     def deliver(self) -> None:

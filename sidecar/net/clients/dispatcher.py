@@ -6,6 +6,8 @@ the connection. `sidecar.net.relay` owns the bytes, `sidecar.net.clients.connect
 """
 
 import struct
+from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from tidegate.codec import CodecError, Truncated
@@ -16,7 +18,7 @@ from tidegate.codec.headers import client_id_of, peek_request, strip_response
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing, finish
 from tidegate.codec.walk import WALKED
 from tidegate.sidecar.core.exchanges.consistency_state import can_carry, state_in
-from tidegate.sidecar.core.exchanges.events import RequestReceived, ResponseBlocked
+from tidegate.sidecar.core.exchanges.events import RequestReceived, ResponseBlocked, UseRequested
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.head_of_line import waits_for_another_broker
 from tidegate.sidecar.core.messages.disposition import (
@@ -29,7 +31,7 @@ from tidegate.sidecar.core.messages.disposition import (
 )
 from tidegate.sidecar.core.messages.login_refusal import refuse_login
 from tidegate.sidecar.core.messages.raw_tokens import is_challenge, is_request, is_response, pass_tokens, takes_tokens
-from tidegate.sidecar.core.messages.requests import payload_to_send, read_request
+from tidegate.sidecar.core.messages.requests import CLIENT_ID_CHARS_MAX, payload_to_send, read_request
 from tidegate.sidecar.core.messages.software import software_of
 from tidegate.sidecar.core.messages.versions import unsupported_api_versions
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, api_name
@@ -73,11 +75,12 @@ class Dispatcher:
         "_expects_tokens",
         "_relay",
         "_streamed_state",
+        "_use_has_waited",
         "has_request",
     )
 
     def __init__(self, driver: Driver, client: "Client") -> None:
-        self.has_request = self._expects_tokens = False
+        self.has_request = self._expects_tokens = self._use_has_waited = False
         # That of the first request selects the session: later ones may omit it (KIP-1313).
         self._expects_client_id = driver.scope is Scope.CLIENT_ID
         self._streamed_state: ConsistencyState | None = None
@@ -115,6 +118,8 @@ class Dispatcher:
         self.has_request = True
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
+        if self._holds_use(api_key):
+            return self._wait(data, position, 0)
         if disposition in (Disposition.PLAIN, Disposition.SILENT):
             known = self._learn(api, data, start, end, is_silent=disposition is Disposition.SILENT)
         elif disposition is Disposition.GATED and self._is_exempt(api_key, data, start, end):
@@ -148,6 +153,20 @@ class Dispatcher:
     def requests_relayed(self) -> None:
         """Reading from the client may have to pause, or its last request has arrived."""
         self._client.requests_read()
+
+    def _holds_use(self, api_key: int) -> bool:
+        """Stops at a request that has to wait for pending writes, until `resume_use`."""
+        has_waited, self._use_has_waited = self._use_has_waited, False
+        if has_waited or not self._driver.core.delays_use(self._connection, api_key):
+            return False
+        self._relay.suspended = True
+        self._driver.handle(UseRequested(self._connection, api_key))
+        return True
+
+    def resume_use(self) -> None:
+        """Lets that request pass, whatever has been written since."""
+        self._relay.suspended, self._use_has_waited = False, True
+        self._driver.schedule_reading(self._client)
 
     @property
     def _bytes_max(self) -> int:
@@ -186,14 +205,23 @@ class Dispatcher:
 
     def _learn(self, api: int, data: bytes, start: int, end: int, *, is_silent: bool) -> Known:
         """Makes the first plain request of its kind known to the relay."""
-        request = plain_request(*key_and_version(api))
+        connection, request = self._connection, plain_request(*key_and_version(api))
         if request.api_key == ApiKey.API_VERSIONS:
             self._client.software = software_of(data[start:end])
         self._client.has_unacknowledged |= is_silent
-        self._connection.carries_data |= request.is_data and not is_silent
+        connection.carries_data |= request.is_data and not is_silent
+        connection.is_running |= request.is_data
+        connection.has_committed |= request.api_key == ApiKey.OFFSET_COMMIT
+        if connection.client_id is None and (connection.is_running or connection.has_committed):
+            with suppress(CodecError):
+                client_id = client_id_of(data[start : min(end, start + PAUSE_BYTES)])
+                connection.client_id = (client_id or "")[:CLIENT_ID_CHARS_MAX]
         decisive = decisive_bytes(data, start, request.api_key)
+        if request.api_key == ApiKey.FIND_COORDINATOR and end - start <= PAUSE_BYTES:
+            # Its response does not say what was looked for.
+            request, decisive = replace(request, payload=data[start:end]), data[start + _HEADER_BYTES_MIN : end]
         known = Known(request, decisive or b"", is_silent)
-        if decisive is not None:
+        if decisive is not None and not self._driver.core.gate.barrier.pending.watches(connection, request.api_key):
             self._relay.remember(api, known)
         return known
 

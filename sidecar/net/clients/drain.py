@@ -127,6 +127,14 @@ async def _close_and_deliver(driver: Driver, stop_now: asyncio.Event, *, only_un
         client.cut_off("shutdown")
 
 
+async def wait_for_writes(driver: Driver, stop_now: asyncio.Event) -> None:
+    """Returns once every live broker acts upon the writes that were acknowledged early; the core limits that wait."""
+    gate = driver.core.gate
+    # A held write becomes a pending one when its client has gone.
+    timeout_s = CLOSE_TIMEOUT_S + gate.settings.wait_timeout_ms / 1000
+    await _until(lambda: not (gate.barrier.pending.is_waiting or gate.barrier.writes), timeout_s, stop_now)
+
+
 async def wait_for_connections(driver: Driver, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
     """Waits until the closed connections are gone, so that none is left when the event loop ends."""
     counters = driver.counters

@@ -48,7 +48,7 @@ def test_errors_of_options_name_the_option() -> None:
         "--bootstrap: must be HOST:PORT",
         "--node-ports: must be FIRST-LAST, for example 19101-19199",
         "--level: must be eventual, session or linearizable",
-        "--write-barrier: must be none, visible or effective",
+        "--write-barrier: must be none, visible, effective, on_use or auto",
     ]
 
 

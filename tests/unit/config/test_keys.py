@@ -80,7 +80,7 @@ INTERFACE: Final[dict[str, Plain]] = {
     "consistency.wait_timeout_ms": 3000,
     "consistency.on_timeout": "error",
     "consistency.stall_limit_ms": 100,
-    "consistency.write_barrier": "effective",
+    "consistency.write_barrier": "auto",
     "consistency.expose_state": False,
     "limits.connections": 10_000,
     "limits.in_flight_per_connection": 1000,

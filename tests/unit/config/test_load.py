@@ -386,8 +386,8 @@ admin: {{bind: "127.0.0.1:9465"}}
 @pytest.mark.parametrize(
     ("keys", "barrier"),
     [
-        ({}, "effective"),
-        ({"level": "linearizable"}, "effective"),
+        ({}, "auto"),
+        ({"level": "linearizable"}, "auto"),
         ({"write_barrier": "none"}, "none"),
         ({"write_barrier": "visible"}, "visible"),
         ({"level": "eventual"}, "none"),

@@ -219,10 +219,12 @@ function showHeld(held) {
 function awaited(held) {
   if (held.why === "new topic") return "the leaders to be ready";
   if (held.why === "broker position") return "the next probe of the broker that responded";
+  if (held.why === "new coordinator") return "the coordinator to be ready";
   if (held.why === "connecting") return "a connection to its broker";
   if (held.waits_for === null) return "the end of the metadata log";
   const offset = `offset ${number(held.waits_for)}`;
   if (held.waits_for_effect) return `${offset} to take effect`;
+  if (held.why === "first use") return `its broker to show ${offset}`;
   // Some broker may show the offset already.
   return held.why === "write barrier" ? `every broker to show ${offset}` : `a broker that it may use to confirm ${offset}`;
 }

@@ -46,10 +46,12 @@ from tidegate.sidecar.core.exchanges.actions import (
     Prevented,
     Refuse,
     Released,
+    ResumeClient,
     Send,
     TokenAnswered,
     TokenRefusal,
     Unanswered,
+    WatchUses,
 )
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -64,6 +66,7 @@ from tidegate.sidecar.core.exchanges.events import (
     TokenRequested,
     UpstreamClosed,
     UpstreamOpened,
+    UseRequested,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.routing.channels import REOPEN_MS
@@ -341,6 +344,10 @@ class Conversation:
         self.last[-1].request.client_id = client_id
         return self.respond(self.last[-1], payload=response_of(api_key, version, response))
 
+    def uses(self, client: ClientConnection, api_key: ApiKey) -> list[str] | None:
+        """A client sends a request that is not gated; None: it is forwarded at once."""
+        return self(UseRequested(client, api_key)) if self.core.delays_use(client, api_key) else None
+
     def reject(self, exchange: Exchange, rejection: Rejection) -> list[str]:
         """The broker rejects a read because of its stamp."""
         if exchange.channel is exchange.connection.upstream:
@@ -397,6 +404,10 @@ def _describe(action: Action) -> str:
             return f"release {_name(exchange)}: {outcome} ({why})"
         case AskBroker(_, node_id, check):
             return f"ask {node_id}: {apis.api_name(check.api_key)}"
+        case WatchUses():
+            return "watch uses"
+        case ResumeClient():
+            return "resume"
         case GaveUp(exchange, node_ids, cause):
             return f"{_name(exchange)} gives up {', '.join(map(str, node_ids))}: {cause}"
         case _:

@@ -140,9 +140,9 @@ def hints_after(rounds, *, at_once=1, pause_ms=0, name=lambda number: "terraform
 
 @pytest.mark.logs("Bulk provisioning is faster")
 def test_log_says_once_how_bulk_provisioning_goes_faster():
-    assert hints_after(9) == []
-    (hint,) = hints_after(10)
-    assert all(words in hint for words in ("'terraform'", "one request", "write_barrier: none", "tidegate wait"))
+    assert hints_after(10) == []
+    (hint,) = hints_after(11)
+    assert all(words in hint for words in ("'terraform'", "one request", "write_barrier: auto", "tidegate wait"))
     assert hints_after(30) == [hint]
 
 

@@ -1,0 +1,194 @@
+"""While the internal topic of groups or transactions is new, FindCoordinator names only coordinators that act as such.
+
+The first FindCoordinator creates that topic. Brokers name the leader of a partition as soon as their image has it, but
+that one responds NOT_COORDINATOR until it has made the logs and loaded them, and many clients report that error.
+
+So the response waits until the coordinator describes the group or the transactional id without such an error. Where it
+may not be asked, the response waits until the topic is effective there. Share groups use the coordinator of groups.
+
+A topic counts as new for `NEW_MS` after a response without a coordinator. Another client may have got that one, so the
+first response after the sidecar's start is checked too; if its coordinator is ready, no later one is.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from tidegate.codec import CodecError, decode_response
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.headers import response_body_offset
+from tidegate.codec.pausing import PAUSE_BYTES, finish
+from tidegate.codec.splice import replace_coordinators
+from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.view import Broker, View
+from tidegate.sidecar.core.cluster.write_checks import Check, CheckResult, Describe
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.messages.requests import request_body
+from tidegate.sidecar.core.routing.broker_checks import BrokerCheck, BrokerChecks
+from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation, awaited_at
+from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+
+NEW_MS: Final = 30_000
+_DESCRIBED_BY: Final = {
+    0: (ApiKey.DESCRIBE_GROUPS, "groups", "groups"),
+    1: (ApiKey.DESCRIBE_TRANSACTIONS, "transactional_ids", "transaction_states"),
+}
+"""By key type: the API that changes nothing, the field with the keys, and the one with the results."""
+_NOT_YET: Final = frozenset(
+    {ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS}
+)
+_REFUSED: Final = frozenset({ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED})
+
+
+@dataclass(slots=True)
+class _InternalTopic:
+    """What is known of the topic of one key type.
+
+    Attributes:
+        was_missing: a response had no coordinator, or one was not ready, before any was found ready.
+        new_until_ms: until when responses are checked.
+        bound: includes its creation; None until a coordinator is named after it was missing.
+    """
+
+    was_missing: bool = False
+    new_until_ms: float = NEVER_MS
+    bound: Bound | None = None
+
+
+class CoordinatorWaits:
+    """Decides which FindCoordinator responses are held."""
+
+    def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
+        self.questions = questions
+        self.late = late
+        self._topics: dict[int, _InternalTopic] = {}
+
+    def reset(self) -> None:
+        """The cluster is another one."""
+        self._topics.clear()
+
+    def hold(self, exchange: Exchange, payload: bytes) -> bool:
+        """Holds a response that has just arrived; returns False if it has to be delivered instead."""
+        purgatory, request = self.questions.purgatory, exchange.request
+        if not (purgatory.settings.write_barrier.awaits_effect and request.payload and len(payload) <= PAUSE_BYTES):
+            return False
+        try:
+            asked = request_body(request)
+            # Every other key type is that of the share coordinator, which only brokers look for.
+            key_type = asked.get("key_type", 0) if asked.get("key_type", 0) in _DESCRIBED_BY else -1
+            topic = self._topics.setdefault(key_type, _InternalTopic())
+            if topic.new_until_ms <= purgatory.turn.now_ms:
+                return False
+            start = response_body_offset(payload, request.api_key, request.api_version)
+            body = decode_response(request.api_key, request.api_version, payload, start)
+        except CodecError:
+            return False
+        keys: dict[NodeId, list[str]] = {}
+        for found in body["coordinators"] if "coordinators" in body else [{"key": asked["key"], **body}]:
+            topic.was_missing |= found["error_code"] == ErrorCode.COORDINATOR_NOT_AVAILABLE
+            if not found["error_code"]:
+                keys.setdefault(found["node_id"], []).append(found["key"])
+        if not keys or not purgatory.has_room(len(payload)):
+            return False
+        if topic.was_missing and topic.bound is None:
+            topic.new_until_ms, topic.bound = purgatory.turn.now_ms + NEW_MS, Bound()
+            topic.bound.after_head(purgatory.turn.seq, WaitReason.NEW_COORDINATOR, effective=True)
+        checks = {node_id: _check(key_type, its_keys) for node_id, its_keys in keys.items()}
+        purgatory.add(HeldCoordinators(self, exchange, payload, topic, checks))
+        return True
+
+
+class HeldCoordinators(DelayedOperation):
+    """A response that waits for the coordinators that it names."""
+
+    holds_response = True
+    exchange: Exchange
+
+    def __init__(
+        self,
+        waits: CoordinatorWaits,
+        exchange: Exchange,
+        payload: bytes,
+        topic: _InternalTopic,
+        checks: Mapping[NodeId, Check],
+    ) -> None:
+        purgatory = self._purgatory = waits.questions.purgatory
+        now_ms, why = purgatory.turn.now_ms, WaitReason.NEW_COORDINATOR
+        super().__init__(now_ms, now_ms + purgatory.settings.wait_timeout_ms, why, exchange, len(payload))
+        self._late = waits.late
+        self._payload = payload
+        self._topic = topic
+        brokers = purgatory.cluster.view.brokers
+        self._asking = {
+            node_id: BrokerCheck(waits.questions, self, brokers[node_id], [check], exchange.connection)
+            for node_id, check in checks.items()
+            if node_id in brokers
+        }
+
+    def try_complete(self, woken_by: View) -> None:
+        """Releases the response once each coordinator is ready, or cannot be waited for."""
+        view, bound, retry_ms = self._purgatory.cluster.view, self._topic.bound, NEVER_MS
+        if bound is not None:
+            bound.resolve(view)
+        silent: list[Broker] = []
+        for node_id, check in list(self._asking.items()):
+            broker = view.brokers.get(node_id)
+            if broker is None or not broker.responds or self._late.has_given_up(node_id):
+                del self._asking[node_id]
+                continue
+            retry_ms = min(retry_ms, check.ask())
+            self._topic.was_missing |= check.was_late
+            has_position = node_id not in self._late.without_position
+            if check.result is CheckResult.UNKNOWN and has_position and bound and not bound.is_met_by(broker):
+                silent.append(broker)
+            elif check.result is not None:
+                del self._asking[node_id]
+        if self._asking:
+            self._purgatory.watch(self, awaited_at(bound, silent) if bound and silent else NOTHING, retry_ms)
+            return
+        if not self._topic.was_missing:
+            self._topic.new_until_ms = self._purgatory.turn.now_ms
+        self._release("proven")
+
+    def on_expiration(self) -> None:
+        """Releases the response."""
+        self._release("given_up")
+
+    def on_stall(self) -> None:
+        """Releases the response."""
+        self._release("stalled")
+
+    def on_reset(self) -> None:
+        """It no longer waits for an offset."""
+        self._topic = _InternalTopic()
+
+    def _release(self, outcome: str) -> None:
+        """A coordinator that has said that it is none is left out, so that the client asks again as it did before."""
+        payload, request = self._payload, self.exchange.request
+        if denying := {node_id for node_id, check in self._asking.items() if check.was_late}:
+            start = response_body_offset(payload, request.api_key, request.api_version)
+            payload = finish(replace_coordinators(payload, request.api_version, start, partial(_without, denying)))
+        self._purgatory.complete(self, outcome)
+        self._purgatory.respond(self.exchange, payload)
+
+
+def _without(node_ids: set[NodeId], coordinators: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    none = {"error_code": ErrorCode.COORDINATOR_NOT_AVAILABLE, "node_id": -1, "host": "", "port": -1}
+    return [each | none if each["node_id"] in node_ids else each for each in coordinators]
+
+
+def _check(key_type: int, keys: list[str]) -> Check:
+    if key_type not in _DESCRIBED_BY:
+        return None
+    api_key, keys_field, results_field = _DESCRIBED_BY[key_type]
+
+    def judge(response: Mapping[str, Any]) -> CheckResult:
+        codes = {result["error_code"] for result in response[results_field]}
+        return (
+            CheckResult.REFUSED if codes & _REFUSED else CheckResult.NOT_YET if codes & _NOT_YET else CheckResult.SHOWN
+        )
+
+    return Describe(api_key, {keys_field: keys}, judge)

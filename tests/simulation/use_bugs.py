@@ -1,0 +1,66 @@
+"""Bugs of `on_use` and of Metadata requests that create topics, registered with those of `bugs`."""
+
+from tests.simulation.bugs import bug
+from tests.simulation.scenario import Kind
+from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
+from tidegate.sidecar.core.routing.deleted_topics import DeletedTopics
+from tidegate.sidecar.core.routing.pending_writes import PendingWrites
+from tidegate.sidecar.core.sessions.bounds import Bound
+
+USE = "a_first_use_finds_all_writes_in_effect"
+
+
+@bug("own", "a first use does not wait", Kind.LAG, USE)
+def _not_held(patch):
+    patch.setattr(PendingWrites, "delays", lambda self, connection, api_key, others: False)
+
+
+@bug("own", "a first use waits until its broker shows the writes, not for their effect", Kind.CALM, USE)
+def _shown(patch):
+    patch.setattr(Bound, "is_met_by", Bound.is_shown_by)
+
+
+@bug("own", "pending writes end with the first broker that acts upon them", Kind.LAG, USE)
+def _first_broker(patch):
+    try_complete = PendingWrites.try_complete
+
+    def end_early(self, woken_by):
+        if any(map(self.bound.is_met_by, self.late.awaited)):
+            self._purgatory.remove(self)
+        else:
+            try_complete(self, woken_by)
+
+    patch.setattr(PendingWrites, "try_complete", end_early)
+
+
+@bug("own", "a running producer waits for pending writes", Kind.LAG, "running_clients_are_not_held")
+def _running(patch):
+    patch.setattr(PendingWrites, "delays", lambda self, connection, api_key, others: self.is_waiting)
+
+
+@bug("own", "reads ignore the pending writes of other sessions", Kind.LAG, "reads_show_the_writes_of_all_sessions")
+def _other_sessions(patch):
+    patch.setattr(PendingWrites, "required_of_reads", lambda self, connection: None)
+
+
+@bug("own", "a topic is created again at once after its deletion", Kind.LAG, "no_broker_has_the_former_topic")
+def _recreated(patch):
+    patch.setattr(DeletedTopics, "are_created_by", lambda self, request, brokers: False)
+
+
+@bug("own", "writes are acknowledged at once where there is no head", Kind.DEGRADED, "writes_are_held_without_a_head")
+def _without_head(patch):
+    patch.setattr(PendingWrites, "is_possible", True)
+
+
+@bug(
+    "own",
+    "a head through any broker includes a topic that is being created",
+    Kind.CALM,
+    "a_repeated_read_shows_its_topics",
+)
+def _any_broker(patch):
+    patch.setattr(HeadTracker, "want_through", lambda self, node_ids: None)
+    patch.setattr(
+        HeadTracker, "was_confirmed_through", lambda self, node_id, since: max(self._confirmed_through.values()) > since
+    )

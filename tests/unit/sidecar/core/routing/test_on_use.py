@@ -1,0 +1,182 @@
+"""With `on_use`, and with `auto` in a bulk job, the first use of metadata waits instead of the writer."""
+
+import pytest
+
+from tests.unit.sidecar.core.conversation import quorum
+from tests.unit.sidecar.core.routing.test_gate import METADATA
+from tests.unit.sidecar.core.routing.test_harmless_barrier import creates, recorded
+from tests.unit.sidecar.core.routing.test_write_barrier import CONFIGS, conversation, grants, writes
+from tests.unit.sidecar.core.routing.test_write_searches import cluster_at
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.routing.pending_writes import QUIET_MS
+from tidegate.sidecar.core.routing.settings import Barrier
+
+PRODUCE, COMMIT = ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT
+
+
+def resumed(outcome="proven", api="Produce"):
+    return [f"release {api}: {outcome} (first use)", "resume"]
+
+
+def pending(**settings):
+    """A write was acknowledged at offset 11, which no broker has."""
+    talk = conversation(Barrier.ON_USE, **settings)
+    assert grants(talk, talk.client(1)) == ["watch uses", "deliver"]
+    talk.head(quorum(11))
+    return talk
+
+
+def test_a_first_use_waits_until_its_own_broker_acts_upon_the_write():
+    talk = pending()
+    client = talk.client(2, session="another")
+    assert talk.uses(client, PRODUCE) == []
+    assert talk.shows(2, 11) == []
+    assert talk.shows(2, 12) == resumed()
+    assert talk.uses(client, ApiKey.FETCH) is talk.uses(talk.client(2), PRODUCE) is None
+    assert talk.uses(talk.client(1), PRODUCE) == []
+
+
+def test_later_writes_do_not_make_a_use_wait_longer():
+    talk = pending()
+    talk.uses(talk.client(2), PRODUCE)
+    writes(talk, talk.client(1))
+    talk.head(quorum(20))
+    assert talk.shows(2, 11) + talk.shows(2, 12) == resumed()
+
+
+def test_brokers_are_probed_only_for_a_use_or_once_the_writes_have_paused():
+    talk = pending()
+    assert talk.core.gate.wanted_probes() == (set(), False)
+    talk.wait(QUIET_MS)
+    assert talk.core.gate.wanted_probes() == ({1, 2}, False)
+    for node_id in (1, 2):
+        talk.shows(node_id, 11)
+        talk.shows(node_id, 12)
+    assert not talk.core.gate.barrier.pending.is_waiting
+
+
+@pytest.mark.logs("were not known to be in effect")
+def test_a_use_that_cannot_be_proven_is_forwarded_and_its_broker_delays_no_other():
+    talk = pending()
+    talk.uses(talk.client(2), PRODUCE)
+    talk.shows(2, 10)
+    assert talk.wait(3000) == resumed("given_up")
+    writes(talk, talk.client(1))
+    assert talk.uses(talk.client(2), PRODUCE) == resumed("given_up")
+
+
+def test_a_use_does_not_wait_for_a_broker_that_is_down_nor_beyond_the_limit():
+    talk = pending(held_requests=1)
+    assert talk.uses(talk.client(1), PRODUCE) == []
+    assert talk.uses(talk.client(2), PRODUCE) == resumed("given_up")
+    assert talk.down(1) == resumed("given_up")
+
+
+def test_what_is_no_first_use():
+    talk = pending()
+    running, logged_in, new = talk.client(1), talk.client(1), talk.client(1)
+    running.is_running = new.awaits_login = True
+    assert talk.uses(running, ApiKey.LIST_OFFSETS) is talk.uses(new, ApiKey.API_VERSIONS) is None
+    assert talk.uses(logged_in, ApiKey.SASL_HANDSHAKE) is None
+    assert talk.uses(new, ApiKey.SASL_HANDSHAKE) == []
+
+
+@pytest.mark.parametrize(("fetching", "waits"), [("consumer-1", False), ("another", True)])
+def test_repeated_commits_do_not_wait_if_their_client_fetches(fetching, waits):
+    talk = pending()
+    fetcher, committer = talk.client(2), talk.client(1)
+    fetcher.is_running, fetcher.client_id = True, fetching
+    committer.has_committed, committer.client_id = True, "consumer-1"
+    assert (talk.uses(committer, COMMIT) is not None) == waits
+
+
+def test_the_write_of_another_session_delays_a_read_but_never_fails_it():
+    talk = conversation(Barrier.ON_USE, brokers=1)
+    reader = talk.client(1)
+    writes(talk, talk.client(1, session="writer"))
+    talk.head(quorum(11))
+    assert talk.request(reader, METADATA) + talk.shows(1, 10) == []
+    assert talk.wait(3000) == ["release Metadata: proven (broker behind)", "send Metadata upstream"]
+
+
+def test_a_topic_is_created_again_only_when_no_broker_has_the_former_one():
+    talk = conversation(Barrier.ON_USE)
+    client = talk.client(1)
+    deletion = {"topics": [{"topic_id": bytes(16)}]}, {"responses": [{"name": "orders"}]}
+    assert talk.write(client, ApiKey.DELETE_TOPICS, *deletion)[-1] == "deliver"
+    other = {"topics": [{"name": "payments"}]}
+    assert talk.write(client, ApiKey.CREATE_TOPICS, other, other) == ["deliver"]
+    assert writes(talk, client) == []
+    for _ in range(2):
+        talk.head(quorum(13))
+    for offset in (13, 14):
+        talk.shows(1, offset)
+        talk.shows(2, offset)
+    assert talk.delivered(client) == ["CreateTopics"]
+    assert writes(talk, client)[-1] == "deliver"
+
+
+@pytest.mark.parametrize("positions", [(10, 10), (None, None), (10, None)])
+def test_without_head_or_positions_writes_are_held(positions):
+    talk = cluster_at(*positions, barrier=Barrier.ON_USE)
+    assert "deliver" not in writes(talk, talk.client(1))
+
+
+def test_a_write_that_auto_lets_go_early_is_waited_for_at_its_first_use():
+    talk = conversation(Barrier.AUTO)
+    assert "deliver" in creates(talk, talk.client(1), timeout_ms=1000, after_ms=950)
+    assert talk.uses(talk.client(2), PRODUCE) == []
+
+
+class Job:
+    """Configs, one after the other; each that is held waits for a second."""
+
+    def __init__(self, barrier=Barrier.AUTO):
+        self.talk = conversation(barrier, brokers=1)
+        self.client, self.offset = self.talk.client(1), 10
+        self.messages = recorded(self.talk, LogMessage)
+
+    def _is_proven(self):
+        talk, self.offset = self.talk, self.offset + 2
+        talk.head(quorum(self.offset))
+        talk.shows(1, self.offset)
+        talk.wait(1000)
+        talk.shows(1, self.offset + 1)
+        return talk.delivered(self.client)
+
+    def pauses(self, ms):
+        if 1 in self.talk.probes:
+            self.talk.probed(1, self.offset + 1)
+        self.talk.now_ms += ms
+
+    def held(self, count, *, pause_ms=0, client_id="job"):
+        held = 0
+        for _ in range(count):
+            if "deliver" not in self.talk.write(self.client, CONFIGS, {}, {}, client_id=client_id):
+                assert self._is_proven()
+                held += 1
+            self.pauses(pause_ms)
+        return held
+
+
+@pytest.mark.logs("are acknowledged at once")
+def test_auto_holds_a_bulk_job_for_ten_seconds_and_says_so_once():
+    job = Job()
+    assert job.held(100) == 10
+    assert job.held(1, client_id="another") == 1
+    assert job.held(20, pause_ms=4000) == 0
+    job.pauses(1100)
+    assert job.held(100) == 10
+    (message,) = (each.message for each in job.messages if "at once" in each.message)
+    assert all(words in message for words in ("'job'", "tidegate wait", "write_barrier: effective"))
+
+
+def test_auto_holds_every_write_of_a_service_that_mostly_does_something_else():
+    job = Job()
+    assert job.held(60, pause_ms=2000) == 60
+    assert job.held(100) <= 20, "until it runs a bulk job"
+
+
+def test_effective_holds_every_write():
+    assert Job(Barrier.EFFECTIVE).held(30) == 30
