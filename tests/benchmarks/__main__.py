@@ -14,6 +14,7 @@ from tests.benchmarks import (
     codec,
     gated_read,
     header_tokens,
+    held_reads,
     hostile,
     leader_turns,
     proxy_cost,
@@ -48,6 +49,9 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     ),
     "turns": Benchmark(
         title="how long one client blocks the others", run=lambda quick: turns.main(["--quick"] if quick else [])
+    ),
+    "held": Benchmark(
+        title="what held reads cost a producer", run=lambda quick: held_reads.main(["--reads", "100"] if quick else [])
     ),
     "hostile": Benchmark(
         title="what hostile peers cost honest clients", run=lambda quick: hostile.main(["--quick"] if quick else [])

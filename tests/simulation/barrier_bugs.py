@@ -56,7 +56,7 @@ def _not_searched(patch):
     patch.setattr(HeldWrite, "_resolve", with_epoch)
 
 
-@bug("own", "a broker that cannot be asked counts as having passed", Kind.CALM, EVERYWHERE)
+@bug("own", "a broker that cannot be asked counts as having passed", Kind.CALM, EVERYWHERE, first_seed=816)
 def _not_asked(patch):
     patch.setitem(broker_checks._WITHOUT_ANSWER, NoAnswer.UNSUPPORTED, CheckResult.SHOWN)
 

@@ -26,6 +26,9 @@ def live_brokers_have_the_write(driver: "Driver", exchange: Exchange, given_up: 
     world, note = driver.world, note_of(exchange)
     if note.generation != world.generation or note.response is None or world.scenario.write_barrier is Barrier.NONE:
         return
+    if not world.scenario.fresh and note.object_name in driver.checks.untold:
+        # Without a head, the offset of such a write is only assumed.
+        return
     offset = note.response.offset
     needs_effect = world.scenario.write_barrier in (Barrier.EFFECTIVE, Barrier.AUTO) and not note.planned.recreates
     for broker in driver.core.cluster.view.brokers.values():

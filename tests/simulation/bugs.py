@@ -396,7 +396,7 @@ def _of_a_former_process(patch: Patch) -> None:
     "a probe that a token has overtaken ends the incarnation",
     Kind.NETWORK,
     "incarnations_end_for_a_reason",
-    first_seed=3284,
+    first_seed=8580,
 )
 def _overtaken(patch: Patch) -> None:
     probed = positions.probed

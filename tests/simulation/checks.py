@@ -32,11 +32,13 @@ class Checks:
 
     Attributes:
         offsets: of each object that was written, by name.
+        untold: the names for which a broker could not be asked.
     """
 
     def __init__(self, driver):
         self._driver = driver
         self.offsets = {}
+        self.untold = set()
 
     def ask(self, question):
         self._driver.clock.after(ASK_MS, self._respond, question)
@@ -56,6 +58,7 @@ class Checks:
         # The answer for a topic that several writes have changed would need its id.
         if name == "recreated" or (offset + process.node_id) % 5 == 0:
             self._driver.world.counts["checks unsupported"] += 1
+            self.untold.add(name)
             return NoAnswer.UNSUPPORTED
         is_shown, has_effect = process.visible >= offset, process.effective >= offset
         self._driver.world.counts[f"checks {'passed' if has_effect else 'too early'}"] += 1

@@ -52,7 +52,7 @@ def _overtaken(patch: pytest.MonkeyPatch) -> None:
     "the head is kept when the cluster is formatted again",
     Kind.MEMBERSHIP,
     "every_session_can_read",
-    first_seed=502,
+    first_seed=638,
 )
 def _ended(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leadership, "evaluate", lambda self, known, response, **rest: heads.evaluate(known, response))

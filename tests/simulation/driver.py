@@ -226,8 +226,6 @@ class Driver:
                 self.checks.ask(action)
             case GaveUp(exchange, node_ids, cause):
                 self.world.counts[f"gave up {cause}"] += 1
-                # Where no broker tells, the offset of the write is only assumed.
-                node_ids = self.world.nodes if cause == "unproven" else node_ids
                 self.given_up.setdefault(exchange, set()).update(node_ids)
                 self.acknowledged.given_up.update(node_ids)
             case Released(exchange, why, outcome):

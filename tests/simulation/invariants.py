@@ -308,7 +308,8 @@ def every_request_has_a_response(world: "World") -> None:
         if client.expected or client.unread:
             waiting = [f"{note} ({note.state})" for note in client.expected]
             raise Violation("every_request_has_a_response", f"{client.name}: {waiting}, unread {len(client.unread)}")
-    if world.driver.core.gate.purgatory.held or world.driver.core.gate.barrier.pending.is_waiting:
+    gate = world.driver.core.gate
+    if any(each.exchange is not None for each in gate.purgatory.held) or gate.barrier.pending.is_waiting:
         raise Violation("every_request_has_a_response", "something is held")
 
 

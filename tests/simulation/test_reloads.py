@@ -83,7 +83,7 @@ def test_no_reload_breaks_an_invariant():
 @pytest.mark.parametrize(
     ("key", "owner", "attribute", "invariant"),
     [
-        ("stall_limit_ms", Stalls, "_limit_ms", "produce_and_fetch_wait_briefly"),
+        ("stall_limit_ms", Stalls, "_limit_ms", "produce_and_fetch_wait_briefly|held_writes_end_in_time"),
         ("sessions_max", Sessions, "_sessions_max", "sessions_are_bounded"),
     ],
 )

@@ -8,7 +8,6 @@ login.
 """
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from itertools import count, islice, takewhile
 from typing import Final
 
@@ -41,7 +40,6 @@ _WITHOUT_ANSWER: Final = {
     NoAnswer.LOGIN_REFUSED: CheckResult.REFUSED,
     NoAnswer.UNSUPPORTED: CheckResult.UNKNOWN,
 }
-_DONE: Final = object()
 
 
 class WriteChecks:
@@ -54,27 +52,35 @@ class WriteChecks:
     def __init__(self, request: Request, response: bytes) -> None:
         self.checks: list[Check] = [None]
         self.shows_effect = False
-        self._reading = self._read(request, response)
+        self._reading: Pausing[tuple[list[Check], bool]] | None = _read_checks(request, response)
 
     def read_on(self) -> bool:
         """Reads one more piece; returns whether the checks are complete."""
-        return next(self._reading, _DONE) is _DONE
+        if self._reading is not None:
+            try:
+                next(self._reading)
+            except StopIteration as done:
+                (self.checks, self.shows_effect), self._reading = done.value, None
+        return self._reading is None
 
-    def _read(self, request: Request, payload: bytes) -> Pausing[None]:
-        key, version = request.api_key, request.api_version
-        if len(request.payload) > _REQUEST_BYTES_MAX or len(payload) > _RESPONSE_BYTES_MAX:
-            return
-        # A version that only the broker knows has no checks.
-        with suppress(CodecError):
-            start = request_body_offset(request.payload)
-            written, _ = yield from read_piecewise(request.payload, start, request_table(key), version)
-            start = response_body_offset(payload, key, version)
-            response, _ = yield from read_piecewise(payload, start, response_table(key), version)
-            row = WRITES[key]
-            self.checks = list(islice(row.checks(written, response), CHECKS_MAX + 1))
-            if len(self.checks) > CHECKS_MAX:
-                self.checks[-1] = None
-            self.shows_effect = not self.checks or (row.shows_effect is not None and row.shows_effect(written))
+
+def _read_checks(request: Request, payload: bytes) -> Pausing[tuple[list[Check], bool]]:
+    key, version = request.api_key, request.api_version
+    if len(request.payload) > _REQUEST_BYTES_MAX or len(payload) > _RESPONSE_BYTES_MAX:
+        return [None], False
+    try:
+        start = request_body_offset(request.payload)
+        written, _ = yield from read_piecewise(request.payload, start, request_table(key), version)
+        start = response_body_offset(payload, key, version)
+        response, _ = yield from read_piecewise(payload, start, response_table(key), version)
+    except CodecError:
+        # Only the broker knows this version.
+        return [None], False
+    row = WRITES[key]
+    checks = list(islice(row.checks(written, response), CHECKS_MAX + 1))
+    if len(checks) > CHECKS_MAX:
+        checks[-1] = None
+    return checks, not checks or (row.shows_effect is not None and row.shows_effect(written))
 
 
 class BrokerChecks:

@@ -146,6 +146,7 @@ class LeaderWait(DelayedOperation):
 
     def _end(self) -> None:
         self._purgatory.remove(self)
+        self._asking.clear()
         del self._waits.waits[self._new.checksum]
         self._waits.known.add(self._new)
         self._purgatory.wake_group(Awaited(key=self))

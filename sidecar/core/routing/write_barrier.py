@@ -410,4 +410,6 @@ class HeldWrite(DelayedOperation):
             session.effect_proven(self._received, proven)
         if len(purgatory.of_kind(WriteSearch)) > 2 * ASKING_MAX:
             self._end_search()
+        # Checks and search refer to this write, and only the garbage collector would free such a cycle.
+        self._asking, self._search = {}, None
         self._barrier.removed(self)
