@@ -14,6 +14,7 @@ import itertools
 import logging
 import math
 import random
+import socket
 import ssl
 import time
 from collections.abc import Callable, Mapping
@@ -361,14 +362,15 @@ class BrokerConnection(asyncio.Protocol):
 
     # Opening
 
-    async def open(self, tls: ClientTls | None, timeout_ms: int) -> None:
-        """Opens TCP and TLS; the caller sets the timeout.
+    async def open(self, tls: ClientTls | None, timeout_ms: int, connected: socket.socket | None = None) -> None:
+        """Opens TCP, unless a socket is ``connected`` already, and TLS; the caller sets the timeout.
 
         Raises:
             OSError: it fails.
         """
         host, port, self._tls = self.address.host, self.address.port, tls
-        await asyncio.get_running_loop().create_connection(lambda: self, host, port, **tls_arguments(tls, timeout_ms))
+        where = {"host": host, "port": port} if connected is None else {"sock": connected}
+        await asyncio.get_running_loop().create_connection(lambda: self, **tls_arguments(tls, timeout_ms) | where)
 
     async def log_in(self, credentials: Login | None, timeout_ms: int) -> None:
         """Authenticates if credentials are given, now and before each session expires.
@@ -590,6 +592,7 @@ async def connect(
     timeout_ms: int,
     frame_bytes_max: int,
     tls: ClientTls | None = None,
+    connected: socket.socket | None = None,
 ) -> BrokerConnection:
     """Opens a connection to one address and authenticates; `connector` is for names.
 
@@ -600,7 +603,7 @@ async def connect(
     connection = BrokerConnection(HostPort(host, port), frame_bytes_max)
     try:
         async with asyncio.timeout(timeout_ms / 1000):
-            await connection.open(tls, timeout_ms)
+            await connection.open(tls, timeout_ms, connected)
             response = await connection.api_versions()
             connection.versions = response.versions
             if response.position is not None and has_position(response.versions):

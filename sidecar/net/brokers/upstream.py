@@ -5,6 +5,7 @@
 
 import asyncio
 import logging
+import socket
 import ssl
 from functools import partial
 from typing import Final
@@ -32,6 +33,8 @@ If hundreds connect at once, the broker's backlog is full, and the kernel retrie
 three.
 A broker that does not respond to probes either is given up sooner: see `Upstream._check_broker`.
 """
+SETUP_TIMEOUT_MS: Final = 120_000
+"""The timeout of TLS and the login once the broker has accepted the connection; clients give up earlier."""
 CLOSE_TIMEOUT_S: Final = 5.0
 """How long closing a connection waits for requests that its client sends again anyway."""
 
@@ -65,6 +68,7 @@ class Upstream(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Task[None] | None = None
         self._checking: asyncio.TimerHandle
+        self._setup_limit: asyncio.Timeout | None = None
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
         self._watch: closing.SendWatch | None = None
@@ -87,6 +91,7 @@ class Upstream(asyncio.Protocol):
         delivers = not self._side.ended and self._client.relies_on_delivery
         if self._is_lent or (self._transport is None and self._side.unsent_bytes):
             self._finishing = True
+            self._hurry_setup()
         elif self._transport is not None and not self._side.ended:
             self._end()
             self._close_transport(self._transport, delivers=delivers)
@@ -98,6 +103,12 @@ class Upstream(asyncio.Protocol):
                 self._opening.cancel()
         if delivers:
             self._driver.deliveries.add(self)
+
+    def _hurry_setup(self) -> None:
+        """A client that has given up waiting for its first response must not keep a shutdown waiting much longer."""
+        limit = self._setup_limit
+        if limit is not None and not (limit.expired() or self._client.has_unacknowledged):
+            limit.reschedule(asyncio.get_running_loop().time() + CLOSE_TIMEOUT_S)
 
     def _close_transport(self, transport: asyncio.Transport, *, delivers: bool) -> None:
         if not delivers:
@@ -168,12 +179,11 @@ class Upstream(asyncio.Protocol):
             async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000) as limit:
                 self._check_later(limit)
                 endpoint = await driver.endpoint(self.node_id)
-                if self._client.listener.lends_identity and endpoint.login is not None:
-                    await self._open_logged_in(endpoint, endpoint.login)
+                login = endpoint.login if self._client.listener.lends_identity else None
+                if endpoint.tls is None and login is None:
+                    await asyncio.get_running_loop().create_connection(lambda: self, endpoint.host, endpoint.port)
                 else:
-                    arguments = tls_arguments(endpoint.tls, CONNECT_TIMEOUT_MS)
-                    loop = asyncio.get_running_loop()
-                    await loop.create_connection(lambda: self, endpoint.host, endpoint.port, **arguments)
+                    await self._set_up(endpoint, login, limit)
         except (OSError, TimeoutError, BrokerUnavailable) as error:
             self._log_unreachable(error)
             is_needed = not (self._side.ended or self._finishing)
@@ -191,6 +201,30 @@ class Upstream(asyncio.Protocol):
         finally:
             self._checking.cancel()
             del self._checking
+            self._setup_limit = None
+
+    async def _set_up(self, endpoint: Endpoint, login: Login | None, limit: asyncio.Timeout) -> None:
+        """Connects in two steps, because a broker that hangs still accepts connections, and its clients wait for it."""
+        loop = asyncio.get_running_loop()
+        connected = socket.socket(socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET)
+        try:
+            connected.setblocking(False)
+            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            await loop.sock_connect(connected, (endpoint.host, endpoint.port))
+            self._checking.cancel()
+            if not limit.expired():
+                limit.reschedule(loop.time() + SETUP_TIMEOUT_MS / 1000)
+                self._setup_limit = limit
+            if self._finishing:
+                self._hurry_setup()
+            if login is None:
+                arguments = tls_arguments(endpoint.tls, SETUP_TIMEOUT_MS)
+                await loop.create_connection(lambda: self, sock=connected, **arguments)
+            else:
+                await self._open_logged_in(endpoint, login, connected)
+        except BaseException:
+            connected.close()
+            raise
 
     def _check_later(self, limit: asyncio.Timeout) -> None:
         delay_s = self._driver.connect_timeout_ms / 1000
@@ -206,6 +240,8 @@ class Upstream(asyncio.Protocol):
     def _log_unreachable(self, error: Exception) -> None:
         if isinstance(error, ssl.SSLError):
             reason = explain_tls(error, "the broker")
+        elif isinstance(error, TimeoutError) and self._setup_limit is not None:
+            reason = "it accepts connections, but does not respond"
         elif isinstance(error, TimeoutError):
             is_up = self.node_id in self._driver.core.cluster.live
             failing = "no connection within cluster.probe.timeout_ms, and its probes fail"
@@ -215,14 +251,15 @@ class Upstream(asyncio.Protocol):
         text = f"client {self._client.peer}: cannot connect to {broker_name(self.node_id)}: {reason}"
         self._driver.log_throttle.log(log, logging.INFO, text, (self.node_id, reason))
 
-    async def _open_logged_in(self, endpoint: Endpoint, login: Login) -> None:
+    async def _open_logged_in(self, endpoint: Endpoint, login: Login, connected: socket.socket) -> None:
         """Opens a connection that the sidecar authenticates on behalf of its client."""
         connection = await connect(
             endpoint.host,
             endpoint.port,
             tls=endpoint.tls,
             credentials=login,
-            timeout_ms=CONNECT_TIMEOUT_MS,
+            timeout_ms=SETUP_TIMEOUT_MS,
+            connected=connected,
             frame_bytes_max=self._driver.limits.frame_bytes,
         )
         connection.hand_over(self)

@@ -123,6 +123,33 @@ async def test_the_bootstrap_port_refuses_until_kafka_has_started(monkeypatch):
                 assert await client.api_versions()
 
 
+async def test_a_client_waits_for_a_broker_that_accepts_and_hangs(tmp_path):
+    (tmp_path / "password").write_text("secret")
+    login = {"mechanism": "PLAIN", "username": "tidegate", "password_file": str(tmp_path / "password")}
+    section = {"security": {"protocol": "SASL_PLAINTEXT", "sasl": login}}
+    async with (
+        FakeCluster(1, sasl=FakeSasl(passwords={"tidegate": "secret"})) as cluster,
+        serving(str(cluster.brokers[1].address), cluster=section, listener={"identity": "sidecar"}) as sidecar,
+    ):
+        broker, driver, resumed = cluster.brokers[1], sidecar.app.driver, asyncio.Event()
+        respond = broker.handlers[ApiKey.API_VERSIONS]
+
+        async def hang(ask):
+            await resumed.wait()
+            return respond(ask)
+
+        broker.handlers[ApiKey.API_VERSIONS] = hang
+        driver.connect_timeout_ms = 20
+        accepted = broker.accepted
+        async with await RawConnection.open(sidecar.nodes[1]) as client:
+            await until(lambda: broker.accepted > accepted)
+            driver.links.link(1).reset_probe()
+            await until(lambda: not driver.core.cluster.live)
+            await asyncio.sleep(0.1)
+            resumed.set()
+            assert await client.api_versions()
+
+
 @pytest.mark.parametrize(("software", "is_reset"), [("kgo", True), ("sarama", False)])
 async def test_only_franz_go_is_reset_if_it_was_accepted_in_vain(software, is_reset):
     async with FakeCluster(1) as cluster, serving(str(cluster.brokers[1].address)) as sidecar:
