@@ -396,9 +396,11 @@ class Client(ClientProtocol):
         return self.is_parting or self.has_unacknowledged or has_left(self._transport)
 
     def _part(self, cause: str) -> None:
+        self._last = None
+        self._driver.schedule_reading(self)
         if self.is_parting:
             return
-        self.is_parting, self._last = True, None
+        self.is_parting = True
         if self._has_ended:
             self.relay.client.divert(Sink(self._transport))
         else:
@@ -407,7 +409,6 @@ class Client(ClientProtocol):
                 self._ending.cancel()
             self._parting = Parting(self, self._transport, cause, reads=self._reading)
         self.upstream.resume_reading()
-        self._driver.schedule_reading(self)
 
     def cut_off(self, cause: str) -> None:
         """Resets the connection, whatever is on its way."""

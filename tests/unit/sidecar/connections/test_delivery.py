@@ -122,6 +122,23 @@ async def test_a_slow_broker_gets_all_records_of_a_producer_that_has_left(tmp_pa
         assert not at.sidecar.app.driver.counters.dropped_bytes
 
 
+async def test_records_wait_in_the_buffers_of_tls_while_the_broker_throttles(tmp_path):
+    async with scene(tmp_path, "broker") as at:
+        driver = at.sidecar.app.driver
+        with await asyncio.to_thread(at.connect) as client:
+            client.sendall(produce(0, 10))
+            await until(lambda: at.received)
+            # Small buffers in the kernel, which would deliver the records whatever the sidecar does.
+            ours, brokers = driver.clients[0].upstream._transport, at.broker._writers[at.number].transport
+            ours.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+            brokers.pause_reading()
+            await asyncio.to_thread(client.sendall, b"".join(produce(number, 50_000) for number in range(1, 10)))
+        await until(lambda: not driver.counters.client_connections)
+        await asyncio.sleep(0.05)
+        brokers.resume_reading()
+        await at.expect(10)
+
+
 @pytest.mark.parametrize("notifies", [False, True], ids=["FIN", "close_notify"])
 async def test_records_that_wait_behind_other_requests_outlive_their_tls_connection(tmp_path, monkeypatch, notifies):
     monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", PATIENCE_S)
@@ -182,6 +199,23 @@ async def test_records_ahead_of_a_tls_alert_are_delivered(tmp_path, monkeypatch)
             client.sendall(produce(1, 10))
             assert has_ended(client)
         await at.expect(2)
+
+
+async def test_a_read_that_fails_with_a_close_takes_no_records_with_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", PATIENCE_S)
+    async with scene(tmp_path, limits={"held_bytes": 1024, "drain_timeout_ms": 0}) as at:
+        driver = at.sidecar.app.driver
+        async with await RawConnection.open(at.sidecar.nodes[1]) as client:
+            await client.send_bytes(request(ApiKey.METADATA, 12, {"topics": []}) + produce(0, 10))
+            await client.receive_frame()
+            (session,) = driver.core.sessions
+            session.bound.visible = at.broker.position + 1
+            driver.core.fast_path.invalidate()
+            await client.send_bytes(request(ApiKey.METADATA, 12, {"topics": [{"name": "t" * 2000}]}))
+            await until(client._reader.at_eof)
+            await client.send_bytes(produce(1, 10))
+        await at.expect(2)
+        assert driver.counters.closed["client", "too_many_held"] == 1
 
 
 def has_ended(client):
