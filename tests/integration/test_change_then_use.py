@@ -1,6 +1,5 @@
 """When the call returns, the change can be used: with default settings, while the same clients fail directly."""
 
-import os
 import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -10,24 +9,34 @@ import pytest
 from confluent_kafka import KafkaException
 
 from tests.support import raw_topics
-from tests.support.change_then_use import CASES, TIMEOUT_S, Access, failures, late_group, prepare
+from tests.support.change_then_use import (
+    CASES,
+    TIMEOUT_S,
+    Access,
+    failures,
+    failures_side_by_side,
+    java_cases,
+    late_group,
+    prepare,
+    recreate_under_running_producer,
+)
 from tests.support.complaints import scripts
-from tests.support.line_program import line_program
 from tests.support.matrix import every_kafka_nightly
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
-from tests.support.steady_work import GO, JAVA
+from tests.support.steady_work import GO
 from tests.support.workload.spread import login_settings
+from tests.support.write_series import AUTO, LAG_MS, ON_USE, ROUNDS, sidecar_with
 
 pytestmark = [pytest.mark.kafka, every_kafka_nightly]
 
-ROUNDS = 50 if os.environ.get("TIDEGATE_NIGHTLY") else 2
+ALL_CASES = (*CASES, recreate_under_running_producer)
 DIRECT_ROUNDS_MAX = 8
-LAG_MS = 600
 DIRECTLY = {
     "grant_then_produce_and_consume": "authoriz",
     "recreate_then_produce": "the record is lost",
+    "recreate_under_running_producer": "the record is lost",
     "add_user_then_log_in": "authentication",
     "create_then_use_offsets": "unknown|leader",
     "raise_limit_then_produce": "too_?large",
@@ -43,21 +52,14 @@ def sidecar(kafka, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def in_java(kafka):
-    """Runs a round of a case with the Java clients."""
-    with line_program(kafka.start_java(JAVA / "ChangeThenUse.java")) as send:
-        group = late_group(Access(kafka.sasl_brokers, kafka.lagging_broker))
-
-        def run(case, at, name):
-            result = send(name, case, at.nodes[1], at.nodes[at.late], at.late, group).result(2 * TIMEOUT_S)
-            assert result == "ok", result
-
-        yield run
+    with java_cases(kafka, late_group(Access(kafka.sasl_brokers, kafka.lagging_broker))) as cases:
+        yield cases
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__)
+@pytest.mark.parametrize("case", ALL_CASES, ids=lambda case: case.__name__)
 def test_change_can_be_used_at_once(kafka, sidecar, in_java, case, topic_name):
     direct, through = (Access(nodes, kafka.lagging_broker) for nodes in (kafka.sasl_brokers, sidecar.nodes))
-    clients = {"librdkafka": case, "java": partial(in_java, case.__name__)}
+    clients = {"librdkafka": case, "java": in_java(case)}
     names = {client: [f"{topic_name}-{client}-{n}" for n in range(ROUNDS + DIRECT_ROUNDS_MAX)] for client in clients}
     prepare(direct, case, names["librdkafka"] + names["java"], partial(kafka.wait_caught_up, effective=True))
     kafka.lag(LAG_MS)
@@ -70,6 +72,18 @@ def test_change_can_be_used_at_once(kafka, sidecar, in_java, case, topic_name):
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(compare, clients))
+
+
+@pytest.mark.parametrize("mode", [AUTO, ON_USE])
+def test_change_can_be_used_at_the_end_of_a_series(kafka, in_java, mode, tmp_path, topic_name):
+    direct = Access(kafka.sasl_brokers, kafka.lagging_broker)
+    names = {case: [f"{topic_name}-{index}-{n}" for n in range(2 * ROUNDS)] for index, case in enumerate(ALL_CASES)}
+    settle = partial(kafka.wait_caught_up, effective=True)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda case: prepare(direct, case, names[case], settle), names))
+    rounds = [(in_java(case) if n % 2 else case, names[case][n]) for n in range(2 * ROUNDS) for case in names]
+    with sidecar_with(mode, kafka, tmp_path, topic_name) as (at, sidecar):
+        assert failures_side_by_side(at, rounds) == [], sidecar.log_tail()
 
 
 def test_writes_wait_only_for_a_change_and_within_their_timeout(kafka, tmp_path, topic_name):
@@ -92,10 +106,12 @@ def test_writes_wait_only_for_a_change_and_within_their_timeout(kafka, tmp_path,
 
 
 @pytest.mark.nightly
-def test_calls_that_java_has_queued_do_not_expire(kafka, sidecar, in_java, topic_name):
-    kafka.lag(LAG_MS)
-    in_java("queue_topics", Access(sidecar.nodes, kafka.lagging_broker), topic_name)
-    assert SidecarAdmin(sidecar.admin).metric("tidegate_write_barrier_given_up_total", cause="timeout") > 0
+def test_calls_that_java_has_queued_do_not_expire(kafka, in_java, tmp_path, topic_name):
+    settings = {**login_settings(PlainLogin.of("alice"), tmp_path), "consistency": {"write_barrier": "effective"}}
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings, patient=False) as sidecar:
+        kafka.lag(LAG_MS)
+        in_java("queue_topics")(Access(sidecar.nodes, kafka.lagging_broker), topic_name)
+        assert SidecarAdmin(sidecar.admin).metric("tidegate_write_barrier_given_up_total", cause="timeout") > 0
 
 
 @pytest.mark.nightly

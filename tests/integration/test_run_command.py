@@ -9,7 +9,10 @@ import sys
 
 import psutil
 import pytest
+from confluent_kafka.admin import NewTopic
 
+from tests.support import raw_topics
+from tests.support.backend import BackendThread
 from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContextStore, Factory
 from tidegate.backend.cluster_settings import embedded
@@ -74,6 +77,19 @@ def test_arguments_input_and_exit_code_are_the_commands(cluster):
     assert "Broken pipe" not in errors
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(tuple(address.split(":")))
+
+
+def test_what_was_acknowledged_at_once_is_in_effect_when_run_and_factory_end():
+    creates = PROVISION.rsplit("print", 1)[0] + "print(name)"
+    with BackendThread() as cluster:
+        cluster.lag(1000, broker=3)
+        options = ("--bootstrap", cluster.bootstrap, "--write-barrier", "on_use")
+        code, out, errors = ended(started(*options, "--", sys.executable, "-c", creates))
+        assert code == 0, errors
+        assert raw_topics.partition(cluster.nodes[3], out.strip()) is not None, errors
+        with Factory(ConsistencyContextStore(), cluster.bootstrap, write_barrier="on_use") as factory:
+            factory.admin().create_topics([NewTopic("orders", 1)])["orders"].result(PATIENCE_S)
+        assert raw_topics.partition(cluster.nodes[3], "orders") is not None
 
 
 @pytest.mark.parametrize("send", [os.kill, os.killpg], ids=["to our process", "to the group"])

@@ -8,8 +8,9 @@ could not be used. The cases know addresses only, so they run on any cluster wit
 import asyncio
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from itertools import count
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import (
@@ -32,19 +33,30 @@ from kio.schema.find_coordinator.v4 import FindCoordinatorRequest, FindCoordinat
 
 from tests.support.address import Address
 from tests.support.kafka.cluster import POLL_INTERVAL_S
+from tests.support.line_program import line_program
 from tests.support.raw_client import PlainLogin, RawConnection
+from tests.support.steady_work import JAVA
 
 TIMEOUT_S = 60
 AT_ONCE = 5
 LIMIT = "max.message.bytes"
+_WRITERS = count()
 
 
 @dataclass(frozen=True)
 class Access:
-    """The SASL_PLAINTEXT addresses of the brokers, or of a sidecar's ports for them; and which broker is late."""
+    """The SASL_PLAINTEXT addresses of the brokers, or of a sidecar's ports for them; and which broker is late.
+
+    Attributes:
+        writer: the client id of all admin clients, whose writes are then one series; None: each has its own.
+    """
 
     nodes: Mapping[int, Address]
     late: int
+    writer: str | None = None
+
+    def writer_id(self):
+        return self.writer or f"admin-{next(_WRITERS)}"
 
     def client(self, user="alice", mechanism="PLAIN", *, node_id=None):
         """Returns the settings of a client that begins at this broker, by default the late one."""
@@ -58,7 +70,7 @@ class Access:
         }
 
     def admin(self):
-        return AdminClient(self.client(node_id=min(self.nodes)))
+        return AdminClient({**self.client(node_id=min(self.nodes)), "client.id": self.writer_id()})
 
     def topic(self, name, config=None):
         return NewTopic(name, 1, replica_assignment=[[self.late]], config=config or {})
@@ -126,6 +138,70 @@ CASES = (
 )
 
 
+def recreate_under_running_producer(at, name):
+    admin = at.admin()
+    with Producer(at.client()) as producer:
+        _send(producer, name, b"old")
+        _done(admin.delete_topics([name]))
+        _done(admin.create_topics([at.topic(name)]))
+        assert _send(producer, name, b"new") == 0, "the record is lost: it was appended to the deleted topic"
+
+
+def ask_for_missing_topic(at, name):
+    """For brokers that create topics."""
+    with Producer(at.client()) as producer:
+        topic = producer.list_topics(name, timeout=TIMEOUT_S).topics[name]
+    assert topic.error is None, topic.error
+    assert topic.partitions, "no partitions"
+
+
+def assign_and_poll(at, name):
+    settings = {**at.client(), "group.id": f"{name}-polls", "auto.offset.reset": "earliest"}
+    with closing(Consumer({**settings, "enable.partition.eof": True})) as consumer:
+        consumer.assign([TopicPartition(name, 0)])
+        record = consumer.poll(TIMEOUT_S)
+        assert record is not None, "neither a record nor the end of the partition"
+        if record.error() and record.error().name() != "_PARTITION_EOF":
+            raise KafkaException(record.error())
+
+
+def alter_offsets(at, name):
+    admin, offsets = at.admin(), ConsumerGroupTopicPartitions(f"{name}-alters", [TopicPartition(name, 0, 0)])
+    error = _done(admin.alter_consumer_group_offsets([offsets]))[0].topic_partitions[0].error
+    assert error is None, error
+
+
+def commit_transaction(at, name):
+    with Producer({**at.client(), "transactional.id": name}) as producer:
+        producer.init_transactions(TIMEOUT_S)
+        producer.begin_transaction()
+        producer.produce(name, b"order")
+        producer.commit_transaction(TIMEOUT_S)
+
+
+FIRST_USES = (assign_and_poll, alter_offsets, commit_transaction)
+"""Of a coordinator; they share a topic, which exists."""
+
+
+@contextmanager
+def java_cases(kafka, group="none"):
+    """Yields a function that returns the same case for the Java clients; `group` is a `late_group`."""
+    with line_program(kafka.start_java(JAVA / "ChangeThenUse.java")) as send:
+
+        def in_java(case):
+            case_name = getattr(case, "__name__", case)
+
+            def run(at, name):
+                places = (at.nodes[min(at.nodes)], at.nodes[at.late], at.late)
+                result = send(f"{name}/{case_name}", case_name, *places, group, at.writer_id()).result(2 * TIMEOUT_S)
+                assert result == "ok", result
+
+            run.__name__ = f"{case_name} in Java"
+            return run
+
+        yield in_java
+
+
 def prepare(at, case, names, settle):
     """Makes what the rounds with these names need; `settle` returns when all changes so far are in effect."""
     admin = at.admin()
@@ -133,7 +209,7 @@ def prepare(at, case, names, settle):
         # Without any ACL, everybody has access.
         _done(admin.create_acls([acl for name in names for acl in _acls("carol", name)]))
         settle()
-    elif case in (recreate_then_produce, raise_limit_then_produce):
+    elif case in (recreate_then_produce, recreate_under_running_producer, raise_limit_then_produce):
         _done(admin.create_topics([at.topic(name, {LIMIT: "1000"}) for name in names]))
         settle()
         for name in names if case is recreate_then_produce else ():
@@ -143,18 +219,25 @@ def prepare(at, case, names, settle):
 
 def failures(at, case, names):
     """Runs a round for each name, side by side; returns what went wrong."""
-
-    def run(name):
-        try:
-            case(at, name)
-        except KafkaException as error:
-            return error.args[0].name()
-        except AssertionError as error:
-            return repr(error)
-        return None
-
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        return list(filter(None, pool.map(run, names)))
+        return list(filter(None, pool.map(lambda name: _failure(at, case, name), names)))
+
+
+def failures_side_by_side(at, rounds):
+    """The same for rounds of different cases, each a case and a name; says which case went wrong."""
+    with ThreadPoolExecutor(2 * AT_ONCE) as pool:
+        errors = list(pool.map(lambda each: _failure(at, *each), rounds))
+    return [f"{case.__name__}: {error}" for (case, _), error in zip(rounds, errors, strict=True) if error]
+
+
+def _failure(at, case, name):
+    try:
+        case(at, name)
+    except KafkaException as error:
+        return error.args[0].name()
+    except AssertionError as error:
+        return repr(error)
+    return None
 
 
 def late_group(at):
@@ -184,10 +267,14 @@ def _done(futures):
 
 def _produce(settings, topic, value):
     """Sends a record with a new producer; returns its offset."""
-    reports = []
     with Producer(settings) as producer:
-        producer.produce(topic, value, on_delivery=lambda error, record: reports.append((error, record.offset())))
-        assert producer.flush(TIMEOUT_S) == 0, "no acknowledgement"
+        return _send(producer, topic, value)
+
+
+def _send(producer, topic, value):
+    reports = []
+    producer.produce(topic, value, on_delivery=lambda error, record: reports.append((error, record.offset())))
+    assert producer.flush(TIMEOUT_S) == 0, "no acknowledgement"
     ((error, offset),) = reports
     if error is not None:
         raise KafkaException(error)

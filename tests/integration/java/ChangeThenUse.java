@@ -20,7 +20,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * The cases of `tests/support/change_then_use.py` for the Java clients. For each line
- * `NAME CASE PROMPT_ADDRESS LATE_ADDRESS LATE_ID GROUP` it runs a round at once, and prints `NAME ok` or the error.
+ * `NAME/CASE CASE PROMPT_ADDRESS LATE_ADDRESS LATE_ID GROUP WRITER` it runs a round at once, and prints the first word
+ * with `ok` or the error.
  */
 public final class ChangeThenUse {
     private static final Duration TIMEOUT = Duration.ofSeconds(60);
@@ -35,14 +36,21 @@ public final class ChangeThenUse {
     }
 
     private static String result(String[] line) {
-        try (Admin admin = Admin.create(login(line[2], "alice", "PLAIN"))) {
-            Round round = new Round(admin, line[0], line[3], Integer.parseInt(line[4]));
+        Map<String, Object> settings = login(line[2], "alice", "PLAIN");
+        settings.put("client.id", line[6]);
+        try (Admin admin = Admin.create(settings)) {
+            Round round = new Round(admin, line[0].split("/")[0], line[3], Integer.parseInt(line[4]));
             switch (line[1]) {
                 case "grant_then_produce_and_consume" -> round.grant();
                 case "recreate_then_produce" -> round.recreate();
                 case "add_user_then_log_in" -> round.addUser();
                 case "create_then_use_offsets" -> round.useOffsets(line[5]);
                 case "raise_limit_then_produce" -> round.raiseLimit();
+                case "recreate_under_running_producer" -> round.recreateUnderProducer();
+                case "ask_for_missing_topic" -> round.askForTopic();
+                case "assign_and_poll" -> round.assignAndPoll();
+                case "alter_offsets" -> round.alterOffsets();
+                case "commit_transaction" -> round.commitTransaction();
                 case "queue_topics" -> round.queueTopics();
                 default -> throw new IllegalArgumentException(line[1]);
             }
@@ -118,6 +126,48 @@ public final class ChangeThenUse {
             check(value.equals("100000"), "the old value");
         }
 
+        void recreateUnderProducer() throws Exception {
+            try (var producer = producer(login(late, "alice", "PLAIN"))) {
+                producer.send(new ProducerRecord<>(name, "old")).get();
+                admin.deleteTopics(List.of(name)).all().get();
+                create();
+                long offset = producer.send(new ProducerRecord<>(name, "new")).get().offset();
+                check(offset == 0, "the record is lost: it was appended to the deleted topic");
+            }
+        }
+
+        void askForTopic() {
+            try (var consumer = consumer()) {
+                check(consumer.partitionsFor(name).size() == 1, "the topic is unknown");
+            }
+        }
+
+        void assignAndPoll() {
+            var partition = new TopicPartition(name, 0);
+            try (var consumer = consumer()) {
+                consumer.assign(List.of(partition));
+                // It asks the coordinator for the committed offset, as a poll does.
+                consumer.position(partition);
+                consumer.poll(Duration.ZERO);
+            }
+        }
+
+        void alterOffsets() throws Exception {
+            var offsets = Map.of(new TopicPartition(name, 0), new OffsetAndMetadata(0));
+            admin.alterConsumerGroupOffsets(name + "-alters-in-java", offsets).all().get();
+        }
+
+        void commitTransaction() {
+            Map<String, Object> settings = login(late, "alice", "PLAIN");
+            settings.put("transactional.id", name + "-in-java");
+            try (var producer = producer(settings)) {
+                producer.initTransactions();
+                producer.beginTransaction();
+                producer.send(new ProducerRecord<>(name, "order"));
+                producer.commitTransaction();
+            }
+        }
+
         /** Thirty calls at once, whose waits would add up to more than their timeout. */
         void queueTopics() throws Exception {
             var options = new CreateTopicsOptions().timeoutMs(15_000);
@@ -132,10 +182,19 @@ public final class ChangeThenUse {
         }
 
         private long produce(String user, String value) throws Exception {
-            Map<String, Object> settings = login(late, user, "PLAIN");
-            try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            try (var producer = producer(login(late, user, "PLAIN"))) {
                 return producer.send(new ProducerRecord<>(name, value)).get().offset();
             }
+        }
+
+        private KafkaProducer<String, String> producer(Map<String, Object> settings) {
+            return new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+        }
+
+        private KafkaConsumer<String, String> consumer() {
+            Map<String, Object> settings = login(late, "alice", "PLAIN");
+            settings.put("group.id", name + "-in-java");
+            return new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
         }
     }
 }

@@ -1,0 +1,76 @@
+"""Sidecars for a change that stands alone, and for one at the end of a series, where its use has to wait instead."""
+
+import os
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import count
+
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+
+from tests.support import raw_topics
+from tests.support.change_then_use import TIMEOUT_S, Access
+from tests.support.raw_client import PlainLogin
+from tests.support.sidecar import PATIENT, SidecarProcess
+from tests.support.sidecar_admin import SidecarAdmin
+from tests.support.workload.spread import login_settings
+
+ROUNDS = int(os.environ.get("TIDEGATE_ROUNDS") or (50 if os.environ.get("TIDEGATE_NIGHTLY") else 2))
+LAG_MS = 600
+ALONE, AUTO, ON_USE = "alone", "auto", "on_use"
+_WRITE_INTERVAL_S = 2.0
+"""Well within the five seconds that end a series."""
+
+
+@contextmanager
+def sidecar_with(mode, kafka, folder, topic):
+    """Yields the access through a new sidecar, and that sidecar; the last broker lags by then.
+
+    With `AUTO`, the admin clients of that access belong to a series whose writes are no longer held.
+    """
+    consistency = {"write_barrier": ON_USE} if mode == ON_USE else {}
+    if not os.environ.get("TIDEGATE_NIGHTLY"):
+        consistency |= PATIENT
+    settings = {**login_settings(PlainLogin.of("alice"), folder), "consistency": consistency}
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings, patient=False) as sidecar:
+        at = Access(sidecar.nodes, kafka.lagging_broker, writer=None if mode == ALONE else "bulk-job")
+        kafka.lag(LAG_MS)
+        if mode != ALONE:
+            topic = _write_until_not_held(kafka, sidecar, at, topic)
+        with _going_on(at, topic, is_needed=mode == AUTO):
+            yield at, sidecar
+
+
+def _write_until_not_held(kafka, sidecar, at, prefix):
+    """Creates topics until one is acknowledged while the late broker lacks it and was not given up; returns it."""
+    admin, metrics, end_s = at.admin(), SidecarAdmin(sidecar.admin), time.monotonic() + TIMEOUT_S
+    for topic in (f"{prefix}-series-{number}" for number in count()):
+        given_up = metrics.metric("tidegate_write_barrier_given_up_total")
+        admin.create_topics([at.topic(topic)])[topic].result(TIMEOUT_S)
+        is_missing = raw_topics.partition(kafka.brokers[at.late], topic) is None
+        if is_missing and metrics.metric("tidegate_write_barrier_given_up_total") == given_up:
+            break
+        assert time.monotonic() < end_s, f"the writes of a series are still held\n{sidecar.log_tail()}"
+    return topic
+
+
+@contextmanager
+def _going_on(at, topic, *, is_needed):
+    """Changes a config of the topic now and then, so that the series does not end between two cases."""
+    has_ended = threading.Event()
+
+    def write():
+        admin, values = at.admin(), count(3_600_000)
+        while is_needed and not has_ended.wait(_WRITE_INTERVAL_S):
+            change = ConfigEntry("retention.ms", str(next(values)), incremental_operation=AlterConfigOpType.SET)
+            resource = ConfigResource("topic", topic, incremental_configs=[change])
+            admin.incremental_alter_configs([resource])[resource].result(TIMEOUT_S)
+
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write)
+        try:
+            yield
+        finally:
+            has_ended.set()
+        writing.result()
