@@ -22,7 +22,7 @@ from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Check
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
-from tidegate.sidecar.core.exchanges.exchange import Request
+from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.routing.channels import Channels
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, DelayedOperation, Purgatory
 
@@ -32,6 +32,8 @@ PAUSE_MS_MAX: Final = 100
 IN_FLIGHT_MAX: Final = 20
 """The checks of one write that a broker is sent at once; probes wait behind them."""
 CHECKS_MAX: Final = 200
+_ASKED_BYTES_MAX: Final = 8192
+"""Larger writes wait for the next record where they can: to ask for all that they name would take as long."""
 _REQUEST_BYTES_MAX: Final = 131_072
 _RESPONSE_BYTES_MAX: Final = 2_097_152
 """Longer writes are not read; the response to CreateTopics has all configs of each topic."""
@@ -228,3 +230,39 @@ class BrokerCheck:
             # The items of a write arrive together, so one is enough to ask for while the broker is behind.
             pause_ms = min(max(PAUSE_MS_MIN, (now_ms - self._since_ms) / 3), PAUSE_MS_MAX)
             self.retry_ms, self._at_once = now_ms + pause_ms, 1
+
+
+class EffectChecks:
+    """Asks the brokers that show a write by their positions whether they act upon it, before the log's next record."""
+
+    def __init__(self, questions: BrokerChecks, write: Exchange, checks: WriteChecks) -> None:
+        request = write.request
+        self._fits = WRITES[request.api_key].shows_effect is not None and len(request.payload) <= _ASKED_BYTES_MAX
+        self._questions = questions
+        self._client = write.connection
+        self._checks = checks
+        self._asking: dict[NodeId, BrokerCheck] = {}
+
+    def ask(self, owner: DelayedOperation, showing: Sequence[Broker]) -> float | None:
+        """Sends what is due; returns when to call it again, or None if the write is long, and still being read."""
+        checks, retry_ms = self._checks, NEVER_MS
+        if not (showing and self._fits):
+            return retry_ms
+        if not checks.read_on():
+            return None
+        for broker in showing if checks.shows_effect and len(checks.checks) <= IN_FLIGHT_MAX else ():
+            check = self._asking.get(broker.node_id)
+            if check is None or check.incarnation != broker.incarnation:
+                check = BrokerCheck(self._questions, owner, broker, checks.checks, self._client)
+                self._asking[broker.node_id] = check
+            retry_ms = min(retry_ms, check.ask())
+        return retry_ms
+
+    def has_passed(self, broker: Broker) -> bool:
+        """Returns whether this process of a broker acts upon the write."""
+        check = self._asking.get(broker.node_id)
+        return check is not None and check.incarnation == broker.incarnation and check.result is CheckResult.SHOWN
+
+    def clear(self) -> None:
+        """Forgets all answers. The checks refer to their owner, and only the garbage collector frees such a cycle."""
+        self._asking.clear()

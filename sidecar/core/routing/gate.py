@@ -141,8 +141,6 @@ class Gate:
             if outcome is WriteOutcome.CHANGED and connection.session is not None:
                 connection.session.bound.change_since = self._turn.seq
             is_held = self.barrier.hold(exchange, payload, outcome)
-            if not is_held and connection.session is not None:
-                connection.session.effect_proven(received, ())
         elif exchange.request.api_key == ApiKey.FIND_COORDINATOR:
             is_held = self.coordinator_waits.hold(exchange, payload)
         else:

@@ -23,12 +23,12 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
-from tidegate.sidecar.core.cluster.write_checks import WRITES, CheckResult
 from tidegate.sidecar.core.exchanges.actions import GaveUp
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
-from tidegate.sidecar.core.routing.broker_checks import IN_FLIGHT_MAX, BrokerCheck, BrokerChecks, WriteChecks
+from tidegate.sidecar.core.routing.access_writes import ACCESS_WRITES_MAX, AccessWrite
+from tidegate.sidecar.core.routing.broker_checks import BrokerChecks, EffectChecks, WriteChecks
 from tidegate.sidecar.core.routing.deleted_topics import DeletedTopics
 from tidegate.sidecar.core.routing.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.pending_writes import PendingWrites
@@ -56,8 +56,6 @@ ASKING_MAX: Final = 16
 Where many more are held, the next record soon proves them.
 """
 _EFFECTIVE_IF_SHOWN: Final = frozenset({ApiKey.DELETE_TOPICS})
-_ASKED_BYTES_MAX: Final = 8192
-"""Larger requests wait for the next record: to read them would take long, and to ask for all that they name, too."""
 _TIMEOUT_MARGIN: Final = 0.1
 _TIMEOUT_MARGIN_MS_MIN: Final = 100
 """A response leaves this much before the timeout of its request: the client's clock started before it arrived here."""
@@ -112,6 +110,7 @@ class WriteBarrier:
         """Holds the response to a metadata write; returns False if it has to be delivered instead."""
         purgatory, request = self.purgatory, exchange.request
         if purgatory.settings.write_barrier is Barrier.NONE:
+            self._check_effect(exchange, payload, has_changed=False)
             return False
         has_changed = outcome is not WriteOutcome.NOTHING
         if has_changed and request.api_key == ApiKey.DELETE_TOPICS:
@@ -125,11 +124,23 @@ class WriteBarrier:
                 write.release(Cause.STALLED)
         elif has_changed:
             self.pending.add(exchange)
+        if not is_held:
+            self._check_effect(exchange, payload, has_changed=has_changed)
         # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
         self._watch_timeout(exchange)
         if not is_held and self.series.is_bulk(exchange):
             self.series.released(exchange, purgatory.turn.now_ms)
         return is_held
+
+    def _check_effect(self, exchange: Exchange, payload: bytes, *, has_changed: bool) -> None:
+        """Finds out early which brokers act upon a write that is not held, if reads of its session wait for that."""
+        purgatory, session = self.purgatory, exchange.connection.session
+        if session is None or exchange.request.session_effect is not SessionEffect.HEAD_EFFECTIVE:
+            return
+        if has_changed and session.can_prove_effect and len(purgatory.of_kind(AccessWrite)) < ACCESS_WRITES_MAX:
+            purgatory.add(AccessWrite(self.questions, self.late, session, exchange, payload))
+        else:
+            session.effect_proven(purgatory.turn.seq, ())
 
     def _waits_on_use(self, exchange: Exchange) -> bool:
         barrier, is_bulk = self.purgatory.settings.write_barrier, self.series.is_bulk(exchange)
@@ -227,6 +238,7 @@ class HeldWrite(DelayedOperation):
         self._payload = payload
         self._received = purgatory.turn.seq
         self._checks = WriteChecks(exchange.request, payload)
+        self._effect = EffectChecks(barrier.questions, exchange, self._checks)
         self._search: WriteSearch | None = None
         self._was_missed = False
         self._late_ms: float | None = None
@@ -238,7 +250,7 @@ class HeldWrite(DelayedOperation):
         effective = awaits_effect and self.exchange.request.api_key not in _EFFECTIVE_IF_SHOWN
         self.bound = Bound()
         self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=effective)
-        self._asking: dict[NodeId, BrokerCheck] = {}
+        self._effect.clear()
         self._end_search()
 
     def try_complete(self, woken_by: View) -> None:
@@ -248,7 +260,8 @@ class HeldWrite(DelayedOperation):
         self._search_if_needed()
         self._measure_lateness(woken_by)
         behind = self._behind()
-        retry_ms = self._check_effect(behind)
+        showing = [broker for broker in behind if self.bound.is_shown_by(broker) and broker.node_id not in self._late]
+        retry_ms = self._effect.ask(self, showing) if showing and self._barrier.may_ask(self) else NEVER_MS
         missing = [broker.node_id for broker in behind if not self._has(broker)] + self._not_found()
         is_everywhere = all(self._late.has_given_up(node_id, self.exchange.request.api_key) for node_id in missing)
         # Behind a response that waits, it would only start the stall clock of that one.
@@ -293,11 +306,7 @@ class HeldWrite(DelayedOperation):
 
     def _has(self, broker: Broker) -> bool:
         """Returns whether a broker shows the write, and acts upon it as far as the barrier requires that."""
-        return self.bound.is_met_by(broker) or (self.bound.is_shown_by(broker) and self._has_passed(broker))
-
-    def _has_passed(self, broker: Broker) -> bool:
-        check = self._asking.get(broker.node_id)
-        return check is not None and check.incarnation == broker.incarnation and check.result is CheckResult.SHOWN
+        return self.bound.is_met_by(broker) or self._effect.has_passed(broker)
 
     def _behind(self) -> list[Broker]:
         """Returns the brokers with a position that are not known to have the write."""
@@ -323,27 +332,6 @@ class HeldWrite(DelayedOperation):
             # Its search needs the probes, and wakes it.
             return Awaited(Probes(head=True))
         return awaited_at(self.bound, behind)
-
-    def _check_effect(self, behind: list[Broker]) -> float | None:
-        """Asks the brokers that show the write whether they act upon it.
-
-        Returns:
-            When to ask again; None if the write is long, and still being read.
-        """
-        request, checks, retry_ms = self.exchange.request, self._checks, NEVER_MS
-        showing = [broker for broker in behind if self.bound.is_shown_by(broker) and broker.node_id not in self._late]
-        fits = WRITES[request.api_key].shows_effect is not None and len(request.payload) <= _ASKED_BYTES_MAX
-        if not (showing and fits and self._barrier.may_ask(self)):
-            return retry_ms
-        if not checks.read_on():
-            return None
-        for broker in showing if checks.shows_effect and len(checks.checks) <= IN_FLIGHT_MAX else ():
-            check = self._asking.get(broker.node_id)
-            if check is None or check.incarnation != broker.incarnation:
-                check = BrokerCheck(self._barrier.questions, self, broker, checks.checks, self.exchange.connection)
-                self._asking[broker.node_id] = check
-            retry_ms = min(retry_ms, check.ask())
-        return retry_ms
 
     def _search_if_needed(self) -> None:
         is_needed = (self._purgatory.cluster.lacks_head and self.bound.head_promised) or self._late.without_position
@@ -406,10 +394,11 @@ class HeldWrite(DelayedOperation):
             self._barrier.pending.add(self.exchange)
         if session is not None and self.exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE:
             brokers = self._late.with_position
-            proven = [b for b in brokers if self._has_passed(b) or (self._has(b) and self.bound.effective >= 0)]
-            session.effect_proven(self._received, proven)
+            proven = [b for b in brokers if self._effect.has_passed(b) or (self._has(b) and self.bound.effective >= 0)]
+            if session.effect_proven(self._received, proven):
+                purgatory.wake_all()
         if len(purgatory.of_kind(WriteSearch)) > 2 * ASKING_MAX:
             self._end_search()
-        # Checks and search refer to this write, and only the garbage collector would free such a cycle.
-        self._asking, self._search = {}, None
+        self._effect.clear()
+        self._search = None
         self._barrier.removed(self)

@@ -24,7 +24,7 @@ class Session:
         clients: open connections that belong to it.
     """
 
-    __slots__ = ("_access_writes", "_in_effect_on", "bound", "clients", "last_seen_ms", "name")
+    __slots__ = ("_access_writes", "_in_effect_on", "_proven", "bound", "clients", "last_seen_ms", "name")
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -33,24 +33,36 @@ class Session:
         self.last_seen_ms = 0.0
         self._access_writes: set[Seq] = set()
         self._in_effect_on = NO_PROCESSES
+        self._proven: dict[NodeId, int] = {}
 
     def effect_required(self, write: Seq, brokers: Iterable[Broker]) -> None:
         """The bound is about to require the effect of a write; `effect_proven` has to follow."""
         if not self._access_writes:
             self._in_effect_on = {b.node_id: b.incarnation for b in brokers if self.bound.is_effective_on(b)}
         self._access_writes.add(write)
-        self.bound.in_effect_on = NO_PROCESSES
+        # The reads that capture the bound from now on share this, so they learn what is proven while they are held.
+        self.bound.in_effect_on = self._proven = {}
 
-    def effect_proven(self, write: Seq, brokers: Iterable[Broker]) -> None:
-        """These brokers act upon that write. Those that act upon all such writes need not show a later record."""
+    @property
+    def can_prove_effect(self) -> bool:
+        """Whether any broker may yet be found to act upon all writes since `effect_required` began."""
+        return bool(self._access_writes and self._in_effect_on)
+
+    def effect_proven(self, write: Seq, brokers: Iterable[Broker]) -> bool:
+        """These brokers act upon that write. Those that act upon all such writes need not show a later record.
+
+        Returns:
+            Whether that lets reads go on.
+        """
         if write not in self._access_writes:
-            return
+            return False
         self._access_writes.remove(write)
         self._in_effect_on = {
             b.node_id: b.incarnation for b in brokers if self._in_effect_on.get(b.node_id) == b.incarnation
         }
         if not self._access_writes:
-            self.bound.in_effect_on = self._in_effect_on
+            self._proven.update(self._in_effect_on)
+        return not self._access_writes and bool(self._in_effect_on)
 
     def reset(self) -> None:
         """Requires nothing any more."""

@@ -19,10 +19,10 @@ def resumed(outcome="proven", api="Produce"):
     return [f"release {api}: {outcome} (first use)", "resume"]
 
 
-def pending(**settings):
+def pending(write=writes, **settings):
     """A write was acknowledged at offset 11, which no broker has."""
     talk = conversation(Barrier.ON_USE, **settings)
-    assert grants(talk, talk.client(1)) == ["watch uses", "deliver"]
+    assert write(talk, talk.client(1)) == ["watch uses", "deliver"]
     talk.head(quorum(11))
     return talk
 
@@ -98,6 +98,22 @@ def test_the_write_of_another_session_delays_a_read_but_never_fails_it():
     talk.head(quorum(11))
     assert talk.request(reader, METADATA) + talk.shows(1, 10) == []
     assert talk.wait(3000) == ["release Metadata: proven (broker behind)", "send Metadata upstream"]
+
+
+@pytest.mark.parametrize("is_enforced", [True, False])
+def test_a_read_after_an_acl_waits_for_a_check_and_not_for_the_next_record(is_enforced):
+    talk = pending(grants, brokers=1)
+    assert talk.request(talk.client(1), METADATA) + talk.shows(1, 11) == ["ask 1: DescribeAcls"]
+    assert ("send Metadata upstream" in talk.answers(1, {"resources": [{}] * is_enforced})) == is_enforced
+
+
+def test_a_long_series_of_acls_is_not_checked():
+    talk = conversation(Barrier.ON_USE, brokers=1)
+    for _ in range(50):
+        grants(talk, talk.client(1))
+    talk.head(quorum(60))
+    talk.head(quorum(60))
+    assert talk.shows(1, 60) == []
 
 
 def test_a_topic_is_created_again_only_when_no_broker_has_the_former_one():
