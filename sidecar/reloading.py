@@ -103,9 +103,11 @@ class Reloader:
         self._counts = counts
         self._file_states = self._read_file_states()
         self._unsettled: dict[Path, _FileState | None] | None = None
+        self._replaced: set[Path] = set()
 
     def check_files(self) -> None:
         """Reloads if files have changed, once they no longer do; to be called every `CHECK_INTERVAL_S`."""
+        self._warn_of_replaced_files(but=self._replaced)
         file_states = self._read_file_states()
         if file_states == self._file_states:
             self._unsettled = None
@@ -134,6 +136,16 @@ class Reloader:
         finally:
             self._counts[ended] += 1
             self._file_states, self._unsettled = self._read_file_states(), None
+            self._warn_of_replaced_files()
+
+    def _warn_of_replaced_files(self, but: Iterable[Path] = ()) -> None:
+        self._replaced = set(filter(_is_replaced_on_host, watched_files(self._app.config, self._source)))
+        for file in sorted(self._replaced.difference(but)):
+            log.warning(
+                "%s is mounted as a single file, and was replaced on the host: reloads read its old content; "
+                "restart the container, and mount the file's folder instead (in Kubernetes, without subPath)",
+                file,
+            )
 
     def _read_file_states(self) -> dict[Path, _FileState | None]:
         return {file: _file_state(file) for file in watched_files(self._app.config, self._source)}
@@ -178,6 +190,15 @@ def _file_state(file: Path) -> _FileState | None:
     except OSError:
         return None
     return found.st_ino, found.st_mtime_ns, found.st_size
+
+
+def _is_replaced_on_host(file: Path) -> bool:
+    """A mount keeps a file that no folder has any more. So does `/dev/fd/N`, but that resolves to no file."""
+    try:
+        # Twice, because an ordinary file has no link either if it is replaced during the call.
+        return all(Path(os.path.realpath(file)).stat().st_nlink == 0 for _ in range(2))
+    except OSError:
+        return False
 
 
 def _log_changes(why: str, outcome: Changes) -> None:
