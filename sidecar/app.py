@@ -15,7 +15,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar import logs
+from tidegate.sidecar import logs, memory
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core_settings import core_of, gate_settings
 from tidegate.sidecar.net.admin import reports
@@ -328,6 +328,7 @@ class App:
                     listener.retry()
                 if not self.draining:
                     self._readiness_log.report(self.readiness(), self.driver.core.cluster.offer)
+            memory.space_out_full_collections(self.driver.counters.client_connections)
             await asyncio.sleep(READINESS_INTERVAL_S)
 
     def _ready_line(self) -> str:

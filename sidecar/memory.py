@@ -12,6 +12,10 @@ from typing import Final, clear_overloads
 
 KEPT_BYTES: Final = 32 * 1024 * 1024
 """What is retained at the end of the heap: a few copies of a Metadata response with ten thousand topics."""
+_FULL_COLLECTION_AFTER_MIN: Final = 10
+"""Python's default: the number of collections of the middle generation before a full one."""
+_CONNECTIONS_PER_COLLECTION: Final = 40
+"""A hundred new connections cause about one collection of the middle generation."""
 _STARTED_S: Final = time.time() - 5
 """Roughly: imports take a few seconds if they have to compile."""
 
@@ -41,6 +45,16 @@ def release_startup_memory() -> None:
 
         if (malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
             malloc_trim(0)
+
+
+def space_out_full_collections(connections: int) -> None:
+    """Makes full garbage collections rarer as they get longer: with ten thousand clients, one stops all for 150 ms.
+
+    They find next to nothing, because connections and requests are freed by their reference counts. What may pile up
+    between two of them stays within a few times the memory of the connections.
+    """
+    young, middle, _ = gc.get_threshold()
+    gc.set_threshold(young, middle, max(_FULL_COLLECTION_AFTER_MIN, connections // _CONNECTIONS_PER_COLLECTION))
 
 
 def _has_compiled_modules() -> bool:

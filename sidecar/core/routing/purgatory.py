@@ -31,8 +31,8 @@ from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
-SLICE: Final = 24
-"""How many operations are looked at in one turn: a few milliseconds, with the requests that they send."""
+SLICE: Final = 8
+"""How many operations are looked at in one turn: two milliseconds, with their requests and responses."""
 PROBE_FANOUT: Final = 3
 """How many brokers are probed for a read that any broker may answer: those with the highest positions."""
 NEVER_MS: Final = float("inf")

@@ -1,5 +1,6 @@
 """Memory freed by large responses is used again, with glibc."""
 
+import gc
 import os
 import platform
 import subprocess
@@ -8,6 +9,7 @@ import sys
 import pytest
 
 from tests.support.waiting import PATIENCE_S
+from tidegate.sidecar import memory
 
 PROGRAM = """
 import resource
@@ -53,3 +55,14 @@ def test_ctypes_is_imported_only_after_compiling(tmp_path) -> None:
     for file in tmp_path.rglob("*.pyc"):
         os.utime(file, (0, 0))
     assert subprocess.check_output(command, timeout=PATIENCE_S) == b"False\n"
+
+
+def test_full_collections_get_rarer_with_many_connections_and_usual_again_without():
+    usual = gc.get_threshold()
+    try:
+        memory.space_out_full_collections(10_000)
+        assert gc.get_threshold() == (*usual[:2], 250)
+        memory.space_out_full_collections(100)
+        assert gc.get_threshold() == (*usual[:2], 10)
+    finally:
+        gc.set_threshold(*usual)

@@ -60,7 +60,7 @@ def test_few_writes_prove_effect_at_a_time() -> None:
     for _ in range(20):
         writes(talk, talk.client(1))
     heads(talk, 30)
-    asked = talk.shows(1, 30) + talk.shows(2, 30)
+    asked = talk.shows(1, 30) + talk.settle() + talk.shows(2, 30) + talk.settle()
     assert asked == ["ask 1: Metadata"] * ASKING_MAX + ["ask 2: Metadata"] * ASKING_MAX
     shows_topic(talk, 1)
     shows_topic(talk, 2)
