@@ -165,7 +165,8 @@ def _start(clients: Sequence[DrivenClient]) -> None:
         return False
 
     for client in _wait(clients, works, START_S_MAX):
-        raise LibraryError(f"{client.cell!r} does not start: {client.errors}\n{client.library.log_tail()}")
+        state = f"{len(client.waited_s)} acknowledged, {client.joins} joins, errors {client.errors}"
+        raise LibraryError(f"{client.cell!r} does not start: {state}\n{client.library.log_tail()}")
 
 
 def _finish(kafka: KafkaCluster, clients: Sequence[DrivenClient], *, quiet_s: float) -> dict[str, list[int]]:
