@@ -43,7 +43,7 @@ COMMANDS: Final = {
 
 
 class LibraryError(Exception):
-    """The process of a library has ended, or its clients do not start."""
+    """The process of a library has ended."""
 
 
 def _lower_priority(pid: int) -> None:

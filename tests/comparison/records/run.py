@@ -1,5 +1,6 @@
 """Runs an event on a running cluster: all cells side by side, directly and through new sidecars with their defaults."""
 
+import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -10,7 +11,7 @@ from typing import Final, final
 from tests.comparison.records.cells import NO_TLS, TLS_LISTENER, TLS_TO_BROKERS, Cell
 from tests.comparison.records.counts import Counts, excesses
 from tests.comparison.records.events import RECORD_BYTES, Event, Scene
-from tests.comparison.records.libraries import DrivenClient, Library, LibraryError
+from tests.comparison.records.libraries import DrivenClient, Library
 from tests.comparison.records.topics import read_logs, topics_for
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import SidecarProcess
@@ -26,6 +27,10 @@ COPIES: Final = 5
 """Of each suspect cell on each route, in the repetition. Chance puts all of one route last once in 252 times."""
 SUSPECTS_MAX: Final = 20
 """So many are repeated at a time: more clients would overload two processors."""
+
+
+class StartError(Exception):
+    """A client does not work, although nothing has happened yet."""
 
 
 @final
@@ -98,8 +103,17 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
     """Runs the event once, with so many clients for each cell and for each baseline.
 
     Raises:
-        LibraryError: if a client does not work before the event, or the process of a library ends.
+        StartError: in two attempts. Libraries have races of their own, so one attempt proves nothing.
+        LibraryError: if the process of a library ends.
     """
+    try:
+        return _attempt(kafka, event, cells, copies)
+    except StartError as error:
+        sys.stderr.write(f"second attempt, because {error}\n")
+        return _attempt(kafka, event, cells, copies)
+
+
+def _attempt(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], copies: int) -> Run:
     every = sorted({*cells, *(cell.baseline for cell in cells)}) * copies
     with topics_for(kafka, every) as names, ExitStack() as stack:
         libraries = {name: stack.enter_context(Library(kafka, name)) for name in {cell.library for cell in cells}}
@@ -166,7 +180,7 @@ def _start(clients: Sequence[DrivenClient]) -> None:
 
     for client in _wait(clients, works, START_S_MAX):
         state = f"{len(client.waited_s)} acknowledged, {client.joins} joins, errors {client.errors}"
-        raise LibraryError(f"{client.cell!r} does not start: {state}\n{client.library.log_tail()}")
+        raise StartError(f"{client.cell!r} does not start: {state}\n{client.library.log_tail()}")
 
 
 def _finish(kafka: KafkaCluster, clients: Sequence[DrivenClient], *, quiet_s: float) -> dict[str, list[int]]:

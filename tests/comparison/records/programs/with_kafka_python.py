@@ -60,7 +60,8 @@ def consume(client: Client) -> None:
     consumer.subscribe([client.name], listener=Listener())
     while True:
         with contextlib.suppress(KafkaError):
-            for messages in consumer.poll(timeout_ms=1000).values():
+            # Version 3.0.12 never takes up an assignment that arrives between two polls, so none ends during a join.
+            for messages in consumer.poll(timeout_ms=3_600_000).values():
                 for message in messages:
                     client.say("consumed", int(message.value))
 
