@@ -8,6 +8,7 @@ Only servers and security settings are read, with the active profiles, and with 
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import os
 import re
@@ -41,14 +42,19 @@ _SPRING_NAMES: Final = {
     },
 }
 """By Spring's name in lower case and without dashes, which is how Spring compares them."""
+_BINDER: Final = "spring.cloud.stream.kafka.binder."
 _PREFIXES: Final = (
-    r"(?:quarkus\.)?kafka-streams\.()",
+    r"kafka-streams\.()",
+    r"quarkus\.kafka-streams\.()",
     r"kafka\.()",
     r"mp\.messaging\.connector\.smallrye-kafka\.()",
     r"mp\.messaging\.((?:incoming|outgoing)\.(?:\"[^\"]+\"|[^.]+))\.",
-    r"spring\.cloud\.stream\.kafka\.binder\.configuration\.()",
+    r"spring\.cloud\.stream\.kafka\.binder\.configuration(?:\.|(?=\[))()",
+    r"spring\.cloud\.stream\.kafka\.binder\.(producer|consumer)(?:P|-p)roperties(?:\.|(?=\[))",
 )
 """Each is followed by Kafka's own name, and has the client as its group. A later one overrides an earlier one."""
+_WITH_DASHES: Final = re.compile(r"(quarkus\.kafka-streams|kafka)\.(?!tls-configuration-name)")
+"""Quarkus writes `sasl.jaas-config` below the first, and turns dashes into dots below the second."""
 _OF_LOGIN: Final = re.compile(r"bootstrap\.servers|(security|ssl|sasl|config\.providers)(\..*)?|tls-configuration-name")
 _OF_FRAMEWORK: Final = re.compile(r"%|spring\.")
 _OWN_STORES: Final = ("ssl.bundle", "tls-configuration-name")
@@ -117,9 +123,11 @@ def _by_client(written: Mapping[str, Property]) -> dict[str, dict[str, Property]
         if _OF_LOGIN.fullmatch(name):
             clients.setdefault(client or "", {})[name] = replace(setting, key=name)
 
-    if module := _spring_login_module(written):
-        add("", module.key, module)
-    if brokers := written.get("spring.cloud.stream.kafka.binder.brokers"):
+    enabled = written.get("spring.kafka.jaas.enabled")
+    for prefix in ("spring.kafka.", _BINDER) if enabled and enabled.value.lower() == "true" else (_BINDER,):
+        if module := _spring_login_module(written, f"{prefix}jaas."):
+            add("", module.key, module)
+    if brokers := _binder_brokers(written):
         add("", _SERVERS, brokers)
     of_spring = [(found, setting) for key, setting in written.items() if (found := _SPRING.fullmatch(key))]
     for found, setting in of_spring:
@@ -132,25 +140,42 @@ def _by_client(written: Mapping[str, Property]) -> dict[str, dict[str, Property]
     for found, setting in of_spring:
         if entry := _SPRING_MAP.fullmatch(found[2]):
             add(found[1], entry[1] or entry[2], setting)
+    # In an application that gives Spring its login, `kafka.*` are settings of its own, which no client reads.
+    is_spring = any(key.startswith("spring.") and _PROTOCOL in key for key in written)
+    prefixed = {key: setting for key, setting in written.items() if not (is_spring and key.startswith("kafka."))}
     for prefix in _PREFIXES:
-        for key, setting in written.items():
+        for key, setting in prefixed.items():
             if start := re.match(prefix, key):
-                add(start[1], key[start.end() :].replace("bootstrap-servers", _SERVERS), setting)
+                name = key[start.end() :].strip("[]").replace("bootstrap-servers", _SERVERS)
+                add(start[1], name.replace("-", ".") if _WITH_DASHES.match(key) else name, setting)
     return clients
 
 
-def _spring_login_module(written: Mapping[str, Property]) -> Property | None:
-    """Return `spring.kafka.jaas` as `sasl.jaas.config`."""
-    prefix = "spring.kafka.jaas."
-    enabled = written.get(f"{prefix}enabled")
+def _binder_brokers(written: Mapping[str, Property]) -> Property | None:
+    """Return the brokers of Spring Cloud Stream, which has a setting for the port of those without one."""
+    brokers = written.get(f"{_BINDER}brokers")
+    port = written.get(f"{_BINDER}default-broker-port") or written.get(f"{_BINDER}defaultBrokerPort")
+    if brokers is None or port is None:
+        return brokers
+    with contextlib.suppress(ConfigError):  # Reported later, if these brokers are used.
+        hosts = _resolved(brokers, written, {}).value.replace(",", " ").split()
+        return replace(brokers, value=",".join(host if ":" in host else f"{host}:{port.value}" for host in hosts))
+    return brokers
+
+
+def _spring_login_module(written: Mapping[str, Property], prefix: str) -> Property | None:
+    """Return the section `jaas` of Spring as `sasl.jaas.config`."""
     module = written.get(f"{prefix}login-module") or written.get(f"{prefix}loginModule")
-    if enabled is None or enabled.value.lower() != "true" or module is None:
+    if module is None:
         return None
-    options = [
-        '{}="{}"'.format(key.removeprefix(f"{prefix}options."), re.sub(r'["\\]', r"\\\g<0>", value))
-        for key, setting in written.items()
-        if key.startswith(f"{prefix}options.") and (value := _resolved(setting, written, {}).value)
-    ]
+    options = []
+    for key, setting in written.items():
+        if key.startswith(f"{prefix}options."):
+            value = setting.value
+            with contextlib.suppress(ConfigError):  # Reported later, if this module is used.
+                value = re.sub(r'["\\]', r"\\\g<0>", _resolved(setting, written, {}).value)
+            if value:
+                options.append(f'{key.removeprefix(f"{prefix}options.")}="{value}"')
     return replace(module, key="sasl.jaas.config", value=f"{module.value} required {' '.join(options)};")
 
 

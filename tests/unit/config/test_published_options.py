@@ -25,6 +25,7 @@ MSK = f"{SASL}AWS_MSK_IAM\nsasl.jaas.config=a.IAMLoginModule required awsRoleArn
 LOGIN = 'a.PlainLoginModule required username="app" password="{}";'
 PLAIN = f"{SASL}PLAIN\nsasl.jaas.config={LOGIN}\n"
 PROVIDER = "config.providers=p\nconfig.providers.p.class=a.{}ConfigProvider\nconfig.providers.p.param."
+BINDER = "spring.cloud.stream.kafka.binder."
 SECRET = Inline("", "hunter2")
 
 
@@ -204,6 +205,17 @@ def prefixed(prefix, written="hunter2"):
         f"      '[sasl.jaas.config]': >\n        {LOGIN.format('hunter2')}",
         "spring.cloud.stream.kafka.binder.brokers=a:1,b:2\n"
         + prefixed("spring.cloud.stream.kafka.binder.configuration."),
+        f"{BINDER}brokers=${{NOT_SET:a}},b:2\n{BINDER}defaultBrokerPort=1\n{BINDER}configuration.sasl.mechanism=PLAIN\n"
+        f"{BINDER}configuration[security.protocol]=SASL_SSL\n{BINDER}jaas.loginModule=a.PlainLoginModule\n"
+        f"{BINDER}jaas.options.username=app\n{BINDER}jaas.options.password=${{KAFKA_PASSWORD}}",
+        "spring.kafka.bootstrap-servers=a:1,b:2\nkafka.ssl.enabled=true\nkafka.bootstrap-servers=other:1\n"
+        + prefixed("spring.kafka.properties."),
+        f"{BINDER}brokers=a:1,b:2\n" + prefixed(f"{BINDER}consumerProperties."),
+        f"{BINDER}brokers=a:1,b:2\n" + prefixed(f"{BINDER}producer-properties."),
+        "quarkus.kafka-streams.bootstrap-servers=a:1,b:2\n"
+        + prefixed("quarkus.kafka-streams.").replace("jaas.config", "jaas-config")
+        + "quarkus.kafka-streams.sasl.login-refresh-buffer=5M\nquarkus.kafka-streams.ssl.keymanager-algorithm=PKIX",
+        "kafka.bootstrap-servers=a:1,b:2\n" + prefixed("kafka.").replace("security.protocol", "security-protocol"),
         "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("kafka.", "${KAFKA_PASSWORD}"),
         "%prod.kafka.bootstrap.servers=a:1,b:2\n%dev.kafka.security.protocol=PLAINTEXT\n" + prefixed("%prod.kafka."),
         "kafka.bootstrap.servers=a:1,b:2\n" + prefixed("mp.messaging.connector.smallrye-kafka."),
@@ -226,6 +238,21 @@ def test_springs_names_of_stores():
     ):
         with pytest.raises(ConfigError, match=reason):
             read(ssl + setting)
+
+
+def test_quarkus_names_with_dashes():
+    ssl = "quarkus.kafka-streams.security.protocol=SSL\nquarkus.kafka-streams.ssl."
+    assert read(f"{ssl}endpoint-identification-algorithm=")["verify_hostname"] is False
+    assert read(f"{ssl}enabled-protocols=TLSv1.3")["min_version"] == "TLSv1.3"
+    with pytest.raises(ConfigError, match="refers to the framework's own stores"):
+        read("kafka.security.protocol=SSL\nkafka.tls-configuration-name=kafka")
+
+
+def test_a_login_module_that_is_not_in_use_needs_no_values():
+    jaas = f"{BINDER}jaas.login-module=${{MODULE:a}}\n{BINDER}jaas.options.password=${{NOT_SET}}"
+    assert read(f"bootstrap.servers=a:1\n{jaas}")["protocol"] == "PLAINTEXT"
+    with pytest.raises(ConfigError, match="NOT_SET"):
+        read(f"{BINDER}configuration.security.protocol=SASL_SSL\n{jaas}")
 
 
 def test_kafkas_own_names_come_before_a_prefix():
