@@ -173,3 +173,9 @@ def test_network_policy_allows_brokers_and_metrics() -> None:
 def test_termination_grace_period_covers_the_drain() -> None:
     found = manifests()
     assert 1000 * pod(found)["terminationGracePeriodSeconds"] > configured(found).limits.drain_timeout_ms
+
+
+def test_labels_of_the_pod_are_text():
+    found = manifests(helm("template", "a", "chart", "--set", "podLabels.version=1,podLabels.identity=true"))
+    labels = found["Deployment"]["spec"]["template"]["metadata"]["labels"]
+    assert (labels["version"], labels["identity"]) == ("1", "true")

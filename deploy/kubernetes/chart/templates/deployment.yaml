@@ -10,7 +10,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge (include "tidegate.labels" . | fromYaml) (include "tidegate.deploymentLabels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "tidegate.labels" . | fromYaml) (include "tidegate.deploymentLabels" . | fromYaml) (include "tidegate.texts" .Values.podLabels | fromYaml) | toYaml | nindent 8 }}
       annotations:
         {{- merge (include "tidegate.annotations" . | fromYaml) (include "tidegate.texts" .Values.podAnnotations | fromYaml) | toYaml | nindent 8 }}
     spec:
