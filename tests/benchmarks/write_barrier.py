@@ -74,6 +74,10 @@ async def run(routes, kinds, writes, limit_s):
             say(f"| {name} | {clients} | {len(through)} | {' | '.join(cells)} |")
 
 
+EFFECTIVE = {"consistency": {"write_barrier": "effective"}}
+"""What `auto` does with writes that are not part of a bulk job."""
+
+
 def say(text):
     """Prints at once."""
     sys.stdout.write(f"{text}\n")
@@ -90,7 +94,7 @@ def main(arguments=None):
     args = parser.parse_args(arguments)
     with KafkaCluster(version=args.version) as cluster, TemporaryDirectory() as folder:
         login = login_settings(ALICE, Path(folder))
-        with SidecarProcess(cluster.sasl_bootstrap, settings=login, patient=False) as sidecar:
+        with SidecarProcess(cluster.sasl_bootstrap, settings=login | EFFECTIVE, patient=False) as sidecar:
             asyncio.run(run((cluster.sasl_brokers[1], sidecar.nodes[1]), args.kinds, args.rounds, args.seconds))
             given_up = SidecarAdmin(sidecar.admin).metric("tidegate_holds_total", outcome="given_up")
     say(f"\nKafka {args.version}; {given_up:.0f} responses left without proof.")

@@ -88,7 +88,10 @@ def test_level_linearizable_sees_what_others_have_written(cluster):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"bootstrap": "127.0.0.1:9", "write_barrier": "all"}, "write_barrier: must be none, visible or effective"),
+        (
+            {"bootstrap": "127.0.0.1:9", "write_barrier": "all"},
+            "write_barrier: must be none, visible, effective, on_use or auto",
+        ),
         ({"bootstrap": "127.0.0.1:9", "level": "eventual"}, "clients ignore their store"),
         ({"sidecar": "127.0.0.1:9", "level": "session"}, "level is for a sidecar that the factory starts"),
     ],

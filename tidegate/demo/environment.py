@@ -91,6 +91,8 @@ async def _start(stack: contextlib.AsyncExitStack, ports: range, report: Callabl
         {
             "cluster": {"bootstrap_servers": backend.bootstrap_servers},
             "listeners": [{"bind": f"{LOOPBACK}:{bootstrap}", "node_ports": f"{nodes[0]}-{nodes[-1]}"}],
+            # The workers write without a pause, so `auto` would take them for a bulk job after ten seconds.
+            "consistency": {"write_barrier": "effective"},
             "limits": {"drain_timeout_ms": DRAIN_TIMEOUT_MS},
             "admin": {"bind": f"{LOOPBACK}:{admin}"},
         },
