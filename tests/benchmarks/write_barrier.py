@@ -22,6 +22,8 @@ from tests.support.workload.run import Port
 from tests.support.workload.spread import login_settings
 
 ALICE = PlainLogin.of("alice")
+EFFECTIVE = {"consistency": {"write_barrier": "effective"}}
+"""What `auto` does with writes that are not part of a bulk job."""
 WRITES = 200
 IN_A_ROW = 10
 """Writes of each client before the other route has its turn."""
@@ -72,10 +74,6 @@ async def run(routes, kinds, writes, limit_s):
             cells = [f"{percentile(each, share):.0f}" for share in (50, 99) for each in (direct, through)]
             cells.insert(2, f"{percentile(through, 50) / percentile(direct, 50):.1f}")
             say(f"| {name} | {clients} | {len(through)} | {' | '.join(cells)} |")
-
-
-EFFECTIVE = {"consistency": {"write_barrier": "effective"}}
-"""What `auto` does with writes that are not part of a bulk job."""
 
 
 def say(text):
