@@ -32,6 +32,8 @@ from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOp
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 NEW_MS: Final = 30_000
+ASKING_MAX: Final = 64
+"""Probes wait behind the checks, so further responses only wait until the topic is effective."""
 _DESCRIBED_BY: Final = {
     0: (ApiKey.DESCRIBE_GROUPS, "groups", "groups"),
     1: (ApiKey.DESCRIBE_TRANSACTIONS, "transactional_ids", "transaction_states"),
@@ -96,7 +98,10 @@ class CoordinatorWaits:
         if topic.was_missing and topic.bound is None:
             topic.new_until_ms, topic.bound = purgatory.turn.now_ms + NEW_MS, Bound()
             topic.bound.after_head(purgatory.turn.seq, WaitReason.NEW_COORDINATOR, effective=True)
-        checks = {node_id: _check(key_type, its_keys) for node_id, its_keys in keys.items()}
+        may_ask = len(purgatory.of_kind(HeldCoordinators)) < ASKING_MAX
+        if not may_ask and topic.bound is None:
+            return False
+        checks = {node_id: _check(key_type, its_keys) if may_ask else None for node_id, its_keys in keys.items()}
         purgatory.add(HeldCoordinators(self, exchange, payload, topic, checks))
         return True
 

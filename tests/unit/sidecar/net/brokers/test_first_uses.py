@@ -14,6 +14,7 @@ from tests.unit.sidecar.core.routing.test_leader_waits import MISSING, topic
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.core.routing import coordinator_waits
 
 ORDERS = {"topics": [{"name": "orders"}]}
 
@@ -37,9 +38,13 @@ async def cluster():
 async def clients_of(cluster, *node_ids, **consistency):
     async with contextlib.AsyncExitStack() as stack:
         sidecar = await stack.enter_async_context(
-            serving(str(cluster.brokers[1].address), consistency={"write_barrier": "auto"} | consistency)
+            serving(
+                str(cluster.brokers[1].address),
+                consistency={"write_barrier": "auto"} | consistency,
+                cluster={"probe": {"timeout_ms": 60_000}},
+            )
         )
-        await until(lambda: len(sidecar.app.driver.core.cluster.live) == 2)
+        await until(lambda: sidecar.app.driver.core.cluster.live == [1, 2])
         clients = [await stack.enter_async_context(await StateClient.open(sidecar.nodes[n])) for n in node_ids]
         yield sidecar.app.driver, *clients
 
@@ -86,7 +91,7 @@ async def test_the_sidecar_ends_only_when_what_it_has_acknowledged_is_in_effect(
     async with running(settings(cluster.brokers[1].address, consistency={"write_barrier": "on_use"})) as sidecar:
         await sidecar.ready()
         driver, late = sidecar.app.driver, cluster.brokers[2]
-        await until(lambda: len(driver.core.cluster.live) == 2)
+        await until(lambda: driver.core.cluster.live == [1, 2])
         async with await StateClient.open(sidecar.bootstrap._replace(port=sidecar.first_port)) as admin:
             await admin.ask(ApiKey.CREATE_TOPICS, 7, ORDERS)
         sidecar.app.stop()
@@ -158,6 +163,18 @@ async def test_a_coordinator_that_may_not_be_asked_needs_the_next_record(cluster
         assert not finding.done()
         cluster.commit()
         assert await finding == 2
+
+
+async def test_beyond_a_limit_responses_wait_for_the_next_record_without_asking(cluster, monkeypatch):
+    monkeypatch.setattr(coordinator_waits, "ASKING_MAX", 0)
+    broker = Coordinators(cluster, iter(())).broker
+    async with clients_of(cluster, 1) as (driver, client):
+        await find(client)
+        finding = asyncio.create_task(find(client))
+        await until(lambda: driver.core.gate.wanted_probes() == ({2}, False))
+        cluster.commit()
+        assert await finding == 2
+    assert not broker.asked_for(ApiKey.DESCRIBE_GROUPS)
 
 
 async def test_a_coordinator_that_still_denies_it_at_the_deadline_is_not_named(cluster):
