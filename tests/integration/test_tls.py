@@ -19,6 +19,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from tests.support import raw_topics
 from tests.support.certificates import Authority, Identity
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import SidecarProcess
@@ -150,6 +151,29 @@ def test_sasl_over_tls_on_both_sides(kafka: KafkaCluster, own: Identity, tmp_pat
         }
         assert ended == {"closed": 0, "login": 0}, "the probes re-authenticated in time"
         admin.wait_until(lambda: {row["state"] for row in admin.rows("/brokers")} == {"up"}, "a broker is down")
+
+
+@pytest.mark.nightly
+def test_an_idle_consumer_outlives_the_tokens_of_the_sidecar(kafka: KafkaCluster, tmp_path: Path, topic_name: str):
+    """It always has a fetch in flight. Kafka closes a connection at the first request after its token has expired."""
+    file = tmp_path / "token"
+    security = {
+        "protocol": "SASL_SSL",
+        "ssl": {"ca_file": str(kafka.authority.ca_file)},
+        "sasl": {"mechanism": "OAUTHBEARER", "token_file": str(file)},
+    }
+    raw_topics.create(kafka.brokers[1], topic_name, [1, 2, 3])
+    with issued(file), sidecar(kafka.sasl_tls_bootstrap, security, {"identity": "sidecar"}) as process:
+        admin = SidecarAdmin(process.admin)
+        consumer = Consumer({"bootstrap.servers": str(process.bootstrap), "group.id": topic_name})
+        consumer.subscribe([topic_name])
+        end_s = time.monotonic() + 2.5 * LIFETIME_S
+        while time.monotonic() < end_s:
+            assert consumer.poll(1) is None
+        closed = admin.metric("tidegate_connections_closed_total", side="client", cause="broker_closed")
+        fetches = admin.metric("tidegate_requests_total", api="Fetch")
+        consumer.close()
+    assert (closed, fetches > 0) == (0, True)
 
 
 async def test_aiokafka_over_tls(kafka: KafkaCluster, own: Identity, topic_name: str) -> None:
