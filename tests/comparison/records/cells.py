@@ -43,8 +43,8 @@ class Cell:
 
     @property
     def consumes(self) -> bool:
-        """Whether a group reads its topic. One mode is enough, and every library has this one."""
-        return self.mode == ACKS_ALL
+        """Whether a group reads its topic: in the mode that every library has, and with Java's defaults."""
+        return self.mode == ACKS_ALL or (self.library, self.mode) == ("java", IDEMPOTENT)
 
     def __str__(self) -> str:
         return f"{self.library}, {self.mode}, TLS: {self.tls}"

@@ -19,17 +19,7 @@ from kio.schema.alter_client_quotas.v1.request import EntityData, EntryData, OpD
 from kio.schema.errors import ErrorCode
 from kio.static.primitive import f64
 
-from tests.comparison.records.cells import (
-    ACKS_0,
-    ACKS_ALL,
-    IDEMPOTENT,
-    LIBRARIES,
-    MODES,
-    TLS,
-    TRANSACTIONAL,
-    Cell,
-    cells,
-)
+from tests.comparison.records.cells import ACKS_0, IDEMPOTENT, LIBRARIES, MODES, TLS, TRANSACTIONAL, Cell, cells
 from tests.comparison.records.counts import HARMS
 from tests.comparison.records.libraries import DrivenClient
 from tests.support.kafka import KafkaCluster
@@ -286,7 +276,7 @@ EVENTS: Final[Mapping[str, Event]] = {
     "all-hang": Event(story=all_hang, by_chance=HARMS),
     "brokers-throttle": Event(story=brokers_throttle, by_chance=HARMS),
     "upgrade": Event(story=upgrade),
-    "ten-upgrades": Event(story=ten_upgrades, libraries=["java"], modes=[ACKS_ALL], pause_s_max=2.0),
+    "ten-upgrades": Event(story=ten_upgrades, libraries=["java"], modes=[IDEMPOTENT], pause_s_max=2.0),
     "client-starts": Event(story=client_starts, by_chance=HARMS, modes=[ACKS_0, IDEMPOTENT], cold=True),
     "client-idles": Event(story=client_idles),
     "client-closes": Event(story=client_closes),

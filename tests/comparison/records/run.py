@@ -138,7 +138,8 @@ def _attempt(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], copies: i
                 waited_s=client.waited_s,
                 log=logs[client.name],
                 consumed=client.consumed if client.cell.consumes else None,
-                joins=client.joins - joins,
+                # A client that starts during the event joins once without having lost anything.
+                joins=max(0, client.joins - max(1, joins)),
                 error=next((error for number, error in client.errors.items() if number >= sent), ""),
             )
         )
