@@ -14,6 +14,7 @@ from typing import Final, assert_never
 from tidegate.codec import CodecError
 from tidegate.codec.headers import stamp_request
 from tidegate.codec.tagless_clients import TaglessClients
+from tidegate.codec.timeouts import ClusterFacts
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
@@ -58,7 +59,6 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import has_delayed_acknowledgements
 from tidegate.sidecar.core.messages.requests import payload_to_send
 from tidegate.sidecar.core.messages.responses import refusal
-from tidegate.sidecar.core.messages.timeouts import ClusterFacts
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.core.sidecar import Sidecar

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.software import Software
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel
@@ -14,7 +15,6 @@ from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.addresses import NodePorts
-from tidegate.sidecar.core.messages.software import Software
 from tidegate.sidecar.net.credentials.access import Endpoint
 
 

@@ -30,7 +30,7 @@ class Deliver:
 
 @dataclass(frozen=True, slots=True)
 class Refuse:
-    """Build the response to a read that timed out (`sidecar.core.messages.timeouts`); report `events.ResponseBuilt`."""
+    """Build the response to a read that timed out (`codec.timeouts`); report `events.ResponseBuilt`."""
 
     exchange: Exchange
     reason: str

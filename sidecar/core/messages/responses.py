@@ -17,7 +17,9 @@ from tidegate.codec.older_metadata import older_metadata
 from tidegate.codec.pausing import Pace, Pausing
 from tidegate.codec.registry import known_versions
 from tidegate.codec.skipping import skip_with_pauses
+from tidegate.codec.software import Software
 from tidegate.codec.splice import replace_brokers, replace_coordinators
+from tidegate.codec.timeouts import ClusterFacts, needs_request_body, timeout_response
 from tidegate.codec.topics import any_has_error, listed_topics, without_leaders
 from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
 from tidegate.sidecar.core.cluster.events import Address
@@ -28,8 +30,6 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.addresses import NodePorts, rewrite_brokers, rewrite_coordinators, rewrite_endpoints
 from tidegate.sidecar.core.messages.requests import request_body
 from tidegate.sidecar.core.messages.response_cache import RESPONSE_BYTES_MAX, RESPONSES_MAX
-from tidegate.sidecar.core.messages.software import Software
-from tidegate.sidecar.core.messages.timeouts import ClusterFacts, needs_request_body, timeout_response
 from tidegate.sidecar.core.messages.versions import narrow_api_versions, read_api_versions
 
 TOPIC_ERRORS_MAX: Final = 1024

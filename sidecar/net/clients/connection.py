@@ -6,12 +6,12 @@ from functools import partial
 from typing import Any, Final
 
 from tidegate.codec.frames import frame
+from tidegate.codec.software import Software
+from tidegate.codec.timeouts import ends_by_reset
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import Disposition, plain_request
-from tidegate.sidecar.core.messages.software import Software
-from tidegate.sidecar.core.messages.timeouts import ends_by_reset
 from tidegate.sidecar.net.admin.log_throttle import host_of
 from tidegate.sidecar.net.backoff import has_left, reset
 from tidegate.sidecar.net.brokers.upstream import Upstream

@@ -16,6 +16,7 @@ from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.frames import SIZE_BYTES, explain_prefix, frame
 from tidegate.codec.headers import client_id_of, peek_request, strip_response
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing, finish
+from tidegate.codec.software import software_of
 from tidegate.codec.walk import WALKED
 from tidegate.sidecar.core.exchanges.consistency_state import can_carry, state_in
 from tidegate.sidecar.core.exchanges.events import RequestReceived, ResponseBlocked, UseRequested
@@ -32,7 +33,6 @@ from tidegate.sidecar.core.messages.disposition import (
 from tidegate.sidecar.core.messages.login_refusal import refuse_login
 from tidegate.sidecar.core.messages.raw_tokens import is_challenge, is_request, is_response, pass_tokens, takes_tokens
 from tidegate.sidecar.core.messages.requests import CLIENT_ID_CHARS_MAX, payload_to_send, read_request
-from tidegate.sidecar.core.messages.software import software_of
 from tidegate.sidecar.core.messages.versions import unsupported_api_versions
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name

@@ -13,7 +13,7 @@ from tidegate.codec import encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES
 from tidegate.codec.headers import RequestHeader, encode_request_header
-from tidegate.sidecar.core.messages.software import Software, software_of
+from tidegate.codec.software import Software, software_of
 
 NOTHING = request(ApiKey.METADATA, 12, {"topics": [], "allow_auto_topic_creation": False})
 
