@@ -101,7 +101,7 @@ class PendingWrites(DelayedOperation):
         """Returns what the reads of a connection have to show besides what its session requires, if anything."""
         if not self.is_waiting or connection.is_running or self._only_session == connection.session_name:
             return None
-        return self._for_reads
+        return None if connection.node_id in self.late else self._for_reads
 
     def watches(self, connection: ClientConnection, api_key: int) -> bool:
         """Returns whether requests of this API have to be passed to `delays` for now."""

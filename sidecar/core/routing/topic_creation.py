@@ -47,14 +47,15 @@ class TopicCreation:
 
     def hold(self, exchange: Exchange, payload: bytes, errors: Mapping[str, int]) -> bool:
         """Holds the response to the client's own request; returns False if this response stands."""
-        missing, channel = exchange.missing, exchange.channel
+        missing, channel, connection = exchange.missing, exchange.channel, exchange.connection
         if not missing or channel is None:
             return False
         codes = {errors[name] for name in missing if name in errors}
         # Any other error says why a topic was not created, which a read with creation off would not.
         is_on_its_way = exchange.creates and codes and codes.issubset(_NOT_THERE_YET)
-        may_wait = not (exchange.stalled or exchange.connection.awaits_data) and self.purgatory.has_room(len(payload))
-        if is_on_its_way and may_wait:
+        # Requests behind it would each wait in turn, and they are sent only after it.
+        is_alone = not (exchange.stalled or connection.awaits_data or connection.front is not None)
+        if is_on_its_way and is_alone and self.purgatory.has_room(len(payload)):
             self.purgatory.add(HeldCreation(self, exchange, payload, channel.node_id))
             return True
         if not exchange.creates:

@@ -100,6 +100,16 @@ def test_the_write_of_another_session_delays_a_read_but_never_fails_it():
     assert talk.wait(3000) == ["release Metadata: proven (broker behind)", "send Metadata upstream"]
 
 
+def test_the_writes_of_other_sessions_delay_no_read_at_a_broker_that_was_given_up():
+    talk = conversation(Barrier.ON_USE, brokers=1)
+    reader = talk.client(1)
+    writes(talk, talk.client(1, session="writer"))
+    talk.head(quorum(11))
+    talk.shows(1, 10)
+    talk.core.gate.late.give_up(1)
+    assert talk.request(reader, METADATA) == ["send Metadata upstream"]
+
+
 @pytest.mark.parametrize("is_enforced", [True, False])
 def test_a_read_after_an_acl_waits_for_a_check_and_not_for_the_next_record(is_enforced):
     talk = pending(grants, brokers=1)
