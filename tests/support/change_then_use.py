@@ -38,7 +38,7 @@ from tests.support.raw_client import PlainLogin, RawConnection
 from tests.support.steady_work import JAVA
 
 TIMEOUT_S = 60
-AT_ONCE = 5
+AT_ONCE = 10
 LIMIT = "max.message.bytes"
 _WRITERS = count()
 
