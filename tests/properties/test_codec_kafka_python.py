@@ -7,8 +7,8 @@ how the comparison handles them:
         delegation tokens        not supported: listed in `UNKNOWN`
     ApiVersions v5               supported up to v4
     unknown tagged fields        decoded, but not encoded: none are drawn
-    authorized operations        in Metadata and DescribeCluster a set of bit numbers under one name, None for
-                                 -2**31: compared as such
+    authorized operations        in Metadata, DescribeCluster and DescribeGroups a set of bit numbers under one name,
+                                 None for -2**31: compared as such
     a UUID of zeros              decoded as None: compared as such
     ApiVersions with an error    decoded as v0 in every version, as clients must: only error 0 is drawn
 """
@@ -123,7 +123,9 @@ def instance(of: Any, struct: Struct, value: Mapping[str, Any], version: int) ->
     for field in struct.fields:
         if field.name not in value:
             continue
-        if field.name in of.fields:
+        if field.name == BIT_SET:
+            fields[BIT_SET] = bits(value[BIT_SET])
+        elif field.name in of.fields:
             fields[field.name] = converted(of, field, value[field.name], version)
         elif field.name in BIT_SETS:
             fields[BIT_SET] = bits(value[field.name])

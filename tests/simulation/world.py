@@ -386,7 +386,7 @@ class World:
         if planned.api_key not in WRITES and self.answer_random.random() < 0.4:
             return PlannedRequest(api_key=ApiKey.FIND_COORDINATOR)
         if planned.api_key is ApiKey.CREATE_TOPICS:
-            api_key = self.answer_random.choice((ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, None))
+            api_key = self.answer_random.choice((ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS) * 3 + (None,))
             return planned if api_key is None else PlannedRequest(api_key=api_key, recreates=True)
         return planned
 

@@ -35,7 +35,7 @@ from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
 from tidegate.sidecar.core.routing.broker_checks import BrokerChecks
 from tidegate.sidecar.core.routing.channels import Channels
-from tidegate.sidecar.core.routing.coordinator_waits import CoordinatorWaits
+from tidegate.sidecar.core.routing.coordinator_waits import CoordinatorWaits, HeldCoordinators
 from tidegate.sidecar.core.routing.decide import Candidates, Forward, Hold, decide
 from tidegate.sidecar.core.routing.fallback import STALLED, Fallback
 from tidegate.sidecar.core.routing.held_reads import HeldRead, explain, reason
@@ -48,7 +48,7 @@ from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.stalls import Stalls
 from tidegate.sidecar.core.routing.topic_creation import TopicCreation
-from tidegate.sidecar.core.routing.write_barrier import WriteBarrier
+from tidegate.sidecar.core.routing.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
@@ -378,8 +378,10 @@ class Gate:
             purgatory.run()
 
     def release_writes(self, connection: ClientConnection) -> None:
-        """Delivers the responses to the writes of a connection that is about to be closed."""
-        self.barrier.release_all(connection)
+        """Delivers the responses to the writes of a connection that is about to be closed, and those ahead of them."""
+        for operation in list(self.purgatory.of_connection(connection)):
+            if isinstance(operation, (HeldWrite, HeldMetadata, HeldCoordinators)):
+                operation.on_stall()
         if connection in self.purgatory.responded:
             del self.purgatory.responded[connection]
             self._turn.add(Deliver(connection))

@@ -199,11 +199,6 @@ class WriteBarrier:
         """Returns whether the response to a write of this connection is held."""
         return self.first_of(connection) is not None
 
-    def release_all(self, connection: ClientConnection) -> None:
-        """Lets the responses of a connection leave that is about to be closed."""
-        for write in self.of(connection):
-            write.release(Cause.STALLED)
-
     def may_ask(self, write: "HeldWrite") -> bool:
         """Returns whether a write is among those that may ask brokers now."""
         return write in islice(self.writes.values(), ASKING_MAX)

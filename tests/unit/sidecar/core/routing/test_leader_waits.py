@@ -5,7 +5,7 @@ import pytest
 from tests.unit.sidecar.core.conversation import quorum
 from tests.unit.sidecar.core.routing.test_gate import METADATA
 from tests.unit.sidecar.core.routing.test_stalls import answered, sends
-from tests.unit.sidecar.core.routing.test_write_barrier import conversation, reload
+from tests.unit.sidecar.core.routing.test_write_barrier import conversation, reload, writes
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import ResponseHeader, encode_response_header
@@ -170,6 +170,15 @@ def test_what_is_new(version):
 )
 def test_what_a_leader_says(codes, verdict):
     assert serves({"topics": [{"partitions": [{"error_code": code} for code in codes]}]}).name == verdict
+
+
+def test_the_response_to_a_write_is_not_lost_behind_a_held_one_when_the_limit_closes_the_connection():
+    reader = Reader(held_requests=1)
+    talk, client = reader.talk, reader.client
+    reader.reads(topic())
+    writes(talk, client)
+    assert talk.request(client, METADATA) == [*released("stalled"), "close client: too_many_held"]
+    assert talk.delivered(client) == ["Metadata", "CreateTopics"]
 
 
 def test_a_response_that_is_larger_than_the_memory_for_held_ones_is_not_held():
