@@ -103,6 +103,9 @@ def bounds_never_rise(driver: "Driver", event: Event) -> None:
     # Where DescribeQuorum is refused, a probe may deliver the response ahead of it, or reveal another log.
     renewing = renewing or not driver.world.scenario.fresh
     for exchange, held in driver.core.gate.held.items():
+        if exchange.bound is None and driver.world.log_replaced:
+            # It captures the bound of the new log in its own slice, which may be a turn later.
+            continue
         latest = max(
             [
                 held.bound.head,
