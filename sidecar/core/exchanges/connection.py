@@ -411,6 +411,11 @@ class ClientConnection:
         return self._queue[0] if self._queue else None
 
     @property
+    def queued(self) -> int:
+        """The number of gated reads and writes that have not been sent."""
+        return len(self._queue)
+
+    @property
     def awaits_data(self) -> bool:
         """Whether a producer or consumer has other requests in flight, whose responses it would lose if closed."""
         return self.carries_data and bool(self.relayed.count or any(each.kind is Kind.PLAIN for each in self.exchanges))

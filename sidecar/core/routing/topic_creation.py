@@ -25,6 +25,8 @@ from tidegate.sidecar.core.sessions.levels import Level
 
 RETRY_MS: Final = 30_000
 NAMES_MAX: Final = 10_000
+QUEUED_MAX: Final = 1
+"""Requests behind a held one would each wait in turn. One may, because librdkafka asks for a new topic twice."""
 _NOT_THERE_YET: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
 
 
@@ -53,9 +55,8 @@ class TopicCreation:
         codes = {errors[name] for name in missing if name in errors}
         # Any other error says why a topic was not created, which a read with creation off would not.
         is_on_its_way = exchange.creates and codes and codes.issubset(_NOT_THERE_YET)
-        # Requests behind it would each wait in turn, and they are sent only after it.
-        is_alone = not (exchange.stalled or connection.awaits_data or connection.front is not None)
-        if is_on_its_way and is_alone and self.purgatory.has_room(len(payload)):
+        may_wait = not (exchange.stalled or connection.awaits_data or connection.queued > QUEUED_MAX)
+        if is_on_its_way and may_wait and self.purgatory.has_room(len(payload)):
             self.purgatory.add(HeldCreation(self, exchange, payload, channel.node_id))
             return True
         if not exchange.creates:

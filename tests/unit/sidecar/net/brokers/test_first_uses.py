@@ -224,15 +224,17 @@ async def test_a_request_that_creates_its_topic_returns_it(cluster, version):
         assert cluster.brokers[2].asked_for(ApiKey.LIST_OFFSETS), "its leader serves it"
 
 
-async def test_of_pipelined_requests_that_create_topics_only_the_last_waits(cluster):
+@pytest.mark.parametrize("count", [2, 5])
+async def test_of_pipelined_requests_that_create_topics_only_the_last_two_may_wait(cluster, count):
     asked = creating(cluster, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     async with clients_of(cluster, 1) as (_, client):
         await asyncio.gather(
-            *(client.send(ApiKey.METADATA, 12, {**ORDERS, "allow_auto_topic_creation": True}) for _ in range(3))
+            *(client.send(ApiKey.METADATA, 12, {**ORDERS, "allow_auto_topic_creation": True}) for _ in range(count))
         )
-        for _ in range(3):
+        for _ in range(count):
             await client.receive()
-        assert asked == [False, True] * 3 + [False]
+        # The last one need not, because the wait of the one before was in vain.
+        assert asked == [False, True] * (count - 2) + [False, True, False] + [False, True]
 
 
 async def test_where_brokers_create_none_a_missing_topic_costs_one_more_read_now_and_then(cluster):
