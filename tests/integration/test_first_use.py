@@ -4,6 +4,7 @@ The cluster has one broker, as in most projects' CI. Each case runs alone, and a
 """
 
 import subprocess
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -23,11 +24,13 @@ from tests.support.matrix import NEWEST, OLDER
 from tests.support.programs import program
 from tests.support.steady_work import BUILD_TIMEOUT_S, GO, start_program
 from tests.support.write_series import ALONE, AUTO, ON_USE, ROUNDS, sidecar_with
+from tidegate.sidecar.core.routing.coordinator_waits import NEW_MS
 
 pytestmark = pytest.mark.kafka
 
 INTERNAL_TOPICS = {"__consumer_offsets", "__transaction_state"}
 DIRECT_ROUNDS_MAX = 8
+ROUND_S_MAX = 8
 every_mode = pytest.mark.parametrize("mode", [ALONE, ON_USE, pytest.param(AUTO, marks=pytest.mark.nightly)])
 
 
@@ -69,9 +72,13 @@ def test_directly_the_first_use_of_a_group_fails(node, topic_name):
 @every_mode
 def test_first_use_of_a_coordinator_works(node, in_java, mode, tmp_path, topic_name):
     cases = [*FIRST_USES, *map(in_java, FIRST_USES)]
-    with sidecar_with(mode, node, tmp_path, topic_name) as (at, sidecar):
-        errors = [error for n in range(ROUNDS) for error in first_uses(node, at, cases, f"{topic_name}-{n}")]
-        assert errors == [], sidecar.log_tail()
+    names = [f"{topic_name}-{n}" for n in range(ROUNDS)]
+    while names:
+        # To one sidecar a cluster is new only once, for `NEW_MS`.
+        with sidecar_with(mode, node, tmp_path, names[-1]) as (at, sidecar):
+            last_round_s = time.monotonic() + NEW_MS / 1000 - ROUND_S_MAX
+            while names and time.monotonic() < last_round_s:
+                assert first_uses(node, at, cases, names.pop()) == [], sidecar.log_tail()
 
 
 @every_mode

@@ -7,7 +7,8 @@ So the response waits until the coordinator describes the group or the transacti
 may not be asked, the response waits until the topic is effective there. Share groups use the coordinator of groups.
 
 A topic counts as new for `NEW_MS` after a response without a coordinator. Another client may have got that one, so the
-first response after the sidecar's start is checked too; if its coordinator is ready, no later one is.
+first response after the sidecar's start is checked too; if its coordinator is ready, no later one is. That happens once
+for a cluster: later responses without a coordinator mean that a broker restarts, and no consumer may wait longer then.
 """
 
 from collections.abc import Mapping
