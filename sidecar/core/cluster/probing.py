@@ -81,6 +81,10 @@ class PositionProbes:
         probe, timeout_ms = self._probes[node_id], self._pace.timeout_ms
         return probe.timeout_ms > timeout_ms and now_ms > max(probe.sent_ms, probe.muted_until_ms) + timeout_ms
 
+    def sent_ms(self, node_id: NodeId) -> float:
+        """Returns when the probe was sent that has just been answered."""
+        return self._probes[node_id].sent_ms
+
     def reset_timeout(self, node_id: NodeId) -> None:
         """The broker's probes get the configured time again."""
         self._probes[node_id].timeout_ms = self._pace.timeout_ms

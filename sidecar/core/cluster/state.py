@@ -14,6 +14,7 @@ from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster import head as heads
 from tidegate.sidecar.core.cluster import obstacles, positions
 from tidegate.sidecar.core.cluster.actions import ClusterTurn, LogMessage, Probe, Rediscover, Unwatch, Watch
+from tidegate.sidecar.core.cluster.delays import Delays
 from tidegate.sidecar.core.cluster.events import (
     Address,
     ClusterDescribed,
@@ -68,6 +69,7 @@ class Cluster:
         loads: the requests in flight to each broker.
         channels: open connections for routed reads, by broker and identity.
         head_tracker: how brokers respond to DescribeQuorum.
+        delays: how long after the first broker each one shows a change.
         head_ms, probed_ms: when the head, and each broker's position, was last updated.
     """
 
@@ -87,6 +89,7 @@ class Cluster:
         self.head_ms = float("-inf")
         self.probed_ms: dict[NodeId, float] = {}
         self.head_tracker = HeadTracker(turn, pace)
+        self.delays = Delays()
         self._turn = turn
         self._position_probes = PositionProbes(pace)
         self._false_positions: set[NodeId] = set()
@@ -151,6 +154,7 @@ class Cluster:
             self._position_probes.closed(node_id)
             self.head_tracker.forget(node_id)
             self._lag_times.forget(node_id)
+            self.delays.forget(node_id)
             self.evidence.forget(node_id)
             self._false_positions.discard(node_id)
             self._slow.discard(node_id)
@@ -212,7 +216,11 @@ class Cluster:
             carries_state=event.carries_state,
         )
         self._put(broker)
+        self._measure(event.node_id, self._position_probes.sent_ms(event.node_id))
         return broker
+
+    def _measure(self, node_id: NodeId, sent_ms: float) -> None:
+        self.delays.position(self.view.brokers[node_id], sent_ms, self._turn.now_ms)
 
     def _with_delay(self, broker: Broker) -> Broker:
         """Returns a broker that has answered a probe; a slow one counts as throttled, because reads cannot wait."""
@@ -288,6 +296,7 @@ class Cluster:
         self.probed_ms[node_id] = self._turn.now_ms
         self._position_probes.position_reported(node_id, sent_ms)
         self._put(positions.reported(broker, sent=sent, learned=self._turn.seq, offset=offset))
+        self._measure(node_id, sent_ms)
 
     def doubt_cluster_id(self) -> None:
         """A broker reported another cluster id: until discovery has run, no ConsistencyState is sent or accepted."""

@@ -346,6 +346,7 @@ class HeldWrite(DelayedOperation):
         if self._late_ms is not None or self.bound.head_promised:
             return
         awaited, offset = self._late.awaited, self.bound.visible
+        self._purgatory.cluster.delays.written(offset, self.since_ms)
         seen = (*awaited, *(woken_by.brokers.get(broker.node_id, broker) for broker in awaited))
         self._was_missed = self._was_missed or any(broker.was_below(offset, self._received) for broker in seen)
         if all(broker.visible >= offset for broker in awaited):

@@ -8,7 +8,7 @@ begin at 0: Prometheus sees no increase in the first value of a series.
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from importlib.metadata import version
-from itertools import product
+from itertools import accumulate, product
 from typing import Any, Final
 
 from prometheus_client import CollectorRegistry, GCCollector, PlatformCollector, ProcessCollector, generate_latest
@@ -23,6 +23,7 @@ from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
 from tidegate.builds import running_build
+from tidegate.sidecar.core.cluster.delays import BUCKETS_MS
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, is_bootstrap
 from tidegate.sidecar.core.cluster.state import Guarantee
 from tidegate.sidecar.core.routing.write_barrier import Cause
@@ -42,6 +43,7 @@ from tidegate.sidecar.net.admin.counters import (
 )
 
 _LES: Final = (*map(floatToGoString, BUCKETS), "+Inf")
+_DELAY_LES: Final = (*(floatToGoString(ms / 1000) for ms in BUCKETS_MS), "+Inf")
 _WHYS: Final = frozenset(why.value for why in WaitReason)
 _GIVEN_UP: Final = frozenset(cause.value for cause in Cause)
 _BUILD: Final = {"version": version("tidegate"), "build": running_build()}
@@ -69,6 +71,7 @@ class SidecarCollector(Collector):
         """Returns all metrics with their current values."""
         yield InfoMetricFamily("tidegate_build", "The running version, and whether it is compiled.", _BUILD)
         yield from self._brokers()
+        yield self._delays()
         yield from self._head()
         yield from self._connections()
         yield from self._counts()
@@ -119,6 +122,17 @@ class SidecarCollector(Collector):
             "Time since the broker's last response to a probe.",
             {str(node_id): (now_ms - at_ms) / 1000 for node_id, at_ms in sorted(cluster.probed_ms.items())},
         )
+
+    def _delays(self) -> Metric:
+        cluster = self._core.cluster
+        text = "How long after the first broker this one showed a change, at least."
+        family = HistogramMetricFamily("tidegate_broker_delay_seconds", text, labels=["node_id"])
+        for node_id in sorted(cluster.view.brokers):
+            if not is_bootstrap(node_id):
+                delay = cluster.delays.of(node_id)
+                buckets = list(zip(_DELAY_LES, accumulate(delay.counts), strict=True))
+                family.add_metric([str(node_id)], buckets, delay.total_ms / 1000)
+        return family
 
     def _head(self) -> Iterator[Metric]:
         cluster = self._core.cluster

@@ -111,7 +111,7 @@ def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts
     address = cluster.addresses.get(node_id) or cluster.fenced[node_id]
     broker, load = cluster.view.brokers.get(node_id, Broker(node_id=node_id)), cluster.loads.get(node_id)
     by_listener = {name: node_ports.port(node_id) for name, node_ports in ports.items()}
-    probed_ms = cluster.probed_ms.get(node_id)
+    probed_ms, delay = cluster.probed_ms.get(node_id), cluster.delays.of(node_id)
     return {
         "node_id": node_id,
         "address": str(HostPort(address.host, address.port)),
@@ -122,6 +122,8 @@ def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts
         "effective_offset": _known(broker.effective),
         "lag_records": lag_records(cluster, broker),
         "lag_ms": round(cluster.lag_ms(node_id, now_ms)),
+        "delay_ms": _rounded(delay.typical_ms(now_ms)),
+        "delay_history_ms": [_rounded(ms) for ms in delay.history_ms(now_ms)],
         "in_flight": 0 if load is None else load.in_flight,
         "probe_age_ms": None if probed_ms is None else round(now_ms - probed_ms),
         "carries_state": broker.carries_state,
@@ -229,6 +231,10 @@ def _recent_row(read: RecentRead, now_ms: float) -> Row:
 
 def _required(bound: Bound) -> Offset | None:
     return _known(max(bound.visible, bound.effective))
+
+
+def _rounded(ms: float | None) -> int | None:
+    return None if ms is None else round(ms)
 
 
 def _known(offset: Offset) -> Offset | None:

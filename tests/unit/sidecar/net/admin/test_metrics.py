@@ -27,6 +27,7 @@ TYPES = {
     "broker_effective_offset": "gauge",
     "broker_lag_records": "gauge",
     "broker_lag_seconds": "gauge",
+    "broker_delay_seconds": "histogram",
     "broker_in_flight": "gauge",
     "broker_up": "gauge",
     "broker_probe_age_seconds": "gauge",
