@@ -35,7 +35,7 @@ from tidegate.sidecar.core.cluster.ids import (
     is_bootstrap,
     without_stand_ins,
 )
-from tidegate.sidecar.core.cluster.lag import LagTimes
+from tidegate.sidecar.core.cluster.lag import Lag, Lags
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
 from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
@@ -96,7 +96,7 @@ class Cluster:
         self._slow: set[NodeId] = set()
         self._throttled_until_ms: dict[NodeId, float] = {}
         self._other_address_until_ms: dict[NodeId, float] = {}
-        self._lag_times = LagTimes()
+        self._lags = Lags()
         self._next_incarnation: dict[NodeId, int] = {}
         self._highest_offsets: dict[NodeId, Offset] = {}
 
@@ -153,7 +153,7 @@ class Cluster:
             self._next_incarnation[node_id] = brokers[node_id].incarnation + 1
             self._position_probes.closed(node_id)
             self.head_tracker.forget(node_id)
-            self._lag_times.forget(node_id)
+            self._lags.forget(node_id)
             self.delays.forget(node_id)
             self.evidence.forget(node_id)
             self._false_positions.discard(node_id)
@@ -220,7 +220,9 @@ class Cluster:
         return broker
 
     def _measure(self, node_id: NodeId, sent_ms: float) -> None:
-        self.delays.position(self.view.brokers[node_id], sent_ms, self._turn.now_ms)
+        broker = self.view.brokers[node_id]
+        self.delays.position(broker, sent_ms, self._turn.now_ms)
+        self._lags.position(broker, sent_ms)
 
     def _with_delay(self, broker: Broker) -> Broker:
         """Returns a broker that has answered a probe; a slow one counts as throttled, because reads cannot wait."""
@@ -330,7 +332,7 @@ class Cluster:
             known = None if verdict is heads.Verdict.REGRESSED else self.view.head
             self.view = replace(self.view, head=heads.advanced(known, event.response, event.sent))
             self.head_ms = self._turn.now_ms
-            self._lag_times.update(self.view, self.head_ms)
+            self._lags.head(self.view.head, self.head_ms)
             self._compare_positions(event.response.high_watermark - 1, event.sent)
             if verdict is heads.Verdict.REGRESSED:
                 self._log("warning", f"{verdict.value}: all sessions start again")
@@ -377,7 +379,7 @@ class Cluster:
             if head != self.view.head:
                 self.view = replace(self.view, head=head)
                 self.head_ms = self._turn.now_ms
-        self._lag_times.update(self.view, self._turn.now_ms)
+        self._lags.head(self.view.head, self._turn.now_ms)
 
     # Probes
 
@@ -465,9 +467,9 @@ class Cluster:
             reasons.append(obstacles.NO_EVIDENCE)
         return (Guarantee.DEGRADED if reasons else Guarantee.FULL), reasons
 
-    def lag_ms(self, node_id: NodeId, now_ms: float) -> float:
-        """Returns how long the head has been known to be above the broker's position; 0 if it is not."""
-        return self._lag_times.lag_ms(node_id, now_ms)
+    def lag(self, broker: Broker) -> Lag:
+        """Returns how far a broker was behind the head when it was last probed."""
+        return self._lags.of(broker, self.view.head)
 
     def _update_offer(self) -> None:
         self.offer = TRANSITIONS[self.offer][self._finding()]

@@ -24,7 +24,7 @@ class Mark(NamedTuple):
 
 
 class Timeline:
-    """Rising offsets. Older ones are thinned out, so a lag that is read from it may be too short, but never too long."""
+    """Rising offsets. Older ones are thinned out, so a lag from them may be too short, but never too long."""
 
     def __init__(self) -> None:
         self._marks: list[Mark] = []

@@ -43,7 +43,7 @@ from tidegate.sidecar.net.admin.counters import (
 )
 
 _LES: Final = (*map(floatToGoString, BUCKETS), "+Inf")
-_DELAY_LES: Final = (*(floatToGoString(ms / 1000) for ms in BUCKETS_MS), "+Inf")
+_DELAY_LES: Final = (*map(floatToGoString, (ms / 1000 for ms in BUCKETS_MS)), "+Inf")
 _WHYS: Final = frozenset(why.value for why in WaitReason)
 _GIVEN_UP: Final = frozenset(cause.value for cause in Cause)
 _BUILD: Final = {"version": version("tidegate"), "build": running_build()}
@@ -85,7 +85,7 @@ class SidecarCollector(Collector):
             for node_id, broker in sorted(cluster.view.brokers.items())
             if not is_bootstrap(node_id)
         }
-        lags = {node: reports.lag_records(cluster, broker) for node, broker in brokers.items()}
+        lags = {node: cluster.lag(broker) for node, broker in brokers.items()}
         yield _by_node(
             "broker_visible_offset",
             "Offset of the broker's published metadata image.",
@@ -98,13 +98,13 @@ class SidecarCollector(Collector):
         )
         yield _by_node(
             "broker_lag_records",
-            "Records between the broker's metadata image and the head of the metadata log.",
-            {node: lag for node, lag in lags.items() if lag is not None},
+            "Records that the broker's metadata image lacked at its last probe.",
+            {node: lag.records for node, lag in lags.items() if lag.records is not None},
         )
         yield _by_node(
             "broker_lag_seconds",
-            "Time since the broker's metadata image fell behind the head; 0 if it is not behind.",
-            {node: cluster.lag_ms(b.node_id, now_ms) / 1000 for node, b in brokers.items()},
+            "Time that the broker had been behind the head at its last probe; 0 if it was not.",
+            {node: lag.ms / 1000 for node, lag in lags.items()},
         )
         yield _by_node(
             "broker_in_flight",

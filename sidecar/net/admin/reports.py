@@ -111,7 +111,7 @@ def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts
     address = cluster.addresses.get(node_id) or cluster.fenced[node_id]
     broker, load = cluster.view.brokers.get(node_id, Broker(node_id=node_id)), cluster.loads.get(node_id)
     by_listener = {name: node_ports.port(node_id) for name, node_ports in ports.items()}
-    probed_ms, delay = cluster.probed_ms.get(node_id), cluster.delays.of(node_id)
+    probed_ms, lag, delay = cluster.probed_ms.get(node_id), cluster.lag(broker), cluster.delays.of(node_id)
     return {
         "node_id": node_id,
         "address": str(HostPort(address.host, address.port)),
@@ -120,8 +120,8 @@ def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts
         "state": "fenced" if node_id in cluster.fenced else "up" if broker.up else "down",
         "visible_offset": _known(broker.visible),
         "effective_offset": _known(broker.effective),
-        "lag_records": lag_records(cluster, broker),
-        "lag_ms": round(cluster.lag_ms(node_id, now_ms)),
+        "lag_records": lag.records,
+        "lag_ms": round(lag.ms),
         "delay_ms": _rounded(delay.typical_ms(now_ms)),
         "delay_history_ms": [_rounded(ms) for ms in delay.history_ms(now_ms)],
         "in_flight": 0 if load is None else load.in_flight,
@@ -129,14 +129,6 @@ def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts
         "carries_state": broker.carries_state,
         "head_refusal": cluster.head_tracker.refusals.get(node_id),
     }
-
-
-def lag_records(cluster: Cluster, broker: Broker) -> int | None:
-    """Returns how far the broker is behind the head, 0 if it is ahead of the last known one; None if unknown."""
-    head = cluster.view.head
-    if head is None or broker.visible == UNKNOWN_OFFSET:
-        return None
-    return max(0, head.offset - broker.visible)
 
 
 def head_row(cluster: Cluster, now_ms: float) -> Row:

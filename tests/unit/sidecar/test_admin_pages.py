@@ -27,6 +27,7 @@ async def test_brokers_and_head() -> None:
         offset = cluster.commit(seen_by=(1,))
         await until(lambda: bool((head := core.cluster.view.head) and head.offset == offset))
         await until(lambda: core.cluster.view.brokers[NodeId(1)].visible == offset)
+        await until(lambda: core.cluster.lag(core.cluster.view.brokers[NodeId(2)]).records == 1)
         status, rows = await sidecar.get("/brokers")
         assert status == 200
         assert [row["node_id"] for row in rows] == [1, 2]

@@ -184,8 +184,8 @@ function showBrokers(brokers, head) {
     at("brokers").append(row);
   }
   const more = brokers.length > BROKERS_MAX ? ` The ${BROKERS_MAX} of ${brokers.length} brokers that are furthest behind are shown.` : "";
-  // Taken from the brokers' own report, so that the figures of one moment agree.
-  const end = Math.max(...brokers.map((broker) => (broker.visible_offset ?? -1) + (broker.lag_records ?? 0)));
+  // The brokers' report may be the later one, and no broker can be beyond the end.
+  const end = Math.max(head.offset, ...brokers.map((broker) => (broker.visible_offset ?? -1) + (broker.lag_records ?? 0)));
   at("head").textContent = (head.offset === null
     ? "The end of the metadata log is not known yet."
     : `The metadata log ends at ${number(end)}, confirmed ${age(head.age_ms)} ago.`) + more;

@@ -12,6 +12,7 @@ from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, HeadReceived, PositionReceived, ProbeOpened
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 from tidegate.sidecar.core.sidecar import Sidecar
@@ -69,7 +70,7 @@ def known_sidecar() -> Sidecar:
     """Returns a core with one broker at offset 40 and the head at 41, at the time 1000 ms."""
     core = Sidecar(GateSettings())
     core.handle(ClusterDescribed("c", 1, (Address(NODE, "127.0.0.1", 9092),)), 0)
-    (probe,) = [a for a in core.handle(ProbeOpened(NODE), 0) if isinstance(a, Probe)]
+    (probe,) = [a for a in core.handle(ProbeOpened(NODE), 500) if isinstance(a, Probe)]
     actions = core.handle(PositionReceived(NODE, probe.sent, 40), 1000)
     (request,) = [a for a in actions if isinstance(a, ProbeHead)]
     voter = Voter(replica_id=9, last_fetch_ms=5, last_caught_up_ms=5)
@@ -120,18 +121,23 @@ def test_process_metrics_are_there_too() -> None:
 
 
 def test_cluster_metrics_are_shown() -> None:
-    text = text_of(known_sidecar(), Counters())
+    core = known_sidecar()
+    assert "tidegate_broker_lag_records{" not in text_of(core, Counters()), "its probe was sent before the head"
+    (probe,) = [a for a in core.handle(Tick(), 2000) if isinstance(a, Probe)]
+    core.handle(PositionReceived(NODE, probe.sent, 40), 2100)
+    text = text_of(core, Counters(), 2600)
     expected = {
         "broker_visible_offset": 40,
         "broker_lag_records": 1,
-        "broker_lag_seconds": 0.5,
+        "broker_lag_seconds": 1,
+        "broker_delay_seconds_count": 0,
         "broker_in_flight": 0,
         "broker_up": 1,
         "broker_probe_age_seconds": 0.5,
     }
     assert {name: value(text, name, node_id="1") for name in expected} == expected
     assert (value(text, "head_offset"), value(text, "head_leader_epoch")) == (41, 3)
-    assert value(text, "head_age_seconds") == 0.5
+    assert value(text, "head_age_seconds") == 1.6
     assert (value(text, "guarantee"), value(text, "ready")) == (0.5, 1), "no position has followed the head"
     assert 'tidegate_broker_effective_offset{node_id="1"}' not in text
 

@@ -1,0 +1,53 @@
+"""A position is compared only with heads that were confirmed before its probe was sent."""
+
+from tidegate.sidecar.core.cluster.lag import Lag, Lags
+from tidegate.sidecar.core.cluster.view import Broker, Head
+
+
+def head_at(offset):
+    return Head(offset=offset, leader_epoch=1, probe_sent=0)
+
+
+def confirmed(lags, offsets):
+    """Each offset becomes the head at as many seconds."""
+    for offset in offsets:
+        lags.head(head_at(offset), 1000 * offset)
+    return head_at(offsets[-1])
+
+
+def probed(lags, offset, sent_ms):
+    broker = Broker(node_id=1, visible=offset)
+    lags.position(broker, sent_ms)
+    return broker
+
+
+def test_a_head_that_moves_on_leaves_no_broker_behind():
+    lags = Lags()
+    confirmed(lags, [10, 11])
+    broker = probed(lags, 10, sent_ms=10_999)
+    assert lags.of(broker, confirmed(lags, range(12, 40))) == Lag(0, 0)
+
+
+def test_the_lag_is_that_at_the_probe():
+    lags = Lags()
+    head = confirmed(lags, range(10, 20))
+    assert lags.of(probed(lags, 12, sent_ms=15_500), head) == Lag(3, 2500)
+    assert lags.of(probed(lags, 14, sent_ms=16_500), head) == Lag(2, 1500)
+    assert lags.of(Broker(node_id=1), head) == Lag(None, 0)
+
+
+def test_the_lag_of_a_stuck_broker_keeps_growing():
+    lags = Lags()
+    for offset in range(10, 5000):
+        head = confirmed(lags, [offset])
+        broker = probed(lags, min(offset, 100), sent_ms=1000 * offset + 1)
+    assert lags.of(broker, head) == Lag(4899, 4_898_001)
+
+
+def test_heads_of_a_former_log_do_not_count():
+    lags = Lags()
+    confirmed(lags, [50])
+    broker = probed(lags, 3, sent_ms=51_000)
+    lags.head(head_at(4), 52_000)
+    assert lags.of(broker, head_at(4)) == Lag(None, 0)
+    assert lags.of(probed(lags, 3, sent_ms=53_000), head_at(4)) == Lag(1, 1000)
