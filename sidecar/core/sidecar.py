@@ -412,5 +412,4 @@ class Sidecar:
         if self.cluster.has_no_offsets:
             self.cluster.want(frozenset(), head=False)
         else:
-            brokers = self.cluster.view.brokers
-            self.cluster.want(frozenset(n for n in node_ids if n in brokers and brokers[n].positions), head=head)
+            self.cluster.want(self.cluster.roster.with_position & node_ids, head=head)

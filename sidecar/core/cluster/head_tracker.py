@@ -98,9 +98,14 @@ class HeadTracker:
             self.problem = f"DescribeQuorum through {broker_name(event.via)} failed: {event.reason or 'no response'}"
         return event.refused
 
+    @property
+    def has_refusals(self) -> bool:
+        """Whether any broker has refused DescribeQuorum, also one that has left since."""
+        return bool(self._refused)
+
     def are_refused(self, brokers: Collection[NodeId]) -> bool:
         """Returns whether all these brokers have refused DescribeQuorum."""
-        return all(node_id in self._refused for node_id in brokers)
+        return all(map(self._refused.__contains__, brokers))
 
     def refused_by_all(self) -> bool:
         """No live broker is left to ask; returns whether that is new."""
@@ -185,8 +190,17 @@ class HeadTracker:
         else:
             # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
             interval = max(pace.idle_interval_ms - max(0.0, self._round_trip_ms - HEDGE_MS), pace.idle_interval_ms / 2)
-        retries_ms = [self._refused.get(n, float("-inf")) for n in live if n not in self._in_flight]
-        return max(self._last_sent_ms + interval, self._not_before_ms, min(retries_ms, default=float("inf")))
+        return max(self._last_sent_ms + interval, self._not_before_ms, self._first_free_ms(live))
+
+    def _first_free_ms(self, live: Collection[NodeId]) -> float:
+        """Returns when one of these brokers may be asked."""
+        first_ms = float("inf")
+        for node_id in live:
+            if node_id not in self._in_flight:
+                if node_id not in self._refused:
+                    return float("-inf")
+                first_ms = min(first_ms, self._refused[node_id])
+        return first_ms
 
     def _answered(self, via: NodeId, sent: Seq) -> float | None:
         """Takes a response or an error; returns when the request was sent, or None if it was lost before."""

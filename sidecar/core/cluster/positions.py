@@ -55,7 +55,8 @@ def probed(
         return replace(without_position(broker), versions=versions)
     if offset < broker.visible and sent > broker.learned:
         broker = incarnation_ended(broker)
-    broker = replace(broker, up=True, positions=True, versions=versions, carries_state=carries_state)
+    if not (broker.up and broker.positions and broker.versions is versions and broker.carries_state == carries_state):
+        broker = replace(broker, up=True, positions=True, versions=versions, carries_state=carries_state)
     return reported(broker, sent=sent, learned=sent, offset=offset)
 
 
@@ -67,16 +68,18 @@ def reported(broker: Broker, *, sent: Seq, learned: Seq, offset: Offset) -> Brok
     Args:
         learned: when the response arrived; for a probe, no later than when the next one is sent.
     """
+    probe_sent = max(sent, broker.probe_sent)
     if offset > broker.visible:
-        broker = replace(
+        return replace(
             broker,
+            probe_sent=probe_sent,
             effective=broker.visible,
             former_probe_sent=broker.probe_sent,
             visible=offset,
             learned=learned,
             lists_no_brokers=False,
         )
-    return replace(broker, probe_sent=max(sent, broker.probe_sent))
+    return replace(broker, probe_sent=probe_sent)
 
 
 def incarnation_ended(broker: Broker) -> Broker:

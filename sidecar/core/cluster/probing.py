@@ -65,6 +65,9 @@ class PositionProbes:
     def __init__(self, pace: Pace) -> None:
         self._pace = pace
         self._probes: dict[NodeId, _Probe] = {}
+        # When each probe is due, or overdue if it is in flight. Whatever that depends on is followed by `_plan`.
+        self._next_ms: dict[NodeId, float] = {}
+        self._earliest_ms: float | None = None
         self._wanted: frozenset[NodeId] = frozenset()
         self._wanted_interval_ms: float = pace.min_interval_ms
 
@@ -72,6 +75,7 @@ class PositionProbes:
         """A probe connection opened; its first probe is due at once, and gets more time if the broker needs it."""
         timeout_ms = self._pace.timeout_ms
         self._probes[node_id] = _Probe(max(timeout_ms, SLOW_TIMEOUT_MS) if round_trip_ms > timeout_ms else timeout_ms)
+        self._plan(node_id)
 
     def was_slow(self, node_id: NodeId, now_ms: float) -> bool:
         """Returns whether the probe that has just been answered got more time, and needed it.
@@ -87,16 +91,21 @@ class PositionProbes:
 
     def reset_timeout(self, node_id: NodeId) -> None:
         """The broker's probes get the configured time again."""
-        self._probes[node_id].timeout_ms = self._pace.timeout_ms
+        if self._probes[node_id].timeout_ms != self._pace.timeout_ms:
+            self._probes[node_id].timeout_ms = self._pace.timeout_ms
+            self._plan(node_id)
 
     def closed(self, node_id: NodeId) -> None:
         """The probe connection closed; a probe in flight is lost."""
         self._probes.pop(node_id, None)
+        self._next_ms.pop(node_id, None)
+        self._earliest_ms = None
 
     def mute(self, node_id: NodeId, until_ms: float) -> None:
         """No probe is sent before this time, and the timeout of one in flight begins then."""
         if (probe := self._probes.get(node_id)) is not None:
             probe.muted_until_ms = max(probe.muted_until_ms, until_ms)
+            self._plan(node_id)
 
     @property
     def are_wanted(self) -> bool:
@@ -105,16 +114,23 @@ class PositionProbes:
 
     def want(self, node_ids: frozenset[NodeId]) -> None:
         """Probes these brokers as often as allowed, until the next call."""
-        for node_id in self._wanted - node_ids:
-            self.moved(node_id)
-        self._wanted = node_ids
+        if node_ids == self._wanted:
+            return
+        before, self._wanted = self._wanted, node_ids
         interval_ms = self._pace.min_interval_ms * max(1.0, len(node_ids) / FULL_PACE_MAX)
         self._wanted_interval_ms = min(interval_ms, self._pace.idle_interval_ms)
+        for node_id in before - node_ids:
+            self.moved(node_id)
+        for node_id in node_ids:
+            if (probe := self._probes.get(node_id)) is not None and not probe.in_flight:
+                self._next_ms[node_id] = self._due_ms(node_id, probe)
+        self._earliest_ms = None
 
     def moved(self, node_id: NodeId) -> None:
         """The broker has shown something new, or no request waits for it any more."""
         if (probe := self._probes.get(node_id)) is not None:
             probe.awaited_since_ms = None
+            self._plan(node_id)
 
     def answered(self, node_id: NodeId, sent: Seq) -> bool:
         """Takes a response; returns False if it does not belong to the probe in flight."""
@@ -122,6 +138,7 @@ class PositionProbes:
         if probe is None or not probe.in_flight or probe.sent != sent:
             return False
         probe.in_flight = False
+        self._plan(node_id)
         return True
 
     def position_reported(self, node_id: NodeId, sent_ms: float) -> None:
@@ -129,37 +146,43 @@ class PositionProbes:
         probe = self._probes.get(node_id)
         if probe is not None and not probe.in_flight:
             probe.sent_ms = max(probe.sent_ms, sent_ms)
+            self._plan(node_id)
 
     def due(self, now_ms: float, seq: Seq) -> list[NodeId]:
         """Returns the brokers to probe now, and marks them as probed at ``seq``."""
-        due = [node_id for node_id, probe in self._probes.items() if self._due_ms(node_id, probe) <= now_ms]
+        due = self._reached(now_ms, in_flight=False)
         for node_id in due:
             probe = self._probes[node_id]
             probe.in_flight, probe.sent, probe.sent_ms = True, seq, now_ms
             if probe.awaited_since_ms is None and node_id in self._wanted:
                 probe.awaited_since_ms = now_ms
+            self._plan(node_id)
         return due
 
     def overdue(self, now_ms: float) -> list[NodeId]:
         """Returns the brokers whose probe has timed out."""
-        return [n for n, probe in self._probes.items() if probe.in_flight and self._overdue_ms(probe) <= now_ms]
+        return self._reached(now_ms, in_flight=True)
 
     def wakeup_ms(self) -> float:
         """Returns when `due` or `overdue` next returns a broker."""
-        return min(
-            (
-                self._overdue_ms(probe) if probe.in_flight else self._due_ms(node_id, probe)
-                for node_id, probe in self._probes.items()
-            ),
-            default=float("inf"),
-        )
+        if self._earliest_ms is None:
+            self._earliest_ms = min(self._next_ms.values()) if self._next_ms else float("inf")
+        return self._earliest_ms
+
+    def _reached(self, now_ms: float, *, in_flight: bool) -> list[NodeId]:
+        if now_ms < self.wakeup_ms():
+            return []
+        return [n for n, at_ms in self._next_ms.items() if at_ms <= now_ms and self._probes[n].in_flight == in_flight]
+
+    def _plan(self, node_id: NodeId) -> None:
+        probe = self._probes[node_id]
+        self._next_ms[node_id] = self._overdue_ms(probe) if probe.in_flight else self._due_ms(node_id, probe)
+        self._earliest_ms = None
 
     def _overdue_ms(self, probe: _Probe) -> float:
         return max(probe.sent_ms, probe.muted_until_ms) + probe.timeout_ms
 
     def _due_ms(self, node_id: NodeId, probe: _Probe) -> float:
-        if probe.in_flight:
-            return float("inf")
         interval_ms: float = self._pace.idle_interval_ms
         if node_id in self._wanted:
             waited_ms = 0.0 if probe.awaited_since_ms is None else probe.sent_ms - probe.awaited_since_ms

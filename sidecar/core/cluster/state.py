@@ -5,6 +5,7 @@ what they wait for. The rules are elsewhere: `positions` reads the response to o
 `probing` has their schedule, `head_tracker` requests the head, and `offer` says what all that amounts to.
 """
 
+from collections.abc import Iterator
 from dataclasses import replace
 from enum import Enum
 from types import MappingProxyType
@@ -39,6 +40,7 @@ from tidegate.sidecar.core.cluster.lag import Lag, Lags
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
 from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
+from tidegate.sidecar.core.cluster.roster import Roster, changes_roster
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 
 THROTTLE_MS_MIN: Final = 250
@@ -60,6 +62,8 @@ class Cluster:
 
     Attributes:
         view: the current state, as an immutable value.
+        roster: its brokers by condition.
+        revision: counts the changes of brokers, see `changed_since`.
         offer: what can be found out about the metadata log.
         evidence: whether positions are offsets in that log.
         refused_logins: the brokers that do not let the sidecar in, with the reason.
@@ -75,6 +79,8 @@ class Cluster:
 
     def __init__(self, turn: ClusterTurn, pace: Pace) -> None:
         self.view = View()
+        self.roster = Roster({})
+        self.revision = 0
         self.pace = pace
         self.offer = Offer.UNKNOWN
         self.evidence = Evidence()
@@ -91,6 +97,8 @@ class Cluster:
         self.head_tracker = HeadTracker(turn, pace)
         self.delays = Delays()
         self._turn = turn
+        self._brokers: dict[NodeId, Broker] = {}
+        self._revisions: dict[NodeId, int] = {}
         self._position_probes = PositionProbes(pace)
         self._false_positions: set[NodeId] = set()
         self._slow: set[NodeId] = set()
@@ -148,7 +156,7 @@ class Cluster:
         return (known.host, known.port) != (address.host, address.port) and bool(self.live) and not self.logged_in
 
     def _forget(self, node_ids: list[NodeId]) -> None:
-        brokers = dict(self.view.brokers)
+        brokers = dict(self._brokers)
         for node_id in node_ids:
             self._next_incarnation[node_id] = brokers[node_id].incarnation + 1
             self._position_probes.closed(node_id)
@@ -160,10 +168,11 @@ class Cluster:
             self._slow.discard(node_id)
             for obstacle in (self.refused_logins, self._throttled_until_ms, self._other_address_until_ms):
                 obstacle.pop(node_id, None)
-            for known in (brokers, self.addresses, self.loads, self.probed_ms, self._highest_offsets):
+            for known in (brokers, self.addresses, self.loads, self.probed_ms, self._highest_offsets, self._revisions):
                 known.pop(node_id, None)
             self.remove_channels(node_id)
             self._turn.add(Unwatch(node_id))
+        self._brokers, self.roster = brokers, Roster(brokers)
         self.view = replace(self.view, brokers=MappingProxyType(brokers))
         self._update_offer()
 
@@ -262,8 +271,8 @@ class Cluster:
         offset = UNKNOWN_OFFSET if event.offset is None else event.offset
         highest = self._highest_offsets.get(event.node_id, UNKNOWN_OFFSET)
         # While no broker is live, as after all were formatted, this one's earlier refusal counts.
-        refused = self.head_tracker.are_refused(self.live or [event.node_id])
-        if refused and started and UNKNOWN_OFFSET < offset < highest:
+        has_fallen = started and UNKNOWN_OFFSET < offset < highest
+        if has_fallen and self.head_tracker.are_refused(self.live or [event.node_id]):
             self._highest_offsets.clear()
             self.view = replace(self.view, head=None)
             return True
@@ -360,7 +369,9 @@ class Cluster:
 
         Then their highest position replaces the head.
         """
-        brokers = self.logged_in or list(self.view.brokers)
+        if not self.head_tracker.has_refusals:
+            return False
+        brokers = self._logged_in or self._brokers
         return bool(brokers) and self.head_tracker.are_refused(brokers)
 
     @property
@@ -386,7 +397,7 @@ class Cluster:
     def want(self, node_ids: frozenset[NodeId], *, head: bool) -> None:
         """Probes these brokers, and the head, as often as allowed until the next call."""
         if head and self.head_is_refused:
-            node_ids |= {node_id for node_id, broker in self.view.brokers.items() if broker.up and broker.positions}
+            node_ids |= self.roster.with_position.intersection(self.roster.live)
         self._position_probes.want(node_ids)
         self.head_tracker.want(head and not self.head_is_refused)
 
@@ -399,18 +410,18 @@ class Cluster:
         turn = self._turn
         for node_id in self._position_probes.due(turn.now_ms, turn.seq):
             turn.add(Probe(node_id, turn.seq))
-        self.head_tracker.probe(self.logged_in)
+        self.head_tracker.probe(self._logged_in)
 
     def wakeup_ms(self) -> float:
         """Returns when `probe` next has something to send."""
-        return min(self._position_probes.wakeup_ms(), self.head_tracker.wakeup_ms(self.logged_in))
+        return min(self._position_probes.wakeup_ms(), self.head_tracker.wakeup_ms(self._logged_in))
 
     # Guarantee
 
     @property
     def live(self) -> list[NodeId]:
         """The brokers that respond, by ascending node id."""
-        return sorted(node_id for node_id, broker in self.view.brokers.items() if broker.up)
+        return list(self.roster.live)
 
     @property
     def live_by_position(self) -> list[NodeId]:
@@ -420,7 +431,19 @@ class Cluster:
     @property
     def logged_in(self) -> list[NodeId]:
         """The live brokers whose probe connection is open, by ascending node id."""
-        return [node_id for node_id in self.live if node_id not in self.refused_logins]
+        return list(self._logged_in)
+
+    @property
+    def _logged_in(self) -> tuple[NodeId, ...]:
+        live = self.roster.live
+        return tuple(node_id for node_id in live if node_id not in self.refused_logins) if self.refused_logins else live
+
+    def changed_since(self, revision: int) -> Iterator[NodeId]:
+        """Yields the brokers that have changed since `revision` had this value, without looking at the others."""
+        for node_id, changed in reversed(self._revisions.items()):
+            if changed <= revision:
+                return
+            yield node_id
 
     @property
     def has_no_offsets(self) -> bool:
@@ -475,10 +498,10 @@ class Cluster:
         self.offer = TRANSITIONS[self.offer][self._finding()]
 
     def _finding(self) -> Finding:
-        live, head = [broker for broker in self.view.brokers.values() if broker.up], self.view.head
+        live, head = self.roster.live, self.view.head
         if not live:
             return Finding.NO_BROKER
-        if self.evidence.stands_still or not any(broker.positions for broker in live):
+        if self.evidence.stands_still or len(self.roster.live_without_position) == len(live):
             return Finding.NO_POSITIONS
         if self.head_is_refused:
             return Finding.NO_HEAD
@@ -489,7 +512,16 @@ class Cluster:
         known = self.view.brokers.get(broker.node_id)
         if known is not None and broker.visible > known.visible:
             self._position_probes.moved(broker.node_id)
-        self.view = replace(self.view, brokers=MappingProxyType({**self.view.brokers, broker.node_id: broker}))
+        # A copy, because earlier views are still in use.
+        self._brokers = self._brokers.copy()
+        self._brokers[broker.node_id] = broker
+        self.view = View(brokers=MappingProxyType(self._brokers), head=self.view.head)
+        if changes_roster(known, broker):
+            self.roster = Roster(self._brokers)
+        # The latest change comes last.
+        self.revision += 1
+        self._revisions.pop(broker.node_id, None)
+        self._revisions[broker.node_id] = self.revision
         self._update_head_from_brokers()
         self._update_offer()
 

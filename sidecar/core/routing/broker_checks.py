@@ -245,7 +245,7 @@ class EffectChecks:
 
     def ask(self, owner: DelayedOperation, showing: Sequence[Broker]) -> float | None:
         """Sends what is due; returns when to call it again, or None if the write is long, and still being read."""
-        checks, retry_ms = self._checks, NEVER_MS
+        checks, retry_ms, now_ms = self._checks, NEVER_MS, self._questions.purgatory.turn.now_ms
         if not (showing and self._fits):
             return retry_ms
         if not checks.read_on():
@@ -255,8 +255,17 @@ class EffectChecks:
             if check is None or check.incarnation != broker.incarnation:
                 check = BrokerCheck(self._questions, owner, broker, checks.checks, self._client)
                 self._asking[broker.node_id] = check
-            retry_ms = min(retry_ms, check.ask())
+            # Most checks wait for an answer, or for their next attempt.
+            at_ms = check.ask() if check.retry_ms <= now_ms else check.retry_ms
+            if at_ms < retry_ms:
+                retry_ms = at_ms
         return retry_ms
+
+    @property
+    def passed(self) -> list[NodeId]:
+        """The brokers of which a process has passed the checks; `has_passed` tells whether it is the present one."""
+        shown = CheckResult.SHOWN
+        return [node_id for node_id, check in self._asking.items() if check.result is shown]
 
     def has_passed(self, broker: Broker) -> bool:
         """Returns whether this process of a broker acts upon the write."""

@@ -39,18 +39,26 @@ class LateBrokers:
         """The brokers whose positions tell what they have, live or not."""
         if self._cluster.has_no_offsets:
             return []
-        return [broker for broker in self._cluster.view.brokers.values() if broker.positions]
+        brokers = self._cluster.view.brokers.values()
+        if len(self._cluster.roster.with_position) == len(brokers):
+            return list(brokers)
+        return [broker for broker in brokers if broker.positions]
 
     @property
     def without_position(self) -> list[NodeId]:
         """The live brokers whose positions are unknown, or mean nothing."""
-        none_has = self._cluster.has_no_offsets
-        return [b.node_id for b in self._cluster.view.brokers.values() if b.up and (none_has or not b.positions)]
+        if self._cluster.has_no_offsets:
+            return [broker.node_id for broker in self._cluster.view.brokers.values() if broker.up]
+        return list(self._cluster.roster.live_without_position)
 
     @property
     def awaited(self) -> list[Broker]:
         """The brokers with a position that were not given up."""
-        return [broker for broker in self.with_position if broker.node_id not in self]
+        return self.without_late(self.with_position)
+
+    def without_late(self, brokers: list[Broker]) -> list[Broker]:
+        """Returns those of these brokers that were not given up."""
+        return [broker for broker in brokers if broker.node_id not in self] if self._given_up else brokers
 
     def give_up(self, node_id: NodeId, api_key: int | None = None) -> None:
         """A response has waited for this broker in vain; with ``api_key``, for the object of such a write."""

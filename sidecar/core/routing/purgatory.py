@@ -89,7 +89,7 @@ def awaited_at(bound: Bound, brokers: Iterable[Broker]) -> Awaited:
     """Returns what has to happen next before each of these brokers meets a bound that has no promises on brokers."""
     if bound.head_promised:
         return NEXT_HEAD
-    node_ids = frozenset(broker.node_id for broker in brokers)
+    node_ids = frozenset([broker.node_id for broker in brokers])
     return Awaited(Probes(brokers=node_ids), offsets=(bound.visible, bound.effective), offsets_at=node_ids)
 
 

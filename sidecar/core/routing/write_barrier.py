@@ -16,7 +16,7 @@ response leaves before the timeout in its request, and that to a write which cha
 """
 
 from enum import Enum
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
@@ -237,6 +237,8 @@ class HeldWrite(DelayedOperation):
         self._search: WriteSearch | None = None
         self._was_missed = False
         self._late_ms: float | None = None
+        self._lacking: dict[NodeId, Broker] = {}
+        self._lacking_revision = 0
         self.on_reset()
 
     def on_reset(self) -> None:
@@ -246,6 +248,7 @@ class HeldWrite(DelayedOperation):
         self.bound = Bound()
         self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=effective)
         self._effect.clear()
+        self._lacking_for: tuple[object, ...] = ()
         self._end_search()
 
     def try_complete(self, woken_by: View) -> None:
@@ -255,9 +258,12 @@ class HeldWrite(DelayedOperation):
         self._search_if_needed()
         self._measure_lateness(woken_by)
         behind = self._behind()
-        showing = [broker for broker in behind if self.bound.is_shown_by(broker) and broker.node_id not in self._late]
+        offset = self.bound.visible
+        showing = (
+            [] if self.bound.head_promised else self._late.without_late([b for b in behind if b.visible >= offset])
+        )
         retry_ms = self._effect.ask(self, showing) if showing and self._barrier.may_ask(self) else NEVER_MS
-        missing = [broker.node_id for broker in behind if not self._has(broker)] + self._not_found()
+        missing = chain((broker.node_id for broker in behind if not self._has(broker)), self._not_found())
         is_everywhere = all(self._late.has_given_up(node_id, self.exchange.request.api_key) for node_id in missing)
         # Behind a response that waits, it would only start the stall clock of that one.
         if is_everywhere and self._barrier.first_of(connection) is self:
@@ -304,10 +310,26 @@ class HeldWrite(DelayedOperation):
         return self.bound.is_met_by(broker) or self._effect.has_passed(broker)
 
     def _behind(self) -> list[Broker]:
-        """Returns the brokers with a position that are not known to have the write."""
-        if self._purgatory.settings.write_barrier is Barrier.NONE:
+        """Returns the brokers with a position that are not known to have the write.
+
+        Each broker wakes the write, so to look at all of them every time would cost the square of their number. While
+        roster and bound stay the same, one that has the write keeps it, and only those with news are looked at.
+        """
+        cluster, bound, lacking = self._purgatory.cluster, self.bound, self._lacking
+        if self._purgatory.settings.write_barrier is Barrier.NONE or cluster.has_no_offsets:
             return []
-        return [broker for broker in self._late.with_position if not self._has(broker)]
+        basis = cluster.roster, bound.head_promised, bound.visible, bound.effective
+        if basis != self._lacking_for:
+            lacking = {broker.node_id: broker for broker in self._late.with_position if not self._has(broker)}
+        else:
+            for node_id in lacking.keys() & {*cluster.changed_since(self._lacking_revision), *self._effect.passed}:
+                broker = lacking[node_id] = cluster.view.brokers[node_id]
+                if self._has(broker):
+                    del lacking[node_id]
+        # Thousands of writes may be held, so only the oldest keep a list of brokers.
+        if self._barrier.may_ask(self):
+            self._lacking, self._lacking_for, self._lacking_revision = lacking, basis, cluster.revision
+        return list(lacking.values())
 
     def _not_found(self) -> list[NodeId]:
         """Returns the brokers without a position that have not shown the object of the write."""
@@ -347,7 +369,8 @@ class HeldWrite(DelayedOperation):
             return
         awaited, offset = self._late.awaited, self.bound.visible
         self._purgatory.cluster.delays.written(offset, self.since_ms)
-        seen = (*awaited, *(woken_by.brokers.get(broker.node_id, broker) for broker in awaited))
+        earlier = () if woken_by is self._purgatory.cluster.view else awaited
+        seen = chain(awaited, (woken_by.brokers.get(broker.node_id, broker) for broker in earlier))
         self._was_missed = self._was_missed or any(broker.was_below(offset, self._received) for broker in seen)
         if all(broker.visible >= offset for broker in awaited):
             self._late_ms = (self._purgatory.turn.now_ms - self.since_ms) * self._was_missed

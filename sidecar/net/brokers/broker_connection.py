@@ -18,6 +18,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from importlib import metadata as packages
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, cast
@@ -27,6 +28,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.fields import response_fields
 from tidegate.codec.frames import FrameReader, explain_prefix, frame
 from tidegate.codec.headers import (
     RequestHeader,
@@ -81,6 +83,8 @@ _REAUTHENTICATE_AFTER_S_MIN: Final = 1.1
 """Brokers reject a second authentication within one second."""
 _THROTTLE_MS_MAX: Final = 30_000
 """No longer throttle is believed: a client's request would time out."""
+_CACHED_BYTES_MAX: Final = 4096
+"""Longer ApiVersions responses are not cached; those of Kafka have less than a quarter of this."""
 IDLE_S: Final = 1.5
 """After this time without a response, a load balancer may have forgotten the connection."""
 
@@ -263,7 +267,8 @@ class BrokerConnection(asyncio.Protocol):
         """Sends a request and returns the decoded response; the caller sets the timeout.
 
         Args:
-            bytes_max: for a response that may be long while clients are served; it is decoded in pieces.
+            bytes_max: for a response that may be long while clients are served; it is decoded in pieces. Metadata is
+                then returned without its brokers: each one is asked after a write, and each one lists all.
 
         Raises:
             BrokerUnavailable: the connection was closed, or the response is malformed.
@@ -274,6 +279,8 @@ class BrokerConnection(asyncio.Protocol):
             raise LongResponse
         try:
             start = response_body_offset(payload, api_key, api_version)
+            if bytes_max is not None and api_key == ApiKey.METADATA:
+                payload = _without_brokers(payload, api_version, start)
             # Clients ignore bytes after the body; librdkafka's mock cluster sends one.
             if len(payload) <= PAUSE_BYTES or bytes_max is None:
                 return decoder(response_table(api_key), api_version)(payload, start)[0]
@@ -319,12 +326,16 @@ class BrokerConnection(asyncio.Protocol):
 
     def send_api_versions(self, on_response: Callable[[ApiVersions], None]) -> None:
         """The same with a callback, once the version is negotiated."""
-        version = self._api_versions_version
-        self.send(ApiKey.API_VERSIONS, version, SOFTWARE, lambda payload: on_response(self._read_api_versions(payload)))
+        request = _api_versions_request(self._api_versions_version, self._client_id)
+        self.relay(request, lambda payload: on_response(self._read_api_versions(payload)))
 
     def _read_api_versions(self, payload: bytes) -> ApiVersions:
         version = self._api_versions_version
-        response = read_api_versions(payload, version, response_body_offset(payload, ApiKey.API_VERSIONS, version))
+        start = response_body_offset(payload, ApiKey.API_VERSIONS, version)
+        if len(payload) <= _CACHED_BYTES_MAX:
+            response = _api_versions_response(payload[start:], version)
+        else:
+            response = read_api_versions(payload, version, start)
         self._throttled(response.throttle_time_ms)
         return response
 
@@ -573,6 +584,27 @@ async def _current(credentials: Login) -> Credentials | ReplayableLogin:
         return await with_token(credentials)
     except LoginFailed as error:
         raise BrokerUnavailable("login", str(error)) from error
+
+
+@lru_cache(maxsize=8)
+def _api_versions_request(api_version: int, client_id: str) -> bytes:
+    """Returns the payload of a probe; only its correlation id differs from one to the next."""
+    header = RequestHeader(api_key=ApiKey.API_VERSIONS, api_version=api_version, correlation_id=0, client_id=client_id)
+    return encode_request_header(header) + encode_request(ApiKey.API_VERSIONS, api_version, SOFTWARE)
+
+
+@lru_cache(maxsize=8)
+def _api_versions_response(body: bytes, api_version: int) -> ApiVersions:
+    """Reads the response to a probe. Brokers of one release send the same bytes while they have the same position."""
+    return read_api_versions(body, api_version, 0)
+
+
+def _without_brokers(payload: bytes, api_version: int, start: int) -> bytes:
+    """Returns a Metadata response with an empty list of brokers; they are skipped, not decoded."""
+    fields = response_fields(ApiKey.METADATA, api_version)
+    names = list(fields)
+    brokers, following = fields["brokers"], fields[names[names.index("brokers") + 1]]
+    return payload[: brokers.offset(payload, start)] + brokers.encode([]) + payload[following.offset(payload, start) :]
 
 
 def _leading_throttle_ms(payload: bytes, api_key: int, api_version: int) -> int:

@@ -68,6 +68,9 @@ class Links(Watcher):
         Args:
             identity: who asks; that of a client uses its channel for routed reads.
 
+        Returns:
+            Metadata without its brokers, see `BrokerConnection.call`.
+
         Raises:
             BrokerUnavailable: the connection is not open or breaks, or supports none of our versions.
             LongResponse: the response has more than `_ANSWER_BYTES_MAX`.

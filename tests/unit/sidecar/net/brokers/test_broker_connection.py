@@ -22,6 +22,7 @@ from tidegate.codec.headers import (
     read_request_header,
     response_body_offset,
 )
+from tidegate.codec.registry import known_versions
 from tidegate.sidecar.net.admin.counters import CAUSES
 from tidegate.sidecar.net.brokers import broker_connection
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
@@ -99,6 +100,18 @@ def saying(data: bytes) -> Peer:
         await reader.read()
 
     return peer
+
+
+@pytest.mark.parametrize("version", known_versions(ApiKey.METADATA))
+async def test_the_metadata_of_a_check_lacks_nothing_but_the_brokers(broker: FakeBroker, version: int) -> None:
+    brokers = [{"node_id": node_id, "host": f"broker-{node_id}", "port": 9092} for node_id in range(150)]
+    topics = [{"name": "orders", "partitions": [{"partition_index": 3, "leader_id": 7}]}]
+    broker.handlers[ApiKey.METADATA] = lambda asked: {"brokers": brokers, "topics": topics}
+    connection = await open_to(broker.address)
+    whole = await connection.call(ApiKey.METADATA, version, {"topics": []})
+    assert len(whole["brokers"]) == 150
+    assert await connection.call(ApiKey.METADATA, version, {"topics": []}, FRAME_BYTES_MAX) == whole | {"brokers": []}
+    connection.close()
 
 
 async def test_it_learns_versions_and_position(broker: FakeBroker) -> None:
