@@ -17,6 +17,7 @@ from tests.benchmarks import (
     held_reads,
     hostile,
     leader_turns,
+    many_brokers,
     proxy_cost,
     quorum,
     slowest_broker,
@@ -52,6 +53,10 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     ),
     "held": Benchmark(
         title="what held reads cost a producer", run=lambda quick: held_reads.main(["--reads", "100"] if quick else [])
+    ),
+    "brokers": Benchmark(
+        title="the sidecar's CPU time with many brokers",
+        run=lambda quick: many_brokers.main(["--seconds", "1", "--writes", "1"] if quick else []),
     ),
     "hostile": Benchmark(
         title="what hostile peers cost honest clients", run=lambda quick: hostile.main(["--quick"] if quick else [])
