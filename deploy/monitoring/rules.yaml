@@ -67,6 +67,21 @@ groups:
             Sidecars send reads to other brokers, but clients without a sidecar get old metadata from this one. Look for
             long garbage collections, a full disk or a lost connection to the controllers; if it stays behind, restart it.
 
+      - alert: TidegateBrokerLate
+        # The share of changes that it showed more than 100 ms late, by all sidecars together; it takes three at least.
+        # `for` is longer than the range, so that a single pause of the broker does not fire.
+        expr: >-
+          (sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m]))
+          - sum by (job, node_id) (increase(tidegate_broker_delay_seconds_bucket{le="0.1"}[15m])))
+          / clamp_min(sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m])), 4) > 0.7
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node_id }} delays metadata writes."
+          description: >-
+            It shows most changes more than 100 ms after the first broker. Writes through a sidecar wait for it, and clients
+            without one get old metadata from it. Check its load, its disk and its network to the controllers.
+
       - alert: TidegateReadsTimeOut
         expr: sum by (job, instance, api) (increase(tidegate_holds_total{outcome=~"error|close"}[5m])) > 0
         labels: {severity: warning}

@@ -12,6 +12,7 @@ from tests.support.raw_client import RawConnection
 from tests.support.state_client import StateClient
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.delays import Delay
 
 pytestmark = pytest.mark.slow
 
@@ -78,6 +79,23 @@ async def test_the_page_asks_for_the_token(tmp_path: Path) -> None:
                 await browser.evaluate("document.querySelector('#login button').click()")
                 await browser.until(outcome)
             assert all("401" in error for error in browser.errors), browser.errors
+
+
+async def test_a_broker_that_is_always_late_is_not_up_to_date(monkeypatch) -> None:
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            driver, delays = sidecar.app.driver, {1: Delay(), 2: Delay()}
+            for _ in range(3):
+                delays[1].add(2, driver.now_ms())
+                delays[2].add(500, driver.now_ms())
+            monkeypatch.setattr(driver.core.cluster.delays, "of", delays.get)
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(rf"/up to date[^]*500\sms late/.test({TEXT})")
+            bars = "[...document.querySelectorAll('.history i')].filter((bar) => bar.offsetHeight)"
+            assert await browser.evaluate(f"{bars}.map((bar) => bar.dataset.tone).at(-1)") == "warn"
+            assert browser.errors == []
 
 
 async def test_a_held_write_on_a_narrow_screen() -> None:

@@ -24,7 +24,9 @@ INTERVAL_S: Final = 1.0
 ROWS_MAX: Final = 20
 """The maximum number of rows in a table, those with the most lag or the longest wait; `--json` prints all."""
 RECENT_MAX: Final = 10
-"""How many different ones of the last reads are shown."""
+"""How many different ones of the last requests are shown."""
+NAMED_MAX: Final = 5
+"""How many brokers are named in a line or a cell."""
 
 Row: TypeAlias = Mapping[str, Any]
 
@@ -37,8 +39,8 @@ Row: TypeAlias = Mapping[str, Any]
 def status(ctx: click.Context, admin: str, token_file: str | None, watch: bool, as_json: bool) -> None:
     """Show the state of a running sidecar.
 
-    Shows the end of the metadata log, how far each broker has read it, which reads are held, and why
-    recent reads were sent where they were. The exit code is 3 if no sidecar responds.
+    Shows the end of the metadata log, how far each broker has read it and how late it shows changes, which
+    requests are held, and what became of recent ones. The exit code is 3 if no sidecar responds.
 
     \b
     Example:
@@ -92,12 +94,13 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
     readiness, head, sessions = _get(admin, "readyz"), _get(admin, "head"), _get(admin, "sessions")
     brokers = _get(admin, "brokers")
     if len(brokers) > rows_max:
-        brokers.sort(key=lambda row: -(row.get("lag_ms") or 0))
+        brokers.sort(key=lambda row: -max(row.get("lag_ms") or 0, row.get("delay_ms") or 0))
     return Group(
         Text(_readiness(readiness)),
         Text(f"{_head(head)}; {len(sessions)} session{'s' * (len(sessions) != 1)}"),
         _table("Brokers", brokers, _BROKER_COLUMNS, "none known yet", rows_max),
-        _table("Held reads", _get(admin, "held"), _HELD_COLUMNS, "none", rows_max),
+        *_delays(brokers),
+        _table("Held requests", _get(admin, "held"), _HELD_COLUMNS, "none", rows_max),
         _recent(_get(admin, "recent")),
     )
 
@@ -114,9 +117,11 @@ _BROKER_COLUMNS: Final = {
 }
 _HELD_COLUMNS: Final = {
     "session": "session",
+    "client_id": "client",
     "api": "API",
     "why": "why",
     "waits_for": "waits for",
+    "brokers": "at",
     "held_ms": "held ms",
     "deadline_ms": "ms left",
 }
@@ -135,6 +140,17 @@ def _head(head: Row) -> str:
         f"head {head['offset']} at leader epoch {head.get('leader_epoch')}, "
         f"{head.get('age_ms')} ms ago (from {head.get('source')})"
     )
+
+
+def _delays(brokers: Sequence[Row]) -> list[Text]:
+    """Returns a line with the longest delays, if any is known; the table has no room for them in 80 columns."""
+    known = sorted((row for row in brokers if row.get("delay_ms") is not None), key=lambda row: -row["delay_ms"])
+    delays = ", ".join(f"broker {row.get('node_id')} {row['delay_ms']} ms" for row in known[:NAMED_MAX])
+    return [Text(f"\nDelay after the first broker: {delays}{_more(len(known))}")] if known else []
+
+
+def _more(count: int) -> str:
+    return f" and {count - NAMED_MAX} more" if count > NAMED_MAX else ""
 
 
 def _table(title: str, rows: Sequence[Row], columns: Mapping[str, str], empty: str, rows_max: int) -> Table | Text:
@@ -157,7 +173,7 @@ def _table(title: str, rows: Sequence[Row], columns: Mapping[str, str], empty: s
 
 def _recent(rows: Sequence[Row]) -> Group | Text:
     if not rows:
-        return Text("\nRecent reads: none")
+        return Text("\nRecent requests: none")
     lines = Table.grid(padding=(0, 1, 0, 0))
     # As on the status page: clients that read the same after one change are one decision to the reader.
     alike: dict[tuple[Any, ...], list[Row]] = {}
@@ -168,7 +184,7 @@ def _recent(rows: Sequence[Row]) -> Group | Text:
     for first, *others in list(alike.values())[:RECENT_MAX]:
         more = f"; {len(others)} more like it" if others else ""
         lines.add_row(Text("-"), Text(f"{first.get('text')}{more}", overflow="fold"))
-    return Group(Text("\nRecent reads", style="bold"), lines)
+    return Group(Text("\nRecent requests", style="bold"), lines)
 
 
 def _cell(value: Any) -> str:
@@ -177,5 +193,7 @@ def _cell(value: Any) -> str:
             return "-"
         case bool():
             return "yes" if value else "no"
+        case list():
+            return ", ".join(map(str, value[:NAMED_MAX])) + _more(len(value)) or "-"
         case _:
             return str(value)

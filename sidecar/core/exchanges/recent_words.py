@@ -1,4 +1,4 @@
-"""Says in one sentence why a gated read went where it did."""
+"""Says in one sentence why a gated read went where it did, or what a write waited for."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -6,6 +6,7 @@ from typing import Final
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
+from tidegate.sidecar.core.exchanges.recent_writes import NAMED_MAX, RecentWrite
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
@@ -20,15 +21,36 @@ _WHY: Final = {
     WaitReason.CLIENT_STATE: "required by the client itself",
 }
 _FAILURES: Final = {"error": "answered with an error", "close": "connection closed"}
+_WRITE_OUTCOMES: Final = {
+    None: "answered at once",
+    "proven": "answered when all had it",
+    "client_left": "its client left",
+}
 
 
 def sentence(read: RecentRead) -> str:
     """Returns what the read required and why, how long it waited, where the brokers were, and who answered."""
-    subject = f"{api_name(read.api_key)} v{read.api_version}"
-    if read.client_id:
-        subject += f" of client {_name(read.client_id)}"
+    subject = _subject(read)
     waited = f"waited {_ms(read.waited_ms)} " if read.held_why is not None else ""
     return f"{subject} {waited}{_requirement(read)}; {_positions(read.brokers, read.node_id)}; {_outcome(read)}"
+
+
+def write_sentence(write: RecentWrite) -> str:
+    """Returns how long a write waited and for whom, where the brokers were, and how it ended."""
+    waited = "was not held" if write.outcome is None else f"waited {_ms(write.waited_ms)}"
+    if write.offset is not None:
+        waited += f" for offset {_number(write.offset)}"
+    if write.waited_for:
+        waited += f", last for broker{'s' * (len(write.waited_for) != 1)} {', '.join(map(str, write.waited_for))}"
+        waited += " and perhaps others" * (len(write.waited_for) == NAMED_MAX)
+    positions = _positions(write.brokers, next(iter(write.waited_for), None))
+    outcome = _WRITE_OUTCOMES.get(write.outcome, "answered before all were known to have it")
+    return f"{_subject(write)} {waited}; {positions}; {outcome}"
+
+
+def _subject(request: RecentRead | RecentWrite) -> str:
+    client = f" of client {_name(request.client_id)}" if request.client_id else ""
+    return f"{api_name(request.api_key)} v{request.api_version}{client}"
 
 
 def _requirement(read: RecentRead) -> str:

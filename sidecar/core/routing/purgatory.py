@@ -157,6 +157,11 @@ class DelayedOperation(ABC):
         return Progress()
 
     @property
+    def awaited_brokers(self) -> frozenset[NodeId]:
+        """The brokers whose positions it waits for; none if it waits for something else, or any broker will do."""
+        return NO_BROKERS if self._group is None else self._group.awaited.probes.brokers
+
+    @property
     def is_waiting(self) -> bool:
         """Whether it is in the purgatory."""
         return self._group is not None

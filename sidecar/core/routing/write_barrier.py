@@ -26,6 +26,7 @@ from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.actions import GaveUp
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.recent_writes import NAMED_MAX, RecentWrites
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.access_writes import ACCESS_WRITES_MAX, AccessWrite
 from tidegate.sidecar.core.routing.broker_checks import BrokerChecks, EffectChecks, WriteChecks
@@ -104,6 +105,7 @@ class WriteBarrier:
         self.pending = PendingWrites(self.purgatory, late)
         self.deleted = DeletedTopics()
         self.series = WriteSeries(self.purgatory.turn)
+        self.recent = RecentWrites()
         self._logged: set[str] = set()
 
     def hold(self, exchange: Exchange, payload: bytes, outcome: WriteOutcome) -> bool:
@@ -111,6 +113,7 @@ class WriteBarrier:
         purgatory, request = self.purgatory, exchange.request
         if purgatory.settings.write_barrier is Barrier.NONE:
             self._check_effect(exchange, payload, has_changed=False)
+            self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
             return False
         has_changed = outcome is not WriteOutcome.NOTHING
         if has_changed and request.api_key == ApiKey.DELETE_TOPICS:
@@ -126,6 +129,7 @@ class WriteBarrier:
             self.pending.add(exchange)
         if not is_held:
             self._check_effect(exchange, payload, has_changed=has_changed)
+            self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
         # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
         self._watch_timeout(exchange)
         if not is_held and self.series.is_bulk(exchange):
@@ -235,6 +239,7 @@ class HeldWrite(DelayedOperation):
         self._checks = WriteChecks(exchange.request, payload)
         self._effect = EffectChecks(barrier.questions, exchange, self._checks)
         self._search: WriteSearch | None = None
+        self._waited_for: tuple[NodeId, ...] = ()
         self._was_missed = False
         self._late_ms: float | None = None
         self._lacking: dict[NodeId, Broker] = {}
@@ -276,6 +281,8 @@ class HeldWrite(DelayedOperation):
             purgatory.pause(self)
         else:
             purgatory.watch(self, self._awaited(behind), min(retry_ms, self.leave_ms))
+            if not self.bound.head_promised:
+                self._waited_for = tuple(islice((b.node_id for b in behind if b.node_id not in self._late), NAMED_MAX))
 
     def on_expiration(self) -> None:
         """Releases the response, and gives up the brokers that lack the write."""
@@ -403,6 +410,15 @@ class HeldWrite(DelayedOperation):
         self._measure_lateness(purgatory.cluster.view)
         late_ms = (purgatory.turn.now_ms - self.since_ms) * self._was_missed if self._late_ms is None else self._late_ms
         purgatory.complete(self, outcome, max(late_ms, 0.0 if self._search is None else self._search.late_ms))
+        self._barrier.recent.add(
+            self.exchange,
+            purgatory.cluster.view.brokers,
+            purgatory.turn.now_ms,
+            waited_ms=purgatory.turn.now_ms - self.since_ms,
+            outcome=outcome,
+            offset=self.bound.offset,
+            waited_for=self._waited_for,
+        )
         if outcome != "proven":
             # Else clients that never wait for the whole timeout would wait for a dead broker every time.
             self._late.give_up_overdue(b for b in self._late.awaited if not b.up or b.probe_sent > self._received)

@@ -5,7 +5,7 @@ Rows are JSON objects; their field names are part of the public interface.
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from tidegate.config.values import HostPort
 from tidegate.context import ConsistencyContext
@@ -13,17 +13,20 @@ from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is
 from tidegate.sidecar.core.cluster.state import Cluster, Guarantee
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
-from tidegate.sidecar.core.exchanges.recent_words import sentence
+from tidegate.sidecar.core.exchanges.recent_words import sentence, write_sentence
+from tidegate.sidecar.core.exchanges.recent_writes import RecentWrite
 from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.core.routing.held_reads import HeldRead
 from tidegate.sidecar.core.routing.purgatory import DelayedOperation
 from tidegate.sidecar.core.routing.token_requests import TokenRequest
 from tidegate.sidecar.core.sessions.apis import api_name
-from tidegate.sidecar.core.sessions.bounds import Bound
+from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Session
 from tidegate.sidecar.core.sidecar import Sidecar
 
 Row: TypeAlias = dict[str, Any]
+
+_WAITS_FOR_BROKER: Final = (WaitReason.BROKER_BEHIND, WaitReason.NOT_EFFECTIVE, WaitReason.CONNECTING)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -179,15 +182,18 @@ def held_rows(core: Sidecar, now_ms: float) -> list[Row]:
 def _held_row(operation: DelayedOperation, now_ms: float) -> Row:
     assert operation.why is not None, "it is of a client"
     if isinstance(operation, TokenRequest):
-        session, api = operation.request.session_name, "/token"
+        session, api, client_id = operation.request.session_name, "/token", None
     else:
         assert operation.exchange is not None, "it is of a Kafka client"
         session, api = operation.exchange.connection.session_name, api_name(operation.exchange.request.api_key)
+        client_id = operation.exchange.request.client_id or operation.exchange.connection.client_id
     since_ms = operation.exchange.eligible_ms if isinstance(operation, HeldRead) else operation.since_ms
     progress = operation.progress()
     return {
         "session": session,
+        "client_id": client_id,
         "api": api,
+        "brokers": sorted(operation.awaited_brokers),
         "waits_for": progress.offset,
         "waits_for_effect": progress.waits_for_effect,
         "why": operation.why.value,
@@ -201,7 +207,31 @@ def recent_rows(core: Sidecar, now_ms: float) -> list[Row]:
 
     `requires` is null if the read required nothing, or the end of the log before a probe had found it.
     """
-    return [_recent_row(read, now_ms) for read in core.gate.recent.latest()]
+    latest: list[RecentRead | RecentWrite] = [*core.gate.recent.latest(), *reversed(core.gate.barrier.recent.kept)]
+    latest.sort(key=lambda each: -each.decided_ms)
+    return [_recent_row(each, now_ms) if isinstance(each, RecentRead) else _write_row(each, now_ms) for each in latest]
+
+
+def _write_row(write: RecentWrite, now_ms: float) -> Row:
+    return {
+        "ago_ms": round(now_ms - write.decided_ms),
+        "client_id": write.client_id,
+        "api": api_name(write.api_key),
+        "api_version": write.api_version,
+        "requires": write.offset,
+        "why": None if write.outcome is None else WaitReason.WRITE_BARRIER.value,
+        "waited_ms": round(write.waited_ms),
+        "waited_for": list(write.waited_for),
+        "positions": _positions(write.brokers),
+        "decision": "write",
+        "broker": write.node_id,
+        "answered_ms": 0,
+        "text": write_sentence(write),
+    }
+
+
+def _positions(brokers: Mapping[NodeId, Broker]) -> dict[NodeId, Offset | None]:
+    return {node_id: _known(broker.visible) for node_id, broker in sorted(brokers.items())}
 
 
 def _recent_row(read: RecentRead, now_ms: float) -> Row:
@@ -213,7 +243,8 @@ def _recent_row(read: RecentRead, now_ms: float) -> Row:
         "requires": _known(read.offset),
         "why": None if read.why is None else read.why.value,
         "waited_ms": round(read.waited_ms),
-        "positions": {node_id: _known(broker.visible) for node_id, broker in sorted(read.brokers.items())},
+        "waited_for": [read.node_id] if read.held_why in _WAITS_FOR_BROKER and read.node_id is not None else [],
+        "positions": _positions(read.brokers),
         "decision": read.decision,
         "broker": read.node_id,
         "answered_ms": None if read.answered_ms is None else round(read.answered_ms - read.decided_ms),

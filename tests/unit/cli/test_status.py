@@ -102,7 +102,16 @@ def test_page_of_a_sidecar() -> None:
     (row,) = [line.split() for line in shown.splitlines() if "127.0.0.1:9092" in line]
     assert row == ["1", "127.0.0.1:9092", "19101", "up", "41", "0", "0", "3"]
     assert "- Metadata v13 of client [red]app; answered by 2\n" in shown
-    assert "Held reads: none" in shown
+    assert "Held requests: none" in shown
+
+
+def test_the_late_broker_is_named() -> None:
+    brokers = [{**BROKER, "node_id": node_id, "delay_ms": ms} for node_id, ms in ((1, 0), (2, None), (3, 497))]
+    held = {"client_id": "[red]app", "api": "CreateTopics", "waits_for": 42, "brokers": [2, 3]}
+    with http_server({**RESPONSES, "/brokers": brokers, "/held": [held]}) as admin:
+        shown = run("--admin", admin).stdout
+    assert "Delay after the first broker: broker 3 497 ms, broker 1 0 ms\n" in shown
+    assert "[red]app CreateTopics - 42 2, 3" in " ".join(shown.split())
 
 
 def test_brokers_fit_into_80_columns(monkeypatch: pytest.MonkeyPatch) -> None:

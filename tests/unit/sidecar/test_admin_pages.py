@@ -111,7 +111,9 @@ async def test_sessions_and_held_reads() -> None:
             assert 0 <= row.pop("held_ms") + row.pop("deadline_ms") <= PATIENT["wait_timeout_ms"]
             assert row == {
                 "session": "service",
+                "client_id": CLIENT_ID,
                 "api": "Metadata",
+                "brokers": [],
                 "waits_for": offset,
                 "waits_for_effect": False,
                 "why": "broker behind",
@@ -135,6 +137,7 @@ async def test_sessions_and_held_reads() -> None:
             "requires": offset,
             "why": "new session",
             "positions": {"1": offset - 1, "2": offset},
+            "waited_for": [2],
             "decision": "route",
             "broker": 2,
         }

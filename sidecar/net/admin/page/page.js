@@ -9,7 +9,8 @@ const TIMEOUT_MS = 5000;
 const RECENT_MAX = 8;
 const HELD_MAX = 4;
 const BROKERS_MAX = 50;
-const LAG_OF_FULL_BAR_MIN = 20;
+const NAMED_MAX = 5;
+const LATE_MS = 100;
 const TONES = { error: "bad", close: "bad", unproven: "warn" };
 const TOKEN = "tidegate-admin-token";
 
@@ -160,8 +161,8 @@ function samples(text, name) {
 
 function showBrokers(brokers, head) {
   const shown = brokers.length > BROKERS_MAX
-    ? [...brokers].sort((one, other) => other.lag_ms - one.lag_ms).slice(0, BROKERS_MAX) : brokers;
-  const full = Math.max(LAG_OF_FULL_BAR_MIN, ...brokers.map((broker) => broker.lag_records ?? 0));
+    ? [...brokers].sort((one, other) => lateness(other) - lateness(one)).slice(0, BROKERS_MAX) : brokers;
+  const full = Math.max(2 * LATE_MS, ...shown.flatMap((broker) => broker.delay_history_ms));
   const ids = new Set(shown.map((broker) => broker.node_id));
   for (const [id, row] of rows) {
     if (!ids.has(id)) {
@@ -172,13 +173,13 @@ function showBrokers(brokers, head) {
   for (const broker of shown) {
     if (!rows.has(broker.node_id)) rows.set(broker.node_id, brokerRow());
     const row = rows.get(broker.node_id);
-    const [id, address, offset, text, bar] = row.querySelectorAll("b, span, td:nth-child(2), em, i");
+    const [id, address, offset, text, history] = row.querySelectorAll("b, span, td:nth-child(2), em, .history");
     const [words, tone] = lagOf(broker);
     id.textContent = broker.node_id;
     const port = broker.address.lastIndexOf(":");
     address.replaceChildren(broker.address.slice(0, port), element("wbr"), broker.address.slice(port));
     offset.textContent = broker.visible_offset === null ? "–" : number(broker.visible_offset);
-    bar.style.width = `${(100 * (broker.lag_records ?? 0)) / full}%`;
+    drawHistory(history, broker.delay_history_ms, full);
     text.textContent = words;
     row.lastElementChild.firstElementChild.dataset.tone = tone;
     at("brokers").append(row);
@@ -188,12 +189,25 @@ function showBrokers(brokers, head) {
   const end = Math.max(head.offset, ...brokers.map((broker) => (broker.visible_offset ?? -1) + (broker.lag_records ?? 0)));
   at("head").textContent = (head.offset === null
     ? "The end of the metadata log is not known yet."
-    : `The metadata log ends at ${number(end)}, confirmed ${age(head.age_ms)} ago.`) + more;
+    : `The metadata log ends at ${number(end)}, confirmed ${age(head.age_ms)} ago.`) + more
+    + ` The bars show how long after the first broker each one showed changes in the last 15\u00a0minutes, up to ${age(full)}.`;
+}
+
+const lateness = (broker) => Math.max(broker.lag_ms, broker.delay_ms ?? 0);
+
+function drawHistory(history, delays, full) {
+  while (history.children.length < delays.length) history.append(element("i"));
+  delays.forEach((ms, index) => {
+    const bar = history.children[index];
+    bar.style.height = ms === null ? "0" : `max(3px, ${(100 * ms) / full}%)`;
+    bar.dataset.tone = ms > LATE_MS ? "warn" : "good";
+    bar.title = ms === null ? "" : age(ms);
+  });
 }
 
 function brokerRow() {
   const behind = element("div", { className: "behind" },
-    element("em"), element("div", { className: "bar" }, element("i")));
+    element("em"), element("div", { className: "history", ariaHidden: "true" }));
   return element("tr", {},
     element("th", { scope: "row" }, element("b"), element("span", { className: "detail" })),
     element("td"), element("td", {}, behind));
@@ -201,6 +215,8 @@ function brokerRow() {
 
 function lagOf(broker) {
   if (broker.state !== "up") return [broker.state, "bad"];
+  // A broker that is always late is level with the log most of the time.
+  if (broker.delay_ms > LATE_MS && broker.lag_ms < 2 * broker.delay_ms) return [`${age(broker.delay_ms)} late`, "warn"];
   if (broker.lag_records === null) return ["unknown", "quiet"];
   if (broker.lag_records === 0) return ["up to date", "quiet"];
   const late = broker.lag_ms > 0 ? `, ${age(broker.lag_ms)}` : "";
@@ -210,10 +226,15 @@ function lagOf(broker) {
 function showHeld(held) {
   at("held").replaceChildren(...held.slice(0, HELD_MAX).map((read) => element("li", {},
     element("time", {}, `for ${age(read.held_ms)}`),
-    element("div", {}, element("b", {}, read.api), ` waits for ${awaited(read)}`,
-    element("span", {}, ` (${read.why}), for another ${age(read.deadline_ms)} at most`)))));
+    element("div", {}, element("b", {}, read.api), read.client_id ? ` of client ${read.client_id}` : "", ` waits for ${awaited(read)}`,
+    element("span", {}, ` (${read.why}${lacking(read.brokers)}), ${age(read.deadline_ms)} left`)))));
   if (held.length > HELD_MAX) at("held").append(empty(`and ${number(held.length - HELD_MAX)} more`));
   if (!held.length) at("held").append(empty("No request is waiting."));
+}
+
+function lacking(brokers) {
+  if (brokers.length > NAMED_MAX) return `, ${count(brokers.length, "broker")}`;
+  return brokers.length ? `, broker${brokers.length === 1 ? "" : "s"} ${brokers.join(", ")}` : "";
 }
 
 function awaited(held) {
@@ -230,7 +251,7 @@ function awaited(held) {
 }
 
 function showRecent(reads) {
-  const notable = reads.filter((read) => read.decision !== "forward" || read.waited_ms > 0);
+  const notable = reads.filter((read) => !["forward", "write"].includes(read.decision) || read.waited_ms > 0);
   const shown = alike(notable.length ? notable : reads).slice(0, RECENT_MAX);
   at("recent").replaceChildren(...shown.map(({ read, more }) => {
     const [what, where, outcome] = clauses(unbroken(read.text));
@@ -238,11 +259,11 @@ function showRecent(reads) {
     return element("li", {},
       element("time", {}, read.ago_ms < 1000 ? "now" : `${age(read.ago_ms)} ago`),
       element("div", {}, `${what}; `, element("span", {}, `${where}; `), toned(outcome, tone),
-        element("span", {}, more ? `; ${count(more, "more read")} like it` : "")));
+        element("span", {}, more ? `; ${count(more, read.decision === "write" ? "more write" : "more read")} like it` : "")));
   }));
   if (!shown.length) at("recent").append(empty("No metadata has been read yet."));
   at("recent-detail").textContent = notable.length
-    ? "Reads that waited or were sent to another broker. All others went to the client's own broker." : "";
+    ? "Requests that waited or were sent to another broker. All others went to the client's own broker." : "";
 }
 
 // Clients that read the same after one change are one decision to the reader.

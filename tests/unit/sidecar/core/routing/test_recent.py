@@ -1,4 +1,4 @@
-"""What `/recent` shows of gated reads."""
+"""What `/recent` shows of gated reads and writes."""
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import at_rest
@@ -6,7 +6,9 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.exchanges.recent_reads import DECIDED_MAX, DIRECT_MAX, RecentRead
 from tidegate.sidecar.core.exchanges.recent_words import sentence
+from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.sessions.bounds import WaitReason
+from tidegate.sidecar.net.admin.reports import held_rows, recent_rows
 
 
 def latest(talk: Conversation) -> RecentRead:
@@ -74,6 +76,40 @@ def test_a_read_that_fails_is_shown() -> None:
     talk.head(quorum(11))
     talk.wait(talk.core.gate.settings.wait_timeout_ms)
     assert (latest(talk).decision, latest(talk).node_id, latest(talk).offset) == ("error", None, 11)
+
+
+def test_a_write_names_its_client_and_the_broker_that_it_waits_for() -> None:
+    talk = Conversation(settings=GateSettings(write_barrier=Barrier.EFFECTIVE))
+    at_rest(talk, 1, 2)
+    response = {"responses": [{"name": "orders", "error_code": 0}]}
+    request = {"topics": [{"name": "orders"}], "timeout_ms": 60_000}
+    talk.write(talk.client(1), ApiKey.DELETE_TOPICS, request, response, client_id="app")
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    (held,) = held_rows(talk.core, talk.now_ms)
+    assert (held["client_id"], held["brokers"]) == ("app", [2])
+    talk.wait(200)
+    talk.shows(2, 11)
+    write, *_ = recent_rows(talk.core, talk.now_ms)
+    assert (write["client_id"], write["decision"], write["waited_for"], write["requires"]) == ("app", "write", [2], 11)
+    assert write["waited_ms"] >= 200
+    assert write["text"].endswith(
+        " for offset 11, last for broker 2; brokers 1 at 11, 2 at 11; answered when all had it"
+    )
+
+
+def test_a_write_that_is_not_held_has_the_fields_of_a_read() -> None:
+    talk = Conversation()
+    at_rest(talk, 1, 2)
+    client = talk.client(1)
+    talk.shows(1, 10)
+    for api_key in (ApiKey.METADATA, ApiKey.CREATE_TOPICS):
+        talk.wait(1)
+        talk.request(client, api_key)
+        talk.respond(talk.last[-1])
+    write, read, *_ = recent_rows(talk.core, talk.now_ms)
+    assert write.keys() == read.keys()
+    assert write["text"] == "CreateTopics v1 was not held; brokers 1 at 10, 2 at 10; answered at once"
 
 
 def test_only_the_last_reads_are_kept() -> None:
