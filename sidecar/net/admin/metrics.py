@@ -23,6 +23,7 @@ from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
 from tidegate.builds import running_build
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.delays import BUCKETS_MS
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, is_bootstrap
 from tidegate.sidecar.core.cluster.state import Guarantee
@@ -287,7 +288,7 @@ class SidecarCollector(Collector):
             "head_of_line_seconds",
             "Time that requests and responses waited behind earlier ones; only of those that waited.",
             ("api",),
-            _by_api(counters.head_of_line_seconds),
+            _by_api({ApiKey.PRODUCE: Histogram(), ApiKey.FETCH: Histogram()}, counters.head_of_line_seconds),
         )
 
 

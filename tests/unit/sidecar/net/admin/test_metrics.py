@@ -178,6 +178,7 @@ def test_counters_are_shown_under_their_labels() -> None:
     assert value(text, "certificate_expiration_timestamp_seconds", file="own.pem") == 14
     assert value(text, "reloads_total", outcome="refused") == 12
     assert value(text, "reloads_total", outcome="done") == 0
+    assert value(text, "head_of_line_seconds_count", api="Produce") == 0
 
 
 def test_a_histogram_is_cumulative() -> None:
