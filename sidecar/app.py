@@ -30,6 +30,7 @@ from tidegate.sidecar.net.brokers.links import Links
 from tidegate.sidecar.net.brokers.reachability import Reachability
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.clients import drain
+from tidegate.sidecar.net.clients.extra_ports import extra_ports
 from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.sockets import ADMIN, NamedSocket, Sockets, named
 from tidegate.sidecar.net.clients.state_file import StateFile
@@ -103,7 +104,14 @@ class App:
         driver.reachability = self._reachability
         self._listeners = [
             Listener(
-                driver, each, self._state, self._access, listener_tls(each), self._sockets, self._reachability.state
+                driver,
+                each,
+                self._state,
+                self._access,
+                listener_tls(each),
+                self._sockets,
+                self._reachability.state,
+                extra_ports(config, each),
             )
             for each in config.listeners
         ]
@@ -259,7 +267,8 @@ class App:
         )
 
     def _open_listeners(self) -> None:
-        self._sockets.keep_only(configured_ports(self.config))
+        extra = [(listener.host, listener.ports.extra.ports) for listener in self._listeners]
+        self._sockets.keep_only([*configured_ports(self.config), *extra])
         for index, listener in enumerate(self._listeners):
             try:
                 listener.open()

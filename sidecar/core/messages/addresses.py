@@ -3,15 +3,31 @@
 Only host and port change, never node ids. A port always means the same node, which ApiVersions v5 checks.
 """
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any
+from itertools import chain
+from typing import Any, NamedTuple
 
 from tidegate.sidecar.core.cluster.ids import NodeId
 
 
 class PortsExhausted(Exception):
     """The port range has no free port for a node."""
+
+
+class ExtraPorts(NamedTuple):
+    """Ports behind a range, for a cluster that is too large for it.
+
+    Attributes:
+        reserved: those of them that the configuration has for something else.
+    """
+
+    ports: range = range(0)
+    reserved: frozenset[int] = frozenset()
+
+    def allows(self, port: int) -> bool:
+        """Returns whether a node may have this port."""
+        return port in self.ports and port not in self.reserved
 
 
 class NodePorts:
@@ -21,11 +37,14 @@ class NodePorts:
     nodes are there, and clients find it at the same one after a restart. If that is assigned, it takes a `spare` one. A
     node that leaves the cluster keeps its port for its return until no other port is left.
 
+    While the cluster has more live nodes than the range has ports, ``extra`` continues the range: of the nodes that
+    would share a port the lowest keeps it, in whatever order they are found, and the others go by their id there.
+
     Args:
         first, last: the range, inclusive.
         advertised_host: the host that clients connect to.
         advertised_first: the first port that clients connect to, if ports are mapped; None: the same.
-        remembered: assignments of an earlier run; those outside the range are ignored.
+        remembered: assignments of an earlier run; those outside the range and ``extra`` are ignored.
 
     Attributes:
         unbound: by node id, why its port could not be bound. It is not advertised: another cluster may be behind it.
@@ -39,31 +58,50 @@ class NodePorts:
         advertised_host: str,
         advertised_first: int | None = None,
         remembered: Mapping[NodeId, int] | None = None,
+        extra: ExtraPorts | None = None,
     ) -> None:
         self.advertised_host = advertised_host
         self.unbound: dict[NodeId, str] = {}
         self._range = range(first, last + 1)
         self._shift = 0 if advertised_first is None else advertised_first - first
-        self._ports = {node_id: port for node_id, port in (remembered or {}).items() if port in self._range}
+        self.extra = extra or ExtraPorts()
+        self._ports = {
+            node_id: port
+            for node_id, port in (remembered or {}).items()
+            if port in self._range or self.extra.allows(port)
+        }
 
-    def assign(self, node_ids: Iterable[NodeId], present: Container[int]) -> dict[NodeId, int]:
+    def assign(
+        self,
+        node_ids: Iterable[NodeId],
+        present: Container[int],
+        *,
+        live: Collection[NodeId] = (),
+        fenced: Collection[NodeId] = (),
+    ) -> dict[NodeId, int]:
         """Assigns a port to every node that has none; returns the new assignments.
 
         Args:
             present: the nodes of the cluster; the ports of others are reused when the range is full.
+            live, fenced: the brokers of the cluster, which decide who takes an extra port.
 
         Raises:
             PortsExhausted: some nodes have no port; the assignments made before are kept.
         """
         given: dict[NodeId, int] = {}
         for node_id in sorted(set(node_ids) - self._ports.keys()):
-            given[node_id] = self._ports[node_id] = self._free(node_id, present)
+            port = self._extra_port(node_id, chain(live, fenced)) if len(live) > len(self._range) else None
+            given[node_id] = self._ports[node_id] = port or self._free(node_id, present)
         return given
 
     def spare(self) -> Iterator[int]:
-        """Yields the unassigned ports from the end of the range, where few nodes have their own."""
+        """Yields the unassigned ports from the end of the range, where few nodes have their own.
+
+        Once an extra port is in use, the other extra ones come first.
+        """
         assigned = set(self._ports.values())
-        return (port for port in reversed(self._range) if port not in assigned)
+        extra = self._spare_extra() if any(map(self.extra.allows, assigned)) else ()
+        return chain(extra, (port for port in reversed(self._range) if port not in assigned))
 
     def move(self, node_id: NodeId, port: int) -> None:
         """Assigns a `spare` port to a node in the place of its present one."""
@@ -83,8 +121,24 @@ class NodePorts:
         """All assignments, for the next run."""
         return self._ports
 
+    def _own(self, node_id: NodeId) -> int:
+        return self._range[(node_id - 1) % len(self._range)]
+
+    def _extra_port(self, node_id: NodeId, brokers: Iterable[NodeId]) -> int | None:
+        """Returns an extra port; None if the node can have its own port in the range, or no extra one is left."""
+        own, ports, assigned = self._own(node_id), self.extra.ports, self._ports.values()
+        lower = (self._own(other) for other in brokers if other < node_id)
+        if not ports or (own not in assigned and own not in lower):
+            return None
+        port = ports[(node_id - 1 - len(self._range)) % len(ports)]
+        return port if self.extra.allows(port) and port not in assigned else next(self._spare_extra(), None)
+
+    def _spare_extra(self) -> Iterator[int]:
+        assigned = set(self._ports.values())
+        return (port for port in reversed(self.extra.ports) if self.extra.allows(port) and port not in assigned)
+
     def _free(self, node_id: NodeId, present: Container[int]) -> int:
-        own = self._range[(node_id - 1) % len(self._range)]
+        own = self._own(node_id)
         if own not in self._ports.values():
             return own
         if (port := next(self.spare(), None)) is not None:
@@ -103,8 +157,10 @@ def rewrite_brokers(brokers: list[dict[str, Any]], id_field: str, ports: NodePor
     Raises:
         PortsExhausted: no broker has a port. A client would forget all brokers that it knows.
     """
-    with suppress(PortsExhausted):
-        ports.assign([broker[id_field] for broker in brokers if broker.get("is_fenced")], ports.assigned)
+    if fenced := [broker[id_field] for broker in brokers if broker.get("is_fenced")]:
+        live = [broker[id_field] for broker in brokers if not broker.get("is_fenced")]
+        with suppress(PortsExhausted):
+            ports.assign(fenced, ports.assigned, live=live, fenced=fenced)
     kept = [broker for broker in brokers if _rewrite(broker, broker[id_field], ports)]
     if brokers and not kept:
         raise PortsExhausted

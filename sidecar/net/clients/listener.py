@@ -2,7 +2,7 @@
 
 A port is bound before any response to a client contains it. If another process has the port of a broker at the start,
 that is a mistake in the configuration, and `sidecar.app` ends. Later, clients depend on the sidecar, so the broker gets
-another port.
+another port. So does one whose port is not in the configuration (`extra_ports`).
 """
 
 import asyncio
@@ -15,8 +15,8 @@ from typing import Final
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.tls import TlsContext
 from tidegate.config.values import HostPort
-from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
-from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted
+from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, is_bootstrap
+from tidegate.sidecar.core.messages.addresses import ExtraPorts, NodePorts, PortsExhausted
 from tidegate.sidecar.net.admin.log_throttle import host_of
 from tidegate.sidecar.net.brokers.reachability import PortState
 from tidegate.sidecar.net.clients.acceptor import Acceptor
@@ -48,6 +48,7 @@ class Listener:
         context: TLS for clients; None without TLS.
         sockets: those that the process has inherited.
         state_of: returns the state for the port of a broker, or for the bootstrap port (None).
+        extra: the ports that it may use besides the configured range.
 
     Attributes:
         unbound: by node id, why the port could not be bound; `serve` retries.
@@ -66,6 +67,7 @@ class Listener:
         context: TlsContext | None,
         sockets: Sockets | None = None,
         state_of: Callable[[NodeId | None], PortState] = lambda _node_id: PortState.ACCEPTS,
+        extra: ExtraPorts | None = None,
     ) -> None:
         self.name = config.name
         self._sockets = sockets or Sockets()
@@ -79,6 +81,7 @@ class Listener:
             advertised_host=config.advertised.host,
             advertised_first=config.advertised_node_ports.first if config.advertised_node_ports else None,
             remembered=remembered | self._inherited_ports,
+            extra=extra,
         )
         self._driver = driver
         self._state = state
@@ -150,8 +153,10 @@ class Listener:
         """Binds the broker's port unless it is bound; logs a failure and adds it to `unbound` or `without_port`."""
         if node_id in self._open_ports or self._is_closed:
             return
+        cluster = self._driver.core.cluster
+        live = [each for each in cluster.addresses if not is_bootstrap(each)]
         try:
-            fresh = self.ports.assign([node_id], self._driver.core.cluster.addresses)
+            fresh = self.ports.assign([node_id], cluster.addresses, live=live, fenced=cluster.fenced)
         except PortsExhausted:
             if node_id not in self.without_port:
                 log.error("listener %s: no port is left for broker %d; widen its node_ports", self.name, node_id)
@@ -166,7 +171,8 @@ class Listener:
         try:
             self._bind(node_id, port)
         except BindError as error:
-            if not (self._has_started and self._bind_spare(node_id, error)):
+            may_move = self._has_started or self.ports.extra.allows(port)
+            if not (may_move and self._bind_spare(node_id, error)):
                 text = f"listener {self.name}: broker {node_id} cannot be served: {error}"
                 self._driver.log_throttle.log(log, logging.ERROR, text)
                 self.unbound[node_id] = str(error)

@@ -11,7 +11,7 @@ from tidegate.codec.headers import ResponseHeader, encode_response_header, respo
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted
+from tidegate.sidecar.core.messages.addresses import ExtraPorts, NodePorts, PortsExhausted, rewrite_brokers
 from tidegate.sidecar.core.messages.responses import read_response, throttle_time_ms
 from tidegate.sidecar.core.sessions.apis import GATED_READS
 
@@ -54,6 +54,48 @@ def test_the_port_of_a_node_does_not_depend_on_the_others(node_ids):
 
 
 @pytest.mark.row("2.2")
+def default_ports(node_ids, *, fenced=(), reserved=(), **more):
+    """Assigns ports as a listener with the default range does: to one broker at a time, in this order."""
+    found = ports(last=19199, extra=ExtraPorts(range(19200, 20000), frozenset(reserved)), **more)
+    for node_id in node_ids:
+        found.assign([node_id], node_ids, live=node_ids, fenced=fenced)
+    return found
+
+
+def test_the_default_range_goes_on_for_a_large_cluster():
+    assert default_ports(range(150, 0, -1)).assigned == {n: 19100 + n for n in range(1, 151)}
+
+
+@pytest.mark.parametrize("first", [0, 1, 50, 1001])
+def test_extra_ports_move_no_broker_and_do_not_depend_on_the_order(first):
+    node_ids = range(first, first + 150)
+    found = default_ports(node_ids).assigned
+    assert len(set(found.values())) == 150
+    assert ports(*node_ids[:99], last=19199).assigned.items() <= found.items()
+    assert default_ports(node_ids[::-1]).assigned == found
+
+
+@pytest.mark.parametrize("node_ids", [(1, 100, 199), (101, 102, 103), range(1001, 1100)])
+def test_a_cluster_that_fits_into_the_range_stays_there(node_ids):
+    assert default_ports(node_ids, fenced=range(200, 400)).assigned == ports(*node_ids, last=19199).assigned
+
+
+def test_fenced_brokers_keep_their_places_in_a_large_cluster():
+    found = default_ports([n for n in range(1, 151) if n not in (5, 120)], fenced=(5, 120))
+    listed = [broker(n) | {"is_fenced": n in (5, 120)} for n in range(1, 151)]
+    assert [each["port"] for each in rewrite_brokers(listed, "node_id", found)] == list(range(19101, 19251))
+
+
+def test_remembered_extra_ports_are_kept_and_reserved_ones_are_not_used():
+    found = default_ports(range(1, 151), reserved={19210, 19999}, remembered={1: 19500, 110: 19210, 120: 19101})
+    assert [found.port(n) for n in (1, 109, 110, 111, 120)] == [19500, 19209, 19998, 19211, 19101]
+
+
+def test_the_extra_ports_end():
+    with pytest.raises(PortsExhausted):
+        default_ports(range(1, 901))
+
+
 def test_nodes_keep_their_ports_until_no_other_is_left() -> None:
     found = ports(1, 2, remembered={NodeId(9): 19101, NodeId(8): 18000})
     assert dict(found.assigned) == {9: 19101, 1: 19104, 2: 19102}
