@@ -66,22 +66,24 @@ class SendWatch:
 
     Args:
         on_stalled: called when it has read nothing for `STALLED_S`.
-        closes: close the transport once all is sent; nothing may be written any more.
+        on_sent: called once all is sent, to close the transport; nothing may be written any more.
 
     Attributes:
         unsent_bytes: as of the latest check; -1 before the first.
     """
 
-    def __init__(self, transport: asyncio.Transport, on_stalled: Callable[[], None], *, closes: bool) -> None:
+    def __init__(
+        self, transport: asyncio.Transport, on_stalled: Callable[[], None], on_sent: Callable[[], None] | None = None
+    ) -> None:
         self.unsent_bytes = -1
         self._transport = transport
         self._on_stalled = on_stalled
-        self._closes = closes
+        self._on_sent = on_sent
         self._loop = asyncio.get_running_loop()
         self._progress_s = self._loop.time()
         self._timer: asyncio.TimerHandle | None = None
-        self._interval_s = _CHECK_S_MIN if closes else _CHECK_S_MAX
-        if closes:
+        self._interval_s = _CHECK_S_MIN if on_sent else _CHECK_S_MAX
+        if on_sent:
             self._check()
         else:
             self._timer = self._loop.call_later(self._interval_s, self._check)
@@ -97,8 +99,8 @@ class SendWatch:
         if self.unsent_bytes != before:
             self._progress_s = now_s
         # The transport below TLS has a buffer that cannot be asked; between two checks it would reach the kernel.
-        if self._closes and not self.unsent_bytes and (not before or transport.get_extra_info("ssl_object") is None):
-            transport.close()
+        if self._on_sent and not self.unsent_bytes and (not before or transport.get_extra_info("ssl_object") is None):
+            self._on_sent()
         elif self.unsent_bytes and now_s >= self._progress_s + STALLED_S:
             self._on_stalled()
         else:

@@ -122,7 +122,7 @@ class Upstream(asyncio.Protocol):
         if not transport.is_closing():
             # A broker whose responses are not read would stop reading.
             transport.resume_reading()
-        self._watch = closing.SendWatch(transport, self._stalled, closes=True)
+        self._watch = closing.SendWatch(transport, self._stalled, transport.close)
 
     @property
     def has_unacknowledged(self) -> bool:
@@ -366,7 +366,7 @@ class Upstream(asyncio.Protocol):
         """Pauses reading from the client, and watches whether the broker reads at all."""
         self.is_congested = True
         if self._watch is None and self._transport is not None:
-            self._watch = closing.SendWatch(self._transport, self._stalled, closes=False)
+            self._watch = closing.SendWatch(self._transport, self._stalled)
         self._client.update_reading()
 
     def resume_writing(self) -> None:

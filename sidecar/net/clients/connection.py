@@ -432,7 +432,7 @@ class Client(ClientProtocol):
         elif cause == "broker_closed" and not self.connection.awaits_login and not self._has_ended:
             # The broker's last responses would wait in the kernel for a client that reads late.
             self._cancel_timers()
-            self._ending = SendWatch(self._transport, self._transport.abort, closes=True)
+            self._ending = SendWatch(self._transport, self._transport.abort, self._end)
         else:
             self._end()
 
@@ -444,9 +444,17 @@ class Client(ClientProtocol):
             self._end()
 
     def _end(self) -> None:
-        self._transport.close()
-        # A client that reads nothing more would keep the connection open forever.
-        self._end_later(CLOSE_TIMEOUT_S, self._transport.abort)
+        transport = self._transport
+        has_tls = transport.get_extra_info("ssl_object") is not None and not isinstance(transport, Sink)
+        transport.close()
+        if has_tls:
+            # Like a broker, we do not wait for the client to close TLS too: what it writes meanwhile would be lost
+            # without an error. The timeout of the TLS shutdown ends this watch for a client that reads nothing.
+            self._cancel_timers()
+            self._ending = SendWatch(transport, transport.abort, transport.abort)
+        else:
+            # A client that reads nothing more would keep the connection open forever.
+            self._end_later(CLOSE_TIMEOUT_S, transport.abort)
 
     def _end_later(self, delay_s: float, end: Callable[[], None]) -> None:
         self._cancel_timers()

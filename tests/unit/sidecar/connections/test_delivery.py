@@ -252,3 +252,36 @@ async def test_a_client_that_need_not_log_in_may_be_silent_at_first(tmp_path, mo
         await until(lambda: at.sidecar.app.driver.counters.opened["client"])
         await asyncio.sleep(0.05)
         assert await client.api_versions()
+
+
+@pytest.mark.parametrize("tls", ["", "listener"])
+async def test_a_producer_that_never_reads_cannot_write_on_after_its_broker_has_closed(tmp_path, monkeypatch, tls):
+    """sarama with acks=0 does not answer the close of TLS, and takes each write that succeeds for delivered."""
+    monkeypatch.setattr(f"{NET}.clients.acceptor.SHUTDOWN_TIMEOUT_S", 10 * PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.connection.CLOSE_TIMEOUT_S", 10 * PATIENCE_S)
+    async with scene(tmp_path, tls) as at:
+        with await asyncio.to_thread(at.connect) as client:
+            client.sendall(produce(0, 10))
+            await until(lambda: at.received)
+            at.broker._writers[at.number].close()
+            await until(lambda: not at.sidecar.app.driver.counters.client_connections)
+
+            def write_fails():
+                try:
+                    client.sendall(produce(1, 10))
+                except OSError:
+                    return True
+                return False
+
+            await until(write_fails)
+
+
+async def test_the_close_of_a_broker_ends_the_tls_of_its_client_in_order(tmp_path):
+    async with scene(tmp_path, "listener") as at:
+        with await asyncio.to_thread(at.connect) as client:
+            client.sendall(produce(0, 10))
+            await until(lambda: at.received)
+            at.broker._writers[at.number].close()
+            await until(lambda: not at.sidecar.app.driver.counters.client_connections)
+            client.suppress_ragged_eofs = False
+            assert client.recv(1) == b""
