@@ -418,7 +418,7 @@ class Gate:
             return
         if (held := self.held.get(exchange)) is not None:
             channel = self._fallback.channel_after_stall(exchange, held.bound, held.follows, stall_is_over=is_over)
-            if channel is connection.upstream and not (is_over or held.is_visible or exchange.is_repeated):
+            if channel is connection.upstream and not (is_over or self._yields_at_once(held)):
                 return
             exchange.stalled = True
             if channel is not None:
@@ -554,17 +554,26 @@ class Gate:
         return held
 
     def _check_stall(self, held: HeldRead) -> None:
-        """Ends a hold at once if it has delayed produce or fetch up to the limit.
-
-        So too if the read only waits for a change to become effective, which may take until the next record of the log,
-        or for topics that it has created itself: a producer asks for these again anyway.
-        """
+        """Ends a hold now if it has delayed produce or fetch up to the limit, or may not delay them at all."""
         connection, now_ms = held.exchange.connection, self._turn.now_ms
-        at_once = (held.is_visible or held.exchange.is_repeated) and head_of_line.blocking_read(
-            connection
-        ) is held.exchange
+        if connection not in self.stalls:
+            return
+        at_once = self._yields_at_once(held) and head_of_line.blocking_read(connection) is held.exchange
         if self.stalls.check(connection, now_ms, at_once=at_once):
             self._turn.wake_by(now_ms)
+
+    def _yields_at_once(self, held: HeldRead) -> bool:
+        """Returns whether a read waits for something that is not worth any delay of produce or fetch.
+
+        That is the effect of a change, which may take until the next record of the log; topics that it has created
+        itself, for which a producer asks again anyway; and writes of other connections that the barrier has not
+        proven yet, which during a bulk job would delay every refresh of every producer.
+        """
+        bound, connection = held.bound, held.exchange.connection
+        awaits_write = (bound.head_why if bound.head_promised else bound.why) is WaitReason.OWN_WRITE
+        return (
+            held.is_visible or held.exchange.is_repeated or (awaits_write and self.barrier.is_busy_beside(connection))
+        )
 
     def _expire_early(self, held: HeldRead) -> None:
         """Ends a hold at once if the only allowed broker is gone, or the client's token is above the head.

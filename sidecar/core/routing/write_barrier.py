@@ -203,6 +203,11 @@ class WriteBarrier:
         """Returns whether the response to a write of this connection is held."""
         return self.first_of(connection) is not None
 
+    def is_busy_beside(self, connection: ClientConnection) -> bool:
+        """Returns whether others' writes are held or pending, and this connection's broker had all earlier ones."""
+        is_busy = bool(self.writes) or self.pending.is_waiting
+        return is_busy and not self.holds(connection) and connection.node_id not in self.late
+
     def may_ask(self, write: "HeldWrite") -> bool:
         """Returns whether a write is among those that may ask brokers now."""
         return write in islice(self.writes.values(), ASKING_MAX)

@@ -10,7 +10,7 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ResponseBlocked
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import plain_request
-from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
+from tidegate.sidecar.core.routing.settings import Barrier, GateSettings, OnTimeout
 
 
 def sends(talk: Conversation, client: ClientConnection, api_key: ApiKey) -> Exchange:
@@ -408,3 +408,32 @@ def test_a_lone_broker_without_brokers_is_retried_after_progress() -> None:
     assert talk.reject(talk.last[-1], Rejection.NO_BROKERS) == []
     assert talk.shows(1, 10) == []
     assert talk.shows(1, 11)[-1] == "send Metadata upstream"
+
+
+def beside_a_write(barrier):
+    """A producer refreshes its metadata while the head after another client's write is not known yet."""
+    talk = Conversation(settings=GateSettings(write_barrier=barrier))
+    at_rest(talk, 1, 2)
+    admin, producer = talk.client(2), talk.client(1, identity=None)
+    answered(talk, sends(talk, producer, ApiKey.PRODUCE))
+    talk.request(admin, CREATE)
+    talk.respond(talk.last[-1])
+    return talk, producer
+
+
+@pytest.mark.parametrize("barrier", [Barrier.EFFECTIVE, Barrier.ON_USE])
+def test_a_write_that_is_not_proven_yet_does_not_delay_acknowledgements(barrier):
+    talk, producer = beside_a_write(barrier)
+    assert talk.request(producer, METADATA) == []
+    assert talk.wait(40) == [], "the read is gated as long as nothing waits behind it"
+    answered(talk, sends(talk, producer, ApiKey.PRODUCE))
+    assert talk.wait(0) == ["release Metadata: stalled (own write)", "send Metadata upstream"]
+
+
+def test_acknowledgements_wait_for_a_write_if_their_broker_may_lack_earlier_ones():
+    talk, producer = beside_a_write(Barrier.EFFECTIVE)
+    talk.core.gate.late.give_up(1)
+    talk.request(producer, METADATA)
+    answered(talk, sends(talk, producer, ApiKey.PRODUCE))
+    assert talk.wait(99) == []
+    assert talk.wait(1) == ["release Metadata: stalled (own write)", "send Metadata upstream"]
