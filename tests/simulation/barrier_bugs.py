@@ -12,6 +12,7 @@ from tidegate.sidecar.core.routing import broker_checks
 from tidegate.sidecar.core.routing.broker_checks import BrokerCheck
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.purgatory import Awaited, Purgatory
+from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.core.sessions.session import Session
 
@@ -106,3 +107,19 @@ def _not_woken_by_probe(patch):
     patch.setattr(
         Awaited, "includes", lambda self, before, broker: includes(self._replace(next_probe=()), before, broker)
     )
+
+
+@bug("own", "a read behind a held write need not show it", Kind.LAG, "reads_of_a_client_never_go_back")
+def _not_recorded_for_its_connection(patch):
+    patch.setattr(Requirements, "acknowledge_all", lambda self, connection: None)
+
+
+@bug("own", "a held write is never recorded in its session", Kind.LAG, "a_captured_bound_covers_what_was_seen")
+def _never_recorded(patch):
+    complete = HeldWrite._complete
+
+    def forget(self, outcome):
+        self._barrier.requirements.unacknowledged.pop(self.exchange.connection, None)
+        complete(self, outcome)
+
+    patch.setattr(HeldWrite, "_complete", forget)

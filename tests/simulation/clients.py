@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation import freshness_invariants, order_invariants, use_invariants
 from tests.simulation.links import Link, Work
-from tests.simulation.requests import BrokerResponse, Note, PlannedRequest, Seen, note_of, request_of
+from tests.simulation.requests import BrokerResponse, Note, PlannedRequest, Seen, note_of, request_of, seen_in
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -170,6 +170,8 @@ class Client:
         self.expected.popleft()
         if note.response is not None:
             freshness_invariants.reads_of_a_client_never_go_back(self, exchange, note, note.response)
+        if note.writes and note.response is not None:
+            self.driver.world.see(exchange.connection.session_name, note, seen_in(exchange, note.response))
         if note.writes and note.generation == self.driver.world.generation:
             use_invariants.no_broker_has_the_former_topic(self.driver, note)
             self.driver.acknowledged.add(note)

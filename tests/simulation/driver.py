@@ -330,7 +330,8 @@ class Driver:
             freshness_invariants.proven_reads_are_fresh(self.world, exchange, note, response)
             use_invariants.reads_show_the_writes_of_all_sessions(self, exchange, response)
             use_invariants.a_repeated_read_shows_its_topics(self, exchange, response)
-        self.world.see(exchange.connection.session_name, note, seen_in(exchange, response))
+        if not note.writes:
+            self.world.see(exchange.connection.session_name, note, seen_in(exchange, response))
         payload = RESPONSE
         if note.writes:
             self.checks.offsets[note.object_name] = response.offset

@@ -121,6 +121,8 @@ class FastPath:
             return None
         if not _is_same_process(session.bound, broker) or self._requirements.pending.required_of_reads(connection):
             return None
+        if connection in self._requirements.unacknowledged:
+            return None
         route = self._routes[connection] = UpstreamRoute(session, upstream, broker)
         return route
 

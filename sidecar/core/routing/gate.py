@@ -32,7 +32,7 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
+from tidegate.sidecar.core.messages.write_outcomes import write_outcome
 from tidegate.sidecar.core.routing.broker_checks import BrokerChecks
 from tidegate.sidecar.core.routing.channels import Channels
 from tidegate.sidecar.core.routing.coordinator_waits import CoordinatorWaits, HeldCoordinators
@@ -41,6 +41,7 @@ from tidegate.sidecar.core.routing.fallback import STALLED, Fallback
 from tidegate.sidecar.core.routing.held_reads import HeldRead, explain, reason
 from tidegate.sidecar.core.routing.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.leader_waits import HeldMetadata, LeaderWaits
+from tidegate.sidecar.core.routing.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.position_waits import hold_for_position
 from tidegate.sidecar.core.routing.prevented_reads import PreventedReads
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory
@@ -71,11 +72,12 @@ class Gate:
         self.channels = Channels(cluster, turn)
         self.checks = BrokerChecks(self.purgatory, self.channels)
         self.late = LateBrokers(self.purgatory)
-        self.barrier = WriteBarrier(self.checks, self.late)
+        pending = PendingWrites(self.purgatory, self.late)
+        self.requirements = Requirements(settings.level, cluster, sessions, pending, turn)
+        self.barrier = WriteBarrier(self.checks, self.late, self.requirements)
         self.leader_waits = LeaderWaits(self.checks, self.late)
         self.coordinator_waits = CoordinatorWaits(self.checks, self.late)
         self.creation = TopicCreation(self.purgatory, self)
-        self.requirements = Requirements(settings.level, cluster, sessions, self.barrier.pending, turn)
         self.prevented = PreventedReads(turn)
         self.recent = RecentReads()
         self._cluster = cluster
@@ -130,21 +132,17 @@ class Gate:
         self._settle(exchange)
         if exchange.kind is Kind.WRITE:
             connection.write_completed(self._turn.now_ms)
-        self.requirements.record(exchange, received, leader_changed=leader_changed)
-        # If the response has waited, a probe may already resolve the promise that it has left.
-        channel = exchange.channel if received < self._turn.seq else None
-        if channel is not None and (broker := self._cluster.view.brokers.get(channel.node_id)) is not None:
-            self._sessions.broker_changed(broker, broker)
         # SASL authentication is ordered like a write, but is none.
         if exchange.kind is Kind.WRITE and exchange.request.session_effect is not SessionEffect.NONE:
-            outcome = write_outcome(exchange.request, payload)
-            if outcome is WriteOutcome.CHANGED and connection.session is not None:
-                connection.session.bound.change_since = self._turn.seq
-            is_held = self.barrier.hold(exchange, payload, outcome)
-        elif exchange.request.api_key == ApiKey.FIND_COORDINATOR:
-            is_held = self.coordinator_waits.hold(exchange, payload)
+            is_held = self.barrier.hold(exchange, payload, write_outcome(exchange.request, payload))
         else:
-            is_held = self.leader_waits.hold(exchange, payload)
+            self.requirements.record(exchange, received, leader_changed=leader_changed)
+            # If the response has waited, a probe may already resolve the promise that it has left.
+            channel = exchange.channel if received < self._turn.seq else None
+            if channel is not None and (broker := self._cluster.view.brokers.get(channel.node_id)) is not None:
+                self._sessions.broker_changed(broker, broker)
+            finds_coordinator = exchange.request.api_key == ApiKey.FIND_COORDINATOR
+            is_held = (self.coordinator_waits if finds_coordinator else self.leader_waits).hold(exchange, payload)
         if is_held:
             self.resume(connection)
         else:
@@ -341,6 +339,9 @@ class Gate:
 
     def reset_bounds(self) -> None:
         """Discards all offsets in sessions and in what waits, because they belong to another log."""
+        for connection in list(self.requirements.unacknowledged):
+            # Later, the offsets in their responses would be taken for those of the new log.
+            self.requirements.acknowledge_all(connection)
         self._sessions.reset(self._turn.seq)
         self.barrier.reset()
         self.coordinator_waits.reset()
@@ -566,13 +567,13 @@ class Gate:
         """Returns whether a read waits for something that is not worth any delay of produce or fetch.
 
         That is the effect of a change, which may take until the next record of the log; topics that it has created
-        itself, for which a producer asks again anyway; and writes of other connections that the barrier has not
-        proven yet, which during a bulk job would delay every refresh of every producer.
+        itself, for which a producer asks again anyway; and writes that were acknowledged at once, which during a
+        bulk job would delay every refresh of every producer.
         """
         bound, connection = held.bound, held.exchange.connection
         awaits_write = (bound.head_why if bound.head_promised else bound.why) is WaitReason.OWN_WRITE
         return (
-            held.is_visible or held.exchange.is_repeated or (awaits_write and self.barrier.is_busy_beside(connection))
+            held.is_visible or held.exchange.is_repeated or (awaits_write and self.barrier.is_only_pending(connection))
         )
 
     def _expire_early(self, held: HeldRead) -> None:

@@ -1,7 +1,8 @@
 """What sessions require: each response adds to the bound of its session, each read captures that bound.
 
 A response is recorded before any client of its session can read again; a read captures its bound once, when it becomes
-eligible (ARCHITECTURE.md, "Promises").
+eligible (ARCHITECTURE.md, "Promises"). The response to a write is recorded only when the barrier lets it leave: until
+then no client knows of it, so only reads behind it on its own connection have to show it.
 """
 
 from copy import copy
@@ -9,7 +10,7 @@ from copy import copy
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.view import Channel
+from tidegate.sidecar.core.cluster.view import Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -34,6 +35,8 @@ class Requirements:
         self._sessions = sessions
         self.pending = pending
         self._turn = turn
+        # The writes that are not recorded yet: the event of each response, and whether it changed something.
+        self.unacknowledged: dict[ClientConnection, dict[Exchange, tuple[Seq, bool]]] = {}
 
     def join(self, connection: ClientConnection) -> Session:
         """Returns the session of a connection, and counts the connection as its client."""
@@ -49,6 +52,7 @@ class Requirements:
         """Returns the bound of a read, captured once: if it kept rising, a busy service would starve its readers."""
         if exchange.bound is None:
             exchange.eligible_ms = exchange.eligible_ms or self._turn.now_ms
+            self.acknowledge_all(exchange.connection)
             session = self.join(exchange.connection)
             exchange.bound = (
                 Bound() if self._cluster.has_no_offsets else required(self.level, session.bound, exchange.arrived)
@@ -100,6 +104,35 @@ class Requirements:
         broker = self._cluster.view.brokers.get(exchange.connection.node_id)
         return broker is not None and broker.carries_state
 
+    def write_answered(self, write: Exchange, *, is_change: bool) -> None:
+        """Takes the response to a metadata write; `acknowledge` has to follow."""
+        self.unacknowledged.setdefault(write.connection, {})[write] = self._turn.seq, is_change
+        if write.channel is not None and not self._cluster.has_no_offsets:
+            self._cluster.head_tracker.prefer(write.channel.node_id)
+
+    def acknowledge(self, write: Exchange, head: Head | None = None) -> None:
+        """Records a write, unless that is done.
+
+        Args:
+            head: the first that includes it, if known. A later one would require more, and make reads wait again.
+        """
+        writes = self.unacknowledged.get(write.connection, {})
+        if write not in writes:
+            return
+        received, is_change = writes.pop(write)
+        if not writes:
+            del self.unacknowledged[write.connection]
+        self.record(write, received, leader_changed=False)
+        if is_change and (session := write.connection.session) is not None:
+            session.bound.change_since = max(session.bound.change_since, received)
+        if head is not None:
+            self._sessions.head_confirmed(head)
+
+    def acknowledge_all(self, connection: ClientConnection) -> None:
+        """Records the writes of a connection, although their responses are still held."""
+        for write in list(self.unacknowledged.get(connection, ())):
+            self.acknowledge(write)
+
     def record(self, exchange: Exchange, received: Seq, *, leader_changed: bool) -> None:
         """Adds to the session what a response has shown.
 
@@ -139,4 +172,5 @@ class Requirements:
             self._sessions.require_head(session, received, why, effective=effective)
             if exchange.kind is Kind.WRITE:
                 session.bound.write = AcknowledgedWrite(request.api_key, request.client_id, self._turn.now_ms)
-            self._cluster.head_tracker.prefer(channel.node_id)
+            else:
+                self._cluster.head_tracker.prefer(channel.node_id)

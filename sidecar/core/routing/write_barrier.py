@@ -32,7 +32,6 @@ from tidegate.sidecar.core.routing.access_writes import ACCESS_WRITES_MAX, Acces
 from tidegate.sidecar.core.routing.broker_checks import BrokerChecks, EffectChecks, WriteChecks
 from tidegate.sidecar.core.routing.deleted_topics import DeletedTopics
 from tidegate.sidecar.core.routing.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.purgatory import (
     NEVER_MS,
     NOTHING,
@@ -43,6 +42,7 @@ from tidegate.sidecar.core.routing.purgatory import (
     Purgatory,
     awaited_at,
 )
+from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.write_searches import WriteSearch
 from tidegate.sidecar.core.routing.write_series import BULK_MS, WriteSeries
@@ -97,12 +97,13 @@ class WriteBarrier:
         pending: the writes that were acknowledged early.
     """
 
-    def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
+    def __init__(self, questions: BrokerChecks, late: LateBrokers, requirements: Requirements) -> None:
         self.questions = questions
+        self.requirements = requirements
         self.purgatory = questions.purgatory
         self.writes: dict[Exchange, HeldWrite] = self.purgatory.of_kind(HeldWrite)
         self.late = late
-        self.pending = PendingWrites(self.purgatory, late)
+        self.pending = requirements.pending
         self.deleted = DeletedTopics()
         self.series = WriteSeries(self.purgatory.turn)
         self.recent = RecentWrites()
@@ -111,7 +112,9 @@ class WriteBarrier:
     def hold(self, exchange: Exchange, payload: bytes, outcome: WriteOutcome) -> bool:
         """Holds the response to a metadata write; returns False if it has to be delivered instead."""
         purgatory, request = self.purgatory, exchange.request
+        self.requirements.write_answered(exchange, is_change=outcome is WriteOutcome.CHANGED)
         if purgatory.settings.write_barrier is Barrier.NONE:
+            self.requirements.acknowledge(exchange)
             self._check_effect(exchange, payload, has_changed=False)
             self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
             return False
@@ -125,9 +128,10 @@ class WriteBarrier:
             purgatory.add(write)
             if not has_room:
                 write.release(Cause.STALLED)
-        elif has_changed:
-            self.pending.add(exchange)
-        if not is_held:
+        else:
+            self.requirements.acknowledge(exchange)
+            if has_changed:
+                self.pending.add(exchange)
             self._check_effect(exchange, payload, has_changed=has_changed)
             self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
         # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
@@ -203,10 +207,9 @@ class WriteBarrier:
         """Returns whether the response to a write of this connection is held."""
         return self.first_of(connection) is not None
 
-    def is_busy_beside(self, connection: ClientConnection) -> bool:
-        """Returns whether others' writes are held or pending, and this connection's broker had all earlier ones."""
-        is_busy = bool(self.writes) or self.pending.is_waiting
-        return is_busy and not self.holds(connection) and connection.node_id not in self.late
+    def is_only_pending(self, connection: ClientConnection) -> bool:
+        """Returns whether writes are pending, and the broker of this connection lacks no other that it has to show."""
+        return self.pending.is_waiting and not self.holds(connection) and connection.node_id not in self.late
 
     def may_ask(self, write: "HeldWrite") -> bool:
         """Returns whether a write is among those that may ask brokers now."""
@@ -255,6 +258,7 @@ class HeldWrite(DelayedOperation):
         """Requires the present head."""
         awaits_effect = self._purgatory.settings.write_barrier.awaits_effect
         effective = awaits_effect and self.exchange.request.api_key not in _EFFECTIVE_IF_SHOWN
+        self._head: Head | None = None
         self.bound = Bound()
         self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=effective)
         self._effect.clear()
@@ -310,7 +314,9 @@ class HeldWrite(DelayedOperation):
 
     def _resolve(self, woken_by: View) -> None:
         for head in (woken_by.head, self._purgatory.cluster.view.head):
-            self.bound.resolve_confirmed_head(head)
+            if self.bound.head_promised:
+                self.bound.resolve_confirmed_head(head)
+                self._head = None if self.bound.head_promised else head
         if self._search is not None and self._search.offset is not None and self.bound.head_promised:
             after = self._purgatory.turn.seq
             self.bound.resolve_head(Head(offset=self._search.offset, leader_epoch=-1, probe_sent=after))
@@ -411,6 +417,7 @@ class HeldWrite(DelayedOperation):
         self._purgatory.respond(exchange, self._payload)
 
     def _complete(self, outcome: str) -> None:
+        self._barrier.requirements.acknowledge(self.exchange, self._head)
         purgatory, session = self._purgatory, self.exchange.connection.session
         self._measure_lateness(purgatory.cluster.view)
         late_ms = (purgatory.turn.now_ms - self.since_ms) * self._was_missed if self._late_ms is None else self._late_ms

@@ -52,8 +52,9 @@ def test_reads_time_out_a_slice_at_a_time():
 
 def test_reads_writes_and_tokens_share_one_budget_and_each_has_a_row():
     talk = conversation(held_requests=3)
-    writes(talk, talk.client(1))
-    assert talk.request(talk.client(1), METADATA) + talk.token() == []
+    writer = talk.client(1)
+    writes(talk, writer)
+    assert talk.request(writer, METADATA) + talk.token() == []
     assert [row["api"] for row in held_rows(talk.core, talk.now_ms)] == ["CreateTopics", "Metadata", "/token"]
     assert talk.request(talk.client(1), METADATA) == ["close client: too_many_held"]
     assert "deliver" in writes(talk, talk.client(1))

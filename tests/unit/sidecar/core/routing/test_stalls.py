@@ -416,14 +416,19 @@ def beside_a_write(barrier):
     at_rest(talk, 1, 2)
     admin, producer = talk.client(2), talk.client(1, identity=None)
     answered(talk, sends(talk, producer, ApiKey.PRODUCE))
+    talk.shows(1, 10)
     talk.request(admin, CREATE)
     talk.respond(talk.last[-1])
     return talk, producer
 
 
-@pytest.mark.parametrize("barrier", [Barrier.EFFECTIVE, Barrier.ON_USE])
-def test_a_write_that_is_not_proven_yet_does_not_delay_acknowledgements(barrier):
-    talk, producer = beside_a_write(barrier)
+def test_a_write_that_is_still_held_delays_no_read_of_another_connection():
+    talk, producer = beside_a_write(Barrier.EFFECTIVE)
+    assert talk.request(producer, METADATA) == ["send Metadata upstream"]
+
+
+def test_a_write_that_was_acknowledged_at_once_does_not_delay_acknowledgements():
+    talk, producer = beside_a_write(Barrier.ON_USE)
     assert talk.request(producer, METADATA) == []
     assert talk.wait(40) == [], "the read is gated as long as nothing waits behind it"
     answered(talk, sends(talk, producer, ApiKey.PRODUCE))
@@ -431,7 +436,7 @@ def test_a_write_that_is_not_proven_yet_does_not_delay_acknowledgements(barrier)
 
 
 def test_acknowledgements_wait_for_a_write_if_their_broker_may_lack_earlier_ones():
-    talk, producer = beside_a_write(Barrier.EFFECTIVE)
+    talk, producer = beside_a_write(Barrier.ON_USE)
     talk.core.gate.late.give_up(1)
     talk.request(producer, METADATA)
     answered(talk, sends(talk, producer, ApiKey.PRODUCE))
