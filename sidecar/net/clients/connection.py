@@ -37,6 +37,11 @@ Clients send ApiVersions at once, and give up a login after ``request.timeout.ms
 """
 LINGER_S: Final = 60.0
 """How long a connection that is about to be closed still receives responses."""
+LAST_RESPONSE_S: Final = 0.1
+"""How long a drained client has to read its last response.
+
+kafka-python discards a response that it reads together with the close, and would send those records again.
+"""
 CLOSE_TIMEOUT_S: Final = 5.0
 """How long closing a connection waits for written data to be sent."""
 
@@ -470,10 +475,9 @@ class Client(ClientProtocol):
         # A client that has left is read to its end.
         if not (self.closing() or self.is_parting or self._finished is not None or has_left(self._transport)):
             self._draining = True
+            self._end_later(LINGER_S, partial(self.close, cause))
             self._finish(cause)
-            if not self.closing():
-                self._end_later(LINGER_S, partial(self.close, cause))
-                self.update_reading()
+            self.update_reading()
 
     def _finish(self, cause: str) -> None:
         self._finished, self.relay.watched = cause, True
@@ -496,5 +500,7 @@ class Client(ClientProtocol):
         ):
             # The client is gone, and the held reads have no other effect than their responses.
             self.close("truncated" if self.relay.client.kept_bytes else self._finished)
-        elif connection.in_flight == 0 and (self.has_unacknowledged or not self.half_read):
+        elif connection.in_flight == 0 and self.has_unacknowledged:
             self.close(self._finished)
+        elif connection.in_flight == 0 and not self.half_read:
+            self._end_later(LAST_RESPONSE_S, partial(self.close, self._finished))

@@ -285,3 +285,17 @@ async def test_the_close_of_a_broker_ends_the_tls_of_its_client_in_order(tmp_pat
             await until(lambda: not at.sidecar.app.driver.counters.client_connections)
             client.suppress_ragged_eofs = False
             assert client.recv(1) == b""
+
+
+async def test_a_drained_client_can_read_its_last_response_before_the_close(tmp_path, monkeypatch):
+    """kafka-python drops a response that arrives together with the close, and writes its records twice."""
+    monkeypatch.setattr(f"{NET}.clients.connection.LAST_RESPONSE_S", 10 * PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", 10 * PATIENCE_S)
+    async with scene(tmp_path) as at, await RawConnection.open(at.sidecar.nodes[1]) as client:
+        await client.api_versions()
+        (inside,) = at.sidecar.app.driver.clients
+        inside.drain("drained")
+        assert not inside.closing()
+        monkeypatch.setattr(f"{NET}.clients.connection.LAST_RESPONSE_S", 0.001)
+        inside.responses_sent()
+        await until(inside.closing)
