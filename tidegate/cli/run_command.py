@@ -43,7 +43,7 @@ def run_command(command: Sequence[str], configure: Configure) -> int:
     if shutil.which(command[0]) is None and not (os.sep in command[0] and os.path.exists(command[0])):
         click.echo(f"tidegate: {command[0]}: command not found", err=True)
         return COMMAND_NOT_FOUND
-    _occupy_closed_streams()
+    descriptors.occupy_closed_streams()
     ours, theirs = socket.socketpair()
     if (pid := os.fork()) == 0:
         ours.close()
@@ -59,15 +59,6 @@ def run_command(command: Sequence[str], configure: Configure) -> int:
         code = run_child(partial(_become, command, bootstrap), sidecar.note_end)
         sidecar.shut_down(has_run=code != COMMAND_NOT_EXECUTABLE)
     return end_like(code)
-
-
-def _occupy_closed_streams() -> None:
-    """Keeps sockets from taking the numbers of closed standard streams. The command finds them closed again."""
-    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
-        pass
-    os.close(descriptor)
-    if sys.stderr is None:
-        sys.stderr = open(2, "w", closefd=False)  # noqa: SIM115 - as long as the process
 
 
 def _become(command: Sequence[str], bootstrap: str) -> int:
