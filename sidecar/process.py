@@ -45,6 +45,7 @@ async def serve(
         systemd.notify_started(line)
 
     app = App(config, ready, source, sockets=sockets)
+    app.discovery.also_ask(upgrade.inherited_brokers(config))
     upgrader = upgrade.Upgrader(app)
     loop = asyncio.get_running_loop()
     without_kafka = loop.call_later(systemd.START_TIMEOUT_S, systemd.notify_started, "waiting for Kafka")
@@ -78,6 +79,7 @@ def run(config: SidecarConfig, source: Path | None = None) -> int:
     Returns:
         The exit code: 0 after a shutdown, 2 if a configured port or file cannot be used.
     """
+    descriptors.occupy_closed_streams()
     logs.configure(config.logging.level, config.logging.format, sys.stderr)
     sockets = Sockets(systemd.inherited_sockets(), systemd.store, systemd.remove)
     memory.retain_freed_memory()

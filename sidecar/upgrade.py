@@ -5,7 +5,7 @@
             -> `App.hand_over`: connections are ended, new ones queue at the ports
             -> exec, with the listening sockets passed in systemd's way, and signals blocked
 
-The trial's variable and its line of output, and the names of the sockets, are what versions agree on. They must stay.
+The two variables, the trial's line of output and the names of the sockets are what versions agree on. They must stay.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ import os
 import signal
 import socket
 import sys
+from collections.abc import Iterable
 from contextlib import suppress
 from importlib.metadata import version
 from typing import Final
@@ -29,6 +30,9 @@ log = logging.getLogger("tidegate.upgrade")
 TRIAL_TIMEOUT_S: Final = 60.0
 _TRIAL: Final = "TIDEGATE_UPGRADE_TRIAL"
 """Makes `tidegate run` a trial. Its value lists the ports of the running sidecar: `FIRST-LAST,...`."""
+_BROKERS: Final = "TIDEGATE_UPGRADE_BROKERS"
+"""For the next version: the bootstrap servers and the brokers found through them, as `HOST:PORT,... HOST:PORT,...`."""
+_BROKERS_MAX: Final = 32
 _ACCEPTED: Final = "accepted by tidegate "
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
 _OUTPUT_BYTES_MAX: Final = 16_384
@@ -66,8 +70,9 @@ class Upgrader:
                 each.socket.close()
             return
         command = _command()
+        environment = {**os.environ, _BROKERS: self._known_brokers()}
         try:
-            os.execve(command[0], command, {**os.environ, **systemd.pass_on(app.for_successor)})  # noqa: S606 - its job
+            os.execve(command[0], command, environment | systemd.pass_on(app.for_successor))  # noqa: S606 - its job
         except OSError as error:
             log.error("upgrade failed, and the sidecar ends: cannot run %s: %s", command[0], error.strerror)
             # The descriptors of the event loop are gone.
@@ -79,6 +84,12 @@ class Upgrader:
             self._trial.cancel()
             await asyncio.wait([self._trial])
 
+    def _known_brokers(self) -> str:
+        cluster = self._app.driver.core.cluster
+        live_first = sorted(cluster.addresses.values(), key=lambda at: not cluster.view.brokers[at.node_id].up)
+        brokers = [HostPort(at.host, at.port) for at in live_first[:_BROKERS_MAX]]
+        return f"{_listed(self._app.config.cluster.bootstrap_servers)} {_listed(brokers)}"
+
     async def _try_installed(self) -> None:
         try:
             installed = await _run_trial_process(self._app.config)
@@ -89,6 +100,20 @@ class Upgrader:
         else:
             log.info("upgrading to tidegate %s; the ports stay open", installed)
             self._app.hand_over()
+
+
+def inherited_brokers(config: SidecarConfig) -> list[HostPort]:
+    """Returns the brokers that the former version knew, unless other bootstrap servers may mean another cluster."""
+    bootstrap, _, brokers = os.environ.pop(_BROKERS, "").partition(" ")
+    found = []
+    for entry in brokers.split(",") if bootstrap == _listed(config.cluster.bootstrap_servers) else ():
+        with suppress(ValueError):
+            found.append(HostPort.parse(entry))
+    return found
+
+
+def _listed(servers: Iterable[HostPort]) -> str:
+    return ",".join(map(str, servers))
 
 
 def _command() -> list[str]:

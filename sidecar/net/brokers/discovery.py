@@ -115,6 +115,7 @@ class Discovery:
         self._timeout_ms = timeout_ms
         self._bootstrap = list(bootstrap)
         self._bootstrap_comes_first = False
+        self._inherited: list[HostPort] = []
         self._refresh_requested = asyncio.Event()
         self._refusing: set[HostPort] = set()
         self._backoff = Backoff(LOGIN_BACKOFF_FACTOR)
@@ -136,8 +137,12 @@ class Discovery:
     def use(self, bootstrap: Sequence[HostPort]) -> None:
         """Replaces the bootstrap servers. New ones are asked before the known brokers: their cluster may be another."""
         if list(bootstrap) != self._bootstrap:
-            self._bootstrap, self._bootstrap_comes_first = list(bootstrap), True
+            self._bootstrap, self._bootstrap_comes_first, self._inherited = list(bootstrap), True, []
             self.refresh()
+
+    def also_ask(self, brokers: Sequence[HostPort]) -> None:
+        """Asks these after the bootstrap servers, which may be down by now, until the cluster has been described."""
+        self._inherited = [broker for broker in brokers if broker not in self._bootstrap]
 
     async def list_brokers(self) -> Listing:
         """Asks once, and reports the brokers to the watcher.
@@ -152,7 +157,7 @@ class Discovery:
         known = {HostPort(at.host, at.port): at.node_id for at in live}
         faults: dict[HostPort, BrokerUnavailable] = {}
         # A live broker that takes long is throttled; one that hangs loses its connection to a probe's timeout.
-        groups = [(list(known), self._timeout_ms / 1000), (self._bootstrap, NEXT_SERVER_S)]
+        groups = [(list(known), self._timeout_ms / 1000), (self._bootstrap + self._inherited, NEXT_SERVER_S)]
         self._refusing.clear()
 
         async def ask(server: HostPort) -> Listing:
@@ -164,6 +169,7 @@ class Discovery:
             listing, failures = await first_success(servers, ask, delay_s=delay_s)
             if listing is not None:
                 self._bootstrap_comes_first &= listing.server not in self._bootstrap
+                self._inherited = []
                 self._watcher.described(listing.cluster, listing.server, listing.connection)
                 return listing
             faults |= {server: failures[server] for server in servers}

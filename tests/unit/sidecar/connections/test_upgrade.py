@@ -4,7 +4,9 @@ import asyncio
 import os
 import signal
 import socket
+import sys
 import urllib.request
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -18,6 +20,7 @@ from tests.unit.sidecar.connections.test_ports import refuses, until_port
 from tests.unit.sidecar.net.test_wire import request
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.values import HostPort
 from tidegate.sidecar import upgrade
 from tidegate.sidecar.net.clients import drain
 
@@ -171,3 +174,34 @@ async def test_slow_requests_are_waited_for_while_others_are_served_but_fetches_
         assert not refuses(port)
         for each in sidecar.app.for_successor:
             each.socket.close()
+
+
+@pytest.mark.slow
+async def test_an_upgrade_does_not_need_the_bootstrap_server(cluster, sidecar):
+    await cluster.brokers[1].stop()
+    await until_port(sidecar.nodes[1], refusing=True)
+    await upgraded(sidecar)
+    for address in (sidecar.bootstrap, sidecar.nodes[2]):
+        async with await RawConnection.open(address) as client:
+            assert await client.api_versions()
+
+
+@pytest.mark.parametrize(("former", "expected"), [("127.0.0.1:1", ["127.0.0.1:2", "[::1]:3"]), ("127.0.0.1:9", [])])
+def test_brokers_are_inherited_only_with_the_same_bootstrap_servers(monkeypatch, former, expected):
+    monkeypatch.setenv("TIDEGATE_UPGRADE_BROKERS", f"{former} 127.0.0.1:2,nonsense,[::1]:3")
+    config = SimpleNamespace(cluster=SimpleNamespace(bootstrap_servers=[HostPort("127.0.0.1", 1)]))
+    assert list(map(str, upgrade.inherited_brokers(config))) == expected
+    assert "TIDEGATE_UPGRADE_BROKERS" not in os.environ
+
+
+@pytest.mark.slow
+async def test_a_sidecar_without_standard_streams_ends_in_order(sidecar):
+    sidecar.terminate()
+    await asyncio.to_thread(sidecar.wait)
+    command = ["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh", sys.executable, "-P", "-m", "tidegate", "run", "--config"]
+    process = await asyncio.create_subprocess_exec(*command, sidecar.file)
+    try:
+        await until_port(sidecar.nodes[2], refusing=False)
+    finally:
+        process.terminate()
+    assert await asyncio.wait_for(process.wait(), PATIENCE_S) == 0
