@@ -53,8 +53,8 @@ class Socket:
         for part in parts:
             self.write(part)
 
-    def get_extra_info(self, name: str) -> Any:
-        return ("192.0.2.1", 50000) if name == "peername" else None
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        return ("192.0.2.1", 50000) if name == "peername" else default
 
     def get_write_buffer_size(self) -> int:
         return 0
