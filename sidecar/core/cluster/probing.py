@@ -46,9 +46,10 @@ class _Probe:
         awaited_since_ms: since when requests wait for the broker, and it has shown nothing new; None: they do not.
         muted_until_ms: the connection takes no request before.
         timeout_ms: the configured one, or `SLOW_TIMEOUT_MS`.
+        not_before_ms: when the next is due at the earliest, however few brokers are awaited.
     """
 
-    __slots__ = ("awaited_since_ms", "in_flight", "muted_until_ms", "sent", "sent_ms", "timeout_ms")
+    __slots__ = ("awaited_since_ms", "in_flight", "muted_until_ms", "not_before_ms", "sent", "sent_ms", "timeout_ms")
 
     def __init__(self, timeout_ms: int) -> None:
         self.timeout_ms = timeout_ms
@@ -56,7 +57,7 @@ class _Probe:
         self.sent: Seq = NEVER
         self.sent_ms = float("-inf")
         self.awaited_since_ms: float | None = None
-        self.muted_until_ms = float("-inf")
+        self.muted_until_ms = self.not_before_ms = float("-inf")
 
 
 class PositionProbes:
@@ -68,6 +69,7 @@ class PositionProbes:
         # When each probe is due, or overdue if it is in flight. Whatever that depends on is followed by `_plan`.
         self._next_ms: dict[NodeId, float] = {}
         self._earliest_ms: float | None = None
+        self._none_overdue_before_ms = float("inf")
         self._wanted: frozenset[NodeId] = frozenset()
         self._wanted_interval_ms: float = pace.min_interval_ms
 
@@ -121,9 +123,15 @@ class PositionProbes:
         self._wanted_interval_ms = min(interval_ms, self._pace.idle_interval_ms)
         for node_id in before - node_ids:
             self.moved(node_id)
+        for node_id in node_ids - before:
+            if node_id in self._probes:
+                self._plan(node_id)
+        # The interval has changed. That happens for each broker that gets a write, so this loop makes no calls.
+        probes, next_ms, interval_ms = self._probes, self._next_ms, self._wanted_interval_ms
         for node_id in node_ids:
-            if (probe := self._probes.get(node_id)) is not None and not probe.in_flight:
-                self._next_ms[node_id] = self._due_ms(node_id, probe)
+            if node_id in probes and not (probe := probes[node_id]).in_flight:
+                due_ms = probe.sent_ms + interval_ms
+                next_ms[node_id] = due_ms if due_ms > probe.not_before_ms else probe.not_before_ms
         self._earliest_ms = None
 
     def moved(self, node_id: NodeId) -> None:
@@ -150,7 +158,9 @@ class PositionProbes:
 
     def due(self, now_ms: float, seq: Seq) -> list[NodeId]:
         """Returns the brokers to probe now, and marks them as probed at ``seq``."""
-        due = self._reached(now_ms, in_flight=False)
+        if now_ms < self.wakeup_ms():
+            return []
+        due = [n for n, at_ms in self._next_ms.items() if at_ms <= now_ms and not self._probes[n].in_flight]
         for node_id in due:
             probe = self._probes[node_id]
             probe.in_flight, probe.sent, probe.sent_ms = True, seq, now_ms
@@ -161,7 +171,11 @@ class PositionProbes:
 
     def overdue(self, now_ms: float) -> list[NodeId]:
         """Returns the brokers whose probe has timed out."""
-        return self._reached(now_ms, in_flight=True)
+        if now_ms < self._none_overdue_before_ms:
+            return []
+        in_flight = {n: at_ms for n, at_ms in self._next_ms.items() if self._probes[n].in_flight}
+        self._none_overdue_before_ms = min(in_flight.values(), default=float("inf"))
+        return [node_id for node_id, at_ms in in_flight.items() if at_ms <= now_ms]
 
     def wakeup_ms(self) -> float:
         """Returns when `due` or `overdue` next returns a broker."""
@@ -169,22 +183,19 @@ class PositionProbes:
             self._earliest_ms = min(self._next_ms.values()) if self._next_ms else float("inf")
         return self._earliest_ms
 
-    def _reached(self, now_ms: float, *, in_flight: bool) -> list[NodeId]:
-        if now_ms < self.wakeup_ms():
-            return []
-        return [n for n, at_ms in self._next_ms.items() if at_ms <= now_ms and self._probes[n].in_flight == in_flight]
-
     def _plan(self, node_id: NodeId) -> None:
         probe = self._probes[node_id]
-        self._next_ms[node_id] = self._overdue_ms(probe) if probe.in_flight else self._due_ms(node_id, probe)
-        self._earliest_ms = None
-
-    def _overdue_ms(self, probe: _Probe) -> float:
-        return max(probe.sent_ms, probe.muted_until_ms) + probe.timeout_ms
-
-    def _due_ms(self, node_id: NodeId, probe: _Probe) -> float:
-        interval_ms: float = self._pace.idle_interval_ms
-        if node_id in self._wanted:
+        if probe.in_flight:
+            next_ms = max(probe.sent_ms, probe.muted_until_ms) + probe.timeout_ms
+            self._none_overdue_before_ms = min(self._none_overdue_before_ms, next_ms)
+        elif node_id in self._wanted:
             waited_ms = 0.0 if probe.awaited_since_ms is None else probe.sent_ms - probe.awaited_since_ms
-            interval_ms = max(self._wanted_interval_ms, min(waited_ms * WAITED_PART, LATE_INTERVAL_MS))
-        return max(probe.sent_ms + interval_ms, probe.muted_until_ms)
+            late_ms = min(waited_ms * WAITED_PART, LATE_INTERVAL_MS)
+            probe.not_before_ms = max(probe.sent_ms + late_ms, probe.muted_until_ms)
+            next_ms = max(probe.sent_ms + self._wanted_interval_ms, probe.not_before_ms)
+        else:
+            next_ms = max(probe.sent_ms + self._pace.idle_interval_ms, probe.muted_until_ms)
+        # The earliest time has to be searched for only if it was this one, or this one is before it.
+        if self._earliest_ms is not None and min(next_ms, self._next_ms.get(node_id, next_ms)) <= self._earliest_ms:
+            self._earliest_ms = None
+        self._next_ms[node_id] = next_ms

@@ -121,6 +121,7 @@ class BrokerCheck:
 
     Args:
         client: whose identity is used if the sidecar's own may not look.
+        finished: gets its node id once it has a result.
         in_effect: it is not enough that the broker shows the object (`Describe.in_effect`).
 
     Attributes:
@@ -136,6 +137,7 @@ class BrokerCheck:
         broker: Broker,
         checks: Sequence[Check],
         client: ClientConnection | None = None,
+        finished: set[NodeId] | None = None,
         *,
         in_effect: bool = True,
     ) -> None:
@@ -147,6 +149,9 @@ class BrokerCheck:
         self._owner = owner
         self._pending = checks
         self._client = client
+        self._finished = set() if finished is None else finished
+        if self.result is not None:
+            self._finished.add(self.node_id)
         self._in_effect = in_effect
         self._as_client = False
         self._worst = CheckResult.SHOWN
@@ -224,6 +229,7 @@ class BrokerCheck:
         # A user that may not be there yet is not logged in as: the broker would count a failed login.
         if not self._pending or (self._worst is CheckResult.UNKNOWN and isinstance(self._pending[0], BeginLogin)):
             self.result = self._worst
+            self._finished.add(self.node_id)
         elif len(passed) == len(self._batch):
             self.retry_ms, self._at_once = now_ms, IN_FLIGHT_MAX
         else:
@@ -242,6 +248,7 @@ class EffectChecks:
         self._client = write.connection
         self._checks = checks
         self._asking: dict[NodeId, BrokerCheck] = {}
+        self._finished: set[NodeId] = set()
 
     def ask(self, owner: DelayedOperation, showing: Sequence[Broker]) -> float | None:
         """Sends what is due; returns when to call it again, or None if the write is long, and still being read."""
@@ -253,7 +260,7 @@ class EffectChecks:
         for broker in showing if checks.shows_effect and len(checks.checks) <= IN_FLIGHT_MAX else ():
             check = self._asking.get(broker.node_id)
             if check is None or check.incarnation != broker.incarnation:
-                check = BrokerCheck(self._questions, owner, broker, checks.checks, self._client)
+                check = BrokerCheck(self._questions, owner, broker, checks.checks, self._client, self._finished)
                 self._asking[broker.node_id] = check
             # Most checks wait for an answer, or for their next attempt.
             at_ms = check.ask() if check.retry_ms <= now_ms else check.retry_ms
@@ -261,11 +268,11 @@ class EffectChecks:
                 retry_ms = at_ms
         return retry_ms
 
-    @property
-    def passed(self) -> list[NodeId]:
-        """The brokers of which a process has passed the checks; `has_passed` tells whether it is the present one."""
-        shown = CheckResult.SHOWN
-        return [node_id for node_id, check in self._asking.items() if check.result is shown]
+    def take_finished(self) -> list[NodeId]:
+        """Returns the brokers whose checks have ended since the last call; `has_passed` tells how."""
+        finished = list(self._finished)
+        self._finished.clear()
+        return finished
 
     def has_passed(self, broker: Broker) -> bool:
         """Returns whether this process of a broker acts upon the write."""

@@ -340,7 +340,10 @@ class HeldWrite(DelayedOperation):
         if basis != self._lacking_for:
             lacking = {broker.node_id: broker for broker in self._late.with_position if not self._has(broker)}
         else:
-            for node_id in lacking.keys() & {*cluster.changed_since(self._lacking_revision), *self._effect.passed}:
+            for node_id in lacking.keys() & {
+                *cluster.changed_since(self._lacking_revision),
+                *self._effect.take_finished(),
+            }:
                 broker = lacking[node_id] = cluster.view.brokers[node_id]
                 if self._has(broker):
                     del lacking[node_id]

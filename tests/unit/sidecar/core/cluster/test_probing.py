@@ -175,3 +175,16 @@ def test_a_lost_connection_ends_its_probe() -> None:
     probes.tracker.lost(ONE)
     assert not probes.answered(ONE, Seq(1))
     assert probes.due(1000, Seq(2), [ONE]) == ONE
+
+
+def test_the_last_of_many_awaited_brokers_is_probed_at_full_pace_at_once() -> None:
+    probes, node_ids = PositionProbes(PACE), [NodeId(n) for n in range(1, 31)]
+    for node_id in node_ids:
+        probes.opened(node_id)
+    probes.want(frozenset(node_ids))
+    for node_id in probes.due(0, Seq(1)):
+        probes.answered(node_id, Seq(1))
+    assert probes.wakeup_ms() == 20
+    probes.want(frozenset({TWO}))
+    assert probes.wakeup_ms() == 2
+    assert probes.due(20, Seq(2)) == [TWO]
