@@ -31,6 +31,7 @@ def core_of(config: SidecarConfig, start: int = 0) -> Sidecar:
             min_interval_ms=probe.min_interval_ms,
             timeout_ms=probe.timeout_ms,
             start=start,
+            bursts=True,
         ),
         sessions_max=config.limits.sessions,
         session_idle_ms=config.limits.session_idle_ms,

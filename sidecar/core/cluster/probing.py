@@ -7,6 +7,7 @@ the request rate, and hardly with the number of brokers. Responses to reads that
 
 from dataclasses import dataclass
 
+from tidegate.sidecar.core.cluster.bursts import BROKERS_MAX, Bursts
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 
 SLOW_TIMEOUT_MS = 10_000
@@ -20,12 +21,14 @@ class Pace:
     Attributes:
         start: any number. It selects the broker that DescribeQuorum is sent to, and should differ between sidecars: a
             broker forwards one request at a time to the controller, so those of many would delay its metadata writes.
+        bursts: also send those of `bursts`, at moments that ``start`` selects.
     """
 
     idle_interval_ms: int = 1000
     min_interval_ms: int = 2
     timeout_ms: int = 1000
     start: int = 0
+    bursts: bool = False
 
 
 FULL_PACE_MAX = 3
@@ -72,6 +75,7 @@ class PositionProbes:
         self._none_overdue_before_ms = float("inf")
         self._wanted: frozenset[NodeId] = frozenset()
         self._wanted_interval_ms: float = pace.min_interval_ms
+        self._bursts: Bursts | None = None
 
     def opened(self, node_id: NodeId, round_trip_ms: float = 0.0) -> None:
         """A probe connection opened; its first probe is due at once, and gets more time if the broker needs it."""
@@ -158,6 +162,8 @@ class PositionProbes:
 
     def due(self, now_ms: float, seq: Seq) -> list[NodeId]:
         """Returns the brokers to probe now, and marks them as probed at ``seq``."""
+        if self._bursts is None and self._pace.bursts:
+            self._bursts = Bursts(self._pace.start, now_ms)
         if now_ms < self.wakeup_ms():
             return []
         due = [n for n, at_ms in self._next_ms.items() if at_ms <= now_ms and not self._probes[n].in_flight]
@@ -183,6 +189,12 @@ class PositionProbes:
             self._earliest_ms = min(self._next_ms.values()) if self._next_ms else float("inf")
         return self._earliest_ms
 
+    def _idle_due_ms(self, sent_ms: float) -> float:
+        due_ms = sent_ms + self._pace.idle_interval_ms
+        if self._bursts is None or len(self._probes) > BROKERS_MAX:
+            return due_ms
+        return min(due_ms, max(self._bursts.next_round_ms(sent_ms), sent_ms + self._pace.min_interval_ms))
+
     def _plan(self, node_id: NodeId) -> None:
         probe = self._probes[node_id]
         if probe.in_flight:
@@ -194,7 +206,7 @@ class PositionProbes:
             probe.not_before_ms = max(probe.sent_ms + late_ms, probe.muted_until_ms)
             next_ms = max(probe.sent_ms + self._wanted_interval_ms, probe.not_before_ms)
         else:
-            next_ms = max(probe.sent_ms + self._pace.idle_interval_ms, probe.muted_until_ms)
+            next_ms = max(self._idle_due_ms(probe.sent_ms), probe.muted_until_ms)
         # The earliest time has to be searched for only if it was this one, or this one is before it.
         if self._earliest_ms is not None and min(next_ms, self._next_ms.get(node_id, next_ms)) <= self._earliest_ms:
             self._earliest_ms = None
