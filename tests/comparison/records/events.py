@@ -243,6 +243,7 @@ class Event:
         libraries: that take part.
         modes: that take part.
         cold: whether the clients have not connected yet when it begins.
+        rejoin: the libraries whose group member joins again once through the sidecar, because its connection is closed.
         pause_s_max: the limit of the wait for an acknowledgement through the sidecar.
     """
 
@@ -251,6 +252,7 @@ class Event:
     libraries: Collection[str] = LIBRARIES
     modes: Collection[str] = MODES
     cold: bool = False
+    rejoin: Collection[str] = ()
     pause_s_max: float = float("inf")
 
     @property
@@ -275,7 +277,8 @@ EVENTS: Final[Mapping[str, Event]] = {
     "all-crash": Event(story=all_crash, by_chance=HARMS),
     "all-hang": Event(story=all_hang, by_chance=HARMS),
     "brokers-throttle": Event(story=brokers_throttle, by_chance=HARMS),
-    "upgrade": Event(story=upgrade),
+    # kafka-go ends its generation at the first heartbeat that fails, and no connection survives an exec with its TLS.
+    "upgrade": Event(story=upgrade, rejoin=["kafka-go"]),
     "ten-upgrades": Event(story=ten_upgrades, libraries=["java"], modes=[IDEMPOTENT], pause_s_max=2.0),
     "client-starts": Event(story=client_starts, by_chance=HARMS, modes=[ACKS_0, IDEMPOTENT], cold=True),
     "client-idles": Event(story=client_idles),

@@ -53,6 +53,8 @@ class Run:
             if cell.direct:
                 continue
             harms = excesses(self.counts[cell.baseline], copies, by_chance=event.by_chance)
+            if cell.library in event.rejoin and all(each.memberships_lost <= 1 for each in copies):
+                harms.pop("memberships_lost", None)
             if (pause_s := max(each.pause_s for each in copies)) >= event.pause_s_max:
                 harms["pause"] = f"acknowledgements paused for {pause_s:.1f} s"
             if harms:

@@ -64,6 +64,15 @@ def test_ten_upgrades_limit_the_pause(pause_s: float, found: object) -> None:
     assert Run(counts=counts, failures=[]).excesses(EVENTS["ten-upgrades"]) == found
 
 
+@pytest.mark.parametrize(
+    ("library", "joins", "worse"), [("kafka-go", 1, False), ("kafka-go", 2, True), ("java", 1, True)]
+)
+def test_only_kafka_go_may_join_again_after_an_upgrade_and_only_once(library, joins, worse):
+    cell = Cell(library, ACKS_ALL, NO_TLS)
+    counts = {cell: [Counts(memberships_lost=joins)], cell.baseline: [Counts()]}
+    assert bool(Run(counts=counts, failures=[]).excesses(EVENTS["upgrade"])) is worse
+
+
 def test_a_cell_is_worse_if_it_is_so_again(monkeypatch: pytest.MonkeyPatch) -> None:
     unharmed = Counts(sent=100)
     baselines = {FRANZ.baseline: [unharmed], JAVA.baseline: [Counts(sent=100, duplicated=1)]}
