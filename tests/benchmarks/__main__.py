@@ -16,8 +16,10 @@ from tests.benchmarks import (
     header_tokens,
     held_reads,
     hostile,
+    large_responses,
     leader_turns,
     many_brokers,
+    new_connections,
     proxy_cost,
     quorum,
     slowest_broker,
@@ -57,6 +59,14 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "brokers": Benchmark(
         title="the sidecar's CPU time with many brokers",
         run=lambda quick: many_brokers.main(["--seconds", "1", "--writes", "1"] if quick else []),
+    ),
+    "large": Benchmark(
+        title="the sidecar's memory while many clients ask for all topics",
+        run=lambda quick: large_responses.main(["--partitions", "10000"] if quick else []),
+    ),
+    "connections": Benchmark(
+        title="what new connections cost",
+        run=lambda quick: new_connections.main(["--connections", "100"] if quick else []),
     ),
     "hostile": Benchmark(
         title="what hostile peers cost honest clients", run=lambda quick: hostile.main(["--quick"] if quick else [])
