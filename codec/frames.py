@@ -101,6 +101,11 @@ class FrameReader:
         return len(self._buffer) + sum(map(len, self._more))
 
     @property
+    def begun_bytes(self) -> int:
+        """The size of the payload that is incomplete after the last iteration; 0 if there is none, or it is unknown."""
+        return _SIZE.unpack_from(self._buffer)[0] if self._lacking > 0 else 0
+
+    @property
     def first_bytes(self) -> bytes:
         """Up to 16 bytes that are not part of a complete frame, for `explain_prefix` after an error."""
         return bytes(self._whole_buffer()[:_PREFIX_BYTES])

@@ -16,6 +16,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.net.credentials.access import Endpoint
+from tidegate.sidecar.net.response_budget import ResponseBudget
 
 
 class ClientListener(Protocol):
@@ -74,6 +75,10 @@ class ClientHandle(UpstreamOwner, Protocol):
 
     def send_upstream(self, payload: bytes) -> None:
         """Sends one request to the client's own broker."""
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether responses are buffered that it has not read."""
 
     def watch_uses(self) -> None:
         """See `WatchUses`."""
@@ -153,6 +158,8 @@ class BrokerLinks(Protocol):
 class ResponseHandler(Protocol):
     """Reads the responses of brokers, and reports them to the core."""
 
+    budget: ResponseBudget
+
     def fast_response(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float) -> bytes | None:
         """Returns the response for the client if it can take the fast path."""
 
@@ -168,6 +175,9 @@ class ResponseHandler(Protocol):
         self, exchange: Exchange, tail: bytes, errors: frozenset[int], state: ConsistencyState | None, ports: NodePorts
     ) -> bytes:
         """Reports a streamed response about partitions; returns its tail for the client."""
+
+    def is_gone(self, exchange: Exchange) -> bool:
+        """Returns whether the response to an exchange has left the sidecar's memory, or will never come."""
 
     def ports_changed(self) -> None:
         """Clears cached responses: a broker has got a port, or was removed."""

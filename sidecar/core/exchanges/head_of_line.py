@@ -59,6 +59,11 @@ def has_delayed_acknowledgements(connection: ClientConnection) -> bool:
     return any(each.state is READY and each.request.api_key == ApiKey.PRODUCE for each in exchanges)
 
 
+def has_only_reads(connection: ClientConnection) -> bool:
+    """Returns whether all requests in flight are gated reads, so that a late response delays nothing else."""
+    return not connection.relayed.count and all(each.kind is Kind.READ for each in connection.exchanges)
+
+
 def _first_unanswered(connection: ClientConnection) -> Exchange | None:
     return next((exchange for exchange in connection.exchanges if exchange.state is not READY), None)
 

@@ -114,6 +114,7 @@ class BrokerConnection(asyncio.Protocol):
     Attributes:
         address: where it leads.
         on_lost: called with the cause when it is closed, by whichever side.
+        on_response_begun: called with the size of a response that has arrived in part, once for each.
         versions: the broker's supported versions, (lowest, highest) by API key.
         position: the offset of its metadata image when the connection was opened; -1 if it reports none.
         reauthenticate_after_s: time between authentications; None if the session does not expire.
@@ -124,6 +125,7 @@ class BrokerConnection(asyncio.Protocol):
     def __init__(self, address: HostPort, frame_bytes_max: int, client_id: str = CLIENT_ID) -> None:
         self.address = address
         self.on_lost: Callable[[str], None] | None = None
+        self.on_response_begun: Callable[[int], None] | None = None
         self.versions: Mapping[int, tuple[int, int]] = MappingProxyType({})
         self.position = UNKNOWN_OFFSET
         self.reauthenticate_after_s: float | None = None
@@ -141,7 +143,7 @@ class BrokerConnection(asyncio.Protocol):
         self._waiting: dict[int, OnResponse] = {}
         self._calls: set[asyncio.Future[bytes]] = set()
         self._ids = itertools.count(1)
-        self._responses = 0
+        self._responses = self._begun_bytes = 0
         self._negotiates = False
         self._unauthenticated = True
         self._cause: str | None = None
@@ -171,9 +173,14 @@ class BrokerConnection(asyncio.Protocol):
                 if on_response is None:
                     raise CodecError(0, "correlation_id", "a response to no request")
                 self._responses += 1
+                self._begun_bytes = 0
                 on_response(payload)
         except CodecError:
             self.close(self._explain_first_bytes() or "protocol")
+        if self.on_response_begun is not None and not self._begun_bytes and self.is_open:
+            self._begun_bytes = self._frames.begun_bytes
+            if self._begun_bytes:
+                self.on_response_begun(self._begun_bytes)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Fails the requests in flight and notifies the owner."""
@@ -209,6 +216,26 @@ class BrokerConnection(asyncio.Protocol):
     def in_flight(self) -> int:
         """The number of requests without a response."""
         return len(self._waiting)
+
+    @property
+    def responses(self) -> int:
+        """The number of responses so far."""
+        return self._responses
+
+    @property
+    def has_calls(self) -> bool:
+        """Whether a request of the sidecar's own awaits its response."""
+        return bool(self._calls)
+
+    def pause_reading(self) -> None:
+        """Leaves responses with the broker."""
+        if self._transport is not None and self.is_open:
+            self._transport.pause_reading()
+
+    def resume_reading(self) -> None:
+        """Reads responses again."""
+        if self._transport is not None and self.is_open:
+            self._transport.resume_reading()
 
     def ensure_open(self) -> None:
         """Raises `BrokerUnavailable` with the cause if the connection is closed."""

@@ -3,16 +3,19 @@
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, broker_name
+from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
 from tidegate.sidecar.net.brokers.link import Link
 from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
 
 log = logging.getLogger("tidegate.links")
 
@@ -98,10 +101,34 @@ class Channels:
     def _channel_opened(self, identity: Identity, channel: BrokerConnection, channel_id: int) -> None:
         loop = asyncio.get_running_loop()
         self._channels[identity], self._last_used_s[identity] = channel, loop.time()
+        channel.on_response_begun = partial(self._response_begun, identity)
         loop.call_later(CHANNEL_IDLE_S, self._close_idle, identity, channel, channel_id)
         self._driver.handle(
             ChannelOpened(self._node_id, channel_id, channel.position, identity, channel.resolved_address)
         )
+
+    def _response_begun(self, identity: Identity, size: int) -> None:
+        """Stops reading within a large response while the `ResponseBudget` has no room for it."""
+        channel, core = self._channels.get(identity), self._driver.core
+        if size < LARGE_BYTES_MIN or channel is None:
+            return
+        responses, now_ms = channel.responses, self._driver.now_ms
+
+        def is_over() -> bool:
+            # Once it is complete, it counts as its exchange's.
+            return channel.responses != responses or not channel.is_open
+
+        def may_wait() -> bool:
+            known = core.cluster.channels.get((self._node_id, identity))
+            if known is None or is_over() or channel.has_calls:
+                return False
+            # The core takes a channel without responses for one that hangs.
+            if known in core.gate.channels.silent(now_ms() - core.gate.settings.wait_timeout_ms / 4):
+                return False
+            return all(has_only_reads(read.connection) for read in core.gate.channels.reads_on(known))
+
+        if not self._driver.responses.budget.admits(channel, Claim(size, is_over, may_wait, channel.resume_reading)):
+            channel.pause_reading()
 
     def _close_idle(self, identity: Identity, channel: BrokerConnection, channel_id: int) -> None:
         """Closes an idle channel before the broker does, which would look like a restart of the broker."""

@@ -8,6 +8,7 @@ without an event.
 import contextlib
 import logging
 from dataclasses import replace
+from functools import partial
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
@@ -22,7 +23,7 @@ from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, rejection_in, state_in
 from tidegate.sidecar.core.exchanges.events import ChannelThrottled, LeaderChanged, ResponseBlocked, ResponseReceived
-from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Request
 from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted, rewrite_endpoints
 from tidegate.sidecar.core.messages.assignments import reveals_metadata
 from tidegate.sidecar.core.messages.requests import read_only_version
@@ -47,6 +48,7 @@ from tidegate.sidecar.net.admin.timings import note_queued
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
+from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim, ResponseBudget
 
 log = logging.getLogger("tidegate.sidecar")
 
@@ -59,10 +61,12 @@ class Responses:
 
     Attributes:
         cache: rewritten responses, by their original bytes.
+        budget: bounds the memory of large responses.
     """
 
     def __init__(self, driver: Driver) -> None:
         self.cache = ResponseCache()
+        self.budget = ResponseBudget()
         self._topics_revision = 0
         self._driver = driver
 
@@ -96,6 +100,11 @@ class Responses:
         self._driver.timings.forwarded(exchange, now_ms)
         return payload
 
+    def is_gone(self, exchange: Exchange) -> bool:
+        """Returns whether the response to an exchange has left the sidecar's memory, or will never come."""
+        client = self._driver.client_of(exchange.connection)
+        return client is None or (exchange.state is DELIVERED and not client.is_slow)
+
     def ports_changed(self) -> None:
         """Clears the cache: a broker has got a port, or was removed, so the addresses in it may be wrong."""
         self.cache.clear()
@@ -113,6 +122,8 @@ class Responses:
             sent: when the request was sent there.
             payload: has the sidecar's own correlation id.
         """
+        if len(payload) >= LARGE_BYTES_MIN and exchange.sent == sent:
+            self.budget.admits(exchange, Claim(len(payload), partial(self.is_gone, exchange)))
         self._driver.piecewise_tasks.start(
             exchange.connection, self._handle_routed(exchange, sent, channel, payload, ports)
         )
@@ -142,8 +153,8 @@ class Responses:
         api_key, api_version = exchange.request.api_key, version_sent(exchange)
         if not exchange.connection.closed and exchange.sent == sent:
             # Otherwise the read timed out and was sent to another broker.
-            restored = with_response_correlation_id(payload, exchange.correlation_id)
-            yield from self._handle(exchange, restored, ports)
+            payload = with_response_correlation_id(payload, exchange.correlation_id)
+            yield from self._handle(exchange, payload, ports)
         with contextlib.suppress(CodecError):
             # The broker mutes the sidecar's channel for this time, and not the client's connection.
             if (yield from throttle_time_ms(payload, api_key, api_version)) > 0:
@@ -216,6 +227,9 @@ class Responses:
             return RewrittenResponse(payload)
         if (known := self.cache.find(ports, request, payload)) is not None:
             return RewrittenResponse(known)
+        if len(payload) >= LARGE_BYTES_MIN and exchange.kind is Kind.READ:
+            # Tasks run one after the other, so only one response at a time is in memory together with its copy.
+            yield
         if complete and (yield from misses_topics(payload, api_version)):
             return None
         named = yield from brokers_named(payload, request.api_key, api_version)

@@ -13,6 +13,9 @@ from typing import Final
 from tidegate.codec.frames import explain_prefix
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
 from tidegate.sidecar.core.exchanges.events import UpstreamClosed, UpstreamOpened
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
+from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.net import closing
 from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
@@ -23,6 +26,7 @@ from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import UpstreamOwner
 from tidegate.sidecar.net.relay import Relay
+from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
 
 log = logging.getLogger("tidegate.upstream")
 
@@ -59,7 +63,7 @@ class Upstream(asyncio.Protocol):
         self.node_id = NodeId(-1)
         self.is_congested = True
         self.paused = False
-        self.waits_for_client = False
+        self.waits_for_client = self._waits_for_room = False
         self.data_received = relay.from_broker  # type: ignore[method-assign]  # saves an interpreted call
         self._driver = driver
         self._client = client
@@ -157,7 +161,7 @@ class Upstream(asyncio.Protocol):
     def resume_reading(self) -> None:
         """Reads responses again."""
         self.paused = False
-        if self._transport is not None and not self.waits_for_client:
+        if self._transport is not None and not (self.waits_for_client or self._waits_for_room):
             self._transport.resume_reading()
 
     def leave_response(self) -> None:
@@ -170,8 +174,28 @@ class Upstream(asyncio.Protocol):
         """Reads on if reading was paused at a large response, whose turn may have come."""
         if self.waits_for_client:
             self.waits_for_client = False
-            if not self.paused and self._transport is not None:
-                self._transport.resume_reading()
+            if not self.paused:
+                self.resume_reading()
+
+    def response_collected(self, exchange: Exchange, size: int) -> None:
+        """Stops reading within a large response to a gated read while the `ResponseBudget` has no room for it."""
+        if size < LARGE_BYTES_MIN or exchange.kind is not Kind.READ or self._transport is None:
+            return
+        responses = self._driver.responses
+        claim = Claim(size, partial(responses.is_gone, exchange), self._may_wait_for_room, self._got_room)
+        if not responses.budget.admits(exchange, claim):
+            self._waits_for_room = True
+            self._transport.pause_reading()
+
+    def _may_wait_for_room(self) -> bool:
+        if self._side.ended or self._relay.held or self._client.has_unacknowledged:
+            return False
+        return has_only_reads(self._client.connection)
+
+    def _got_room(self) -> None:
+        self._waits_for_room = False
+        if not (self.paused or self._side.ended):
+            self.resume_reading()
 
     async def _open(self) -> None:
         driver = self._driver

@@ -211,6 +211,11 @@ class Client(ClientProtocol):
             self.relay.release()
             del self._dispatcher
 
+    @property
+    def is_slow(self) -> bool:
+        """Whether responses are buffered that it has not read."""
+        return self.upstream.paused
+
     def pause_writing(self) -> None:
         """Pauses reading from the broker and from the client, whose requests other brokers may handle."""
         self.upstream.pause_reading()

@@ -345,6 +345,7 @@ class Dispatcher:
             self._driver.handle(ResponseBlocked(connection))
         else:
             relay.collect(begun)
+            self._client.upstream.response_collected(exchange, size)
 
     def response_streamed(self, last: bytes, tail: bytes, error_codes: frozenset[int]) -> None:
         """Ends a streamed response, of which the ``last`` bytes before its tail have not been sent either."""
