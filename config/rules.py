@@ -156,7 +156,7 @@ def is_tls(protocol: SecurityProtocol) -> bool:
 
 def probe_faults(probe: Probe) -> Iterator[Violation]:
     """Check that the interval while requests wait is not longer than the idle interval."""
-    if probe.min_interval_ms > probe.idle_interval_ms:
+    if probe.idle_interval_ms is not None and probe.min_interval_ms > probe.idle_interval_ms:
         yield ("min_interval_ms",), f"must not be above idle_interval_ms ({probe.idle_interval_ms})"
 
 

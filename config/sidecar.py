@@ -184,8 +184,8 @@ class ClusterSecurity(Section):
 class Probe(Section):
     """Probes of the brokers' metadata positions and of the head."""
 
-    idle_interval_ms: Annotated[int, Whole(10, HOUR_MS)] = 1000
-    """Interval between probes of a broker while no request waits."""
+    idle_interval_ms: Annotated[int, Whole(10, HOUR_MS)] | None = None
+    """Interval between probes while no request waits; null: about 20 s for a broker, 45 s for the head."""
     min_interval_ms: Annotated[int, Whole(1, 10_000)] = 2
     """Minimum interval between probes of a broker while requests wait; longer for many brokers, or one that is late."""
     timeout_ms: Annotated[int, Whole(10, 60_000)] = 1000

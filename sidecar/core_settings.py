@@ -1,7 +1,7 @@
 """Converts the configuration to the settings of the core, at the start and on a reload."""
 
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar.core.cluster.probing import Pace
+from tidegate.sidecar.core.cluster.pace import ACTIVE_MS, Pace
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sidecar import Sidecar
@@ -31,7 +31,8 @@ def core_of(config: SidecarConfig, start: int = 0) -> Sidecar:
             min_interval_ms=probe.min_interval_ms,
             timeout_ms=probe.timeout_ms,
             start=start,
-            bursts=True,
+            # They would exceed a longer interval that was asked for.
+            bursts=(probe.idle_interval_ms or 0) <= ACTIVE_MS,
         ),
         sessions_max=config.limits.sessions,
         session_idle_ms=config.limits.session_idle_ms,

@@ -43,7 +43,7 @@ cluster:
       aws_role_external_id: null          # external id that the role requires
       aws_sts_region: null                # where it is assumed; null: as AWS's own configuration says
   probe:
-    idle_interval_ms: 1000                # time between probes of a broker while no read waits
+    idle_interval_ms: null                # time between probes while no request waits; null: 20 s, 45 s for the head
     min_interval_ms: 2                    # minimum time between probes of a broker while reads wait
     timeout_ms: 1000                      # a probe without a response fails after this time
 

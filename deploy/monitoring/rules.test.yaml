@@ -66,10 +66,12 @@ tests:
   - name: TidegateBrokerBehind
     interval: 1m
     input_series:
-      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 9 11x9"}
+      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 9 11 0 11 0 11x5"}
+      # It was paused once.
+      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0 0 11 0x7"}
     promql_expr_test:
-      - {eval_time: 2m, expr: 'ALERTS{alertstate="firing"}'}
-      - eval_time: 3m
+      - {eval_time: 4m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 5m
         expr: ALERTS{alertstate="firing"}
         exp_samples:
           - labels: 'ALERTS{alertname="TidegateBrokerBehind", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="2"}'

@@ -58,8 +58,9 @@ groups:
             was removed for good is reported until it is unregistered, with Kafka 3.9 for an hour.
 
       - alert: TidegateBrokerBehind
-        expr: tidegate_broker_lag_seconds > 10
-        for: 1m
+        # An idle sidecar seldom asks for the head, and a broker that is steadily late reaches each before the next.
+        expr: max_over_time(tidegate_broker_lag_seconds[2m]) > 10
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: "The metadata of broker {{ $labels.node_id }} is {{ $value | humanizeDuration }} behind."

@@ -34,7 +34,7 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.head import Verdict
 from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, broker_name, is_bootstrap
-from tidegate.sidecar.core.cluster.probing import Pace
+from tidegate.sidecar.core.cluster.pace import ACTIVE_MS, Pace
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel, View
 from tidegate.sidecar.core.exchanges.actions import Action, CloseClient, Deliver
@@ -53,6 +53,7 @@ from tidegate.sidecar.core.exchanges.events import (
     ResponseBlocked,
     ResponseBuilt,
     ResponseReceived,
+    StateRequested,
     Tick,
     TokenRequested,
     UpstreamClosed,
@@ -65,10 +66,13 @@ from tidegate.sidecar.core.routing.fast_path import FastPath
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.routing.token_requests import TokenRequest
-from tidegate.sidecar.core.sessions.apis import Kind
+from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
+from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sessions.session import Sessions
 
 FORGET_INTERVAL_MS: Final = 10_000
+SUSPECT_MS: Final = 250
+"""A broker that takes longer for a routed read is probed, so that the read is rerouted if it hangs."""
 
 _QUIET: Final = (RequestReceived, ResponseReceived, UpstreamOpened, UpstreamClosed, ClientClosed)
 """After these events nothing is due before `Turn.wakeup_ms`, unless they change the view or the wanted probes."""
@@ -102,6 +106,7 @@ class Sidecar:
         self._promised_nothing = False
         self._last_id = 0
         self._forget_ms = float("-inf")
+        self._connected_to: set[NodeId] = set()
 
     def reconfigure(self, settings: GateSettings, *, sessions_max: int, session_idle_ms: int) -> None:
         """Changes the settings; held reads are not rerouted because of it."""
@@ -127,6 +132,7 @@ class Sidecar:
             node_id = min(self.cluster.live, key=lambda n: (is_bootstrap(n), connections[n], n), default=None)
         if node_id is None or node_id not in self.cluster.addresses:
             return None
+        self._connected_to.add(node_id)
         self._last_id += 1
         connection = self.connections[self._last_id] = ClientConnection(self._last_id, node_id, identity)
         return connection
@@ -141,6 +147,7 @@ class Sidecar:
         turn.begin(now_ms)
         self.fast_path.invalidate()
         view = cluster.view
+        cluster.head_tracker.needs_lease = gate.settings.level is Level.LINEARIZABLE
         self._dispatch(event)
         is_quiet = now_ms < turn.wakeup_ms and isinstance(event, _QUIET) and cluster.view is view
         if is_quiet and gate.wanted_probes() == self._wanted_probes:
@@ -158,7 +165,9 @@ class Sidecar:
         # Probes are numbered after the event, so that they resolve the promises that it made.
         turn.next_seq()
         cluster.probe()
-        turn.wakeup_ms = min(gate.wakeup_ms(), cluster.wakeup_ms(), self._forget_ms + FORGET_INTERVAL_MS)
+        # New connections and the fast path are no events, but may call for a probe.
+        check_ms = now_ms + ACTIVE_MS if cluster.pace.can_idle else float("inf")
+        turn.wakeup_ms = min(gate.wakeup_ms(), cluster.wakeup_ms(), self._forget_ms + FORGET_INTERVAL_MS, check_ms)
         return turn.actions
 
     def wakeup_ms(self) -> float:
@@ -169,6 +178,9 @@ class Sidecar:
         gate = self.gate
         match event:
             case RequestReceived(connection, request, correlation_id):
+                if request.kind is Kind.WRITE and request.session_effect is not SessionEffect.NONE:
+                    # The barrier has to know all live brokers by the time the response arrives.
+                    self.cluster.idling.brokers_needed()
                 gate.request(connection, request, correlation_id)
             case UseRequested(connection, api_key):
                 if not connection.closed:
@@ -184,6 +196,8 @@ class Sidecar:
                 gate.checks.answered(event)
             case TokenRequested():
                 TokenRequest(gate.purgatory, self.sessions, event).begin()
+            case StateRequested():
+                self.cluster.idling.looked()
             case UpstreamOpened():
                 self._upstream_opened(event)
             case UpstreamClosed():
@@ -338,6 +352,7 @@ class Sidecar:
             is_another_cluster = cluster.described(event)
         else:
             is_another_cluster = False
+            cluster.idling.brokers_needed()
             cluster.seen(event.brokers)
         gone = [action.node_id for action in self.turn.actions if isinstance(action, Unwatch)]
         for node_id in gone:
@@ -394,7 +409,7 @@ class Sidecar:
             self._broker_changed(before, node_id)
         if verdict is Verdict.REGRESSED or above_head:
             self.gate.reset_bounds()
-        if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED):
+        if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED, Verdict.TENTATIVE):
             self.gate.head_confirmed()
 
     def _reset_overdue_probes(self) -> None:
@@ -406,7 +421,21 @@ class Sidecar:
             for channel in closed:
                 self.gate.channel_lost(channel)
 
+    def _end_idling(self) -> None:
+        """Orders the probes that no request waits for, but that should not wait for the idle interval."""
+        cluster, promised = self.cluster, self.sessions.promised
+        silent = self.gate.channels.silent(self.turn.now_ms - SUSPECT_MS)
+        for node_id in self._connected_to.union(channel.node_id for channel in silent):
+            cluster.check(node_id)
+        for node_id in promised:
+            cluster.advance_probe(node_id)
+        self._connected_to.clear()
+        promised.clear()
+        cluster.keep_up(self.gate.late.given_up)
+
     def _want_probes(self) -> None:
+        if self.cluster.pace.can_idle:
+            self._end_idling()
         node_ids, head = self._wanted_probes = self.gate.wanted_probes()
         self.cluster.head_tracker.want_through(self.gate.purgatory.wanted_heads_through())
         if self.cluster.has_no_offsets:

@@ -18,6 +18,7 @@ from tidegate.codec.timeouts import ClusterFacts
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
+    IdleEnded,
     LogMessage,
     OpenChannel,
     Probe,
@@ -317,7 +318,7 @@ class Driver:
                 self._watch(action)
             case Unwatch():
                 self._unwatch(action)
-            case Probe() | ProbeHead() | ResetProbe() | Rediscover() | OpenChannel() | CloseChannel():
+            case Probe() | ProbeHead() | ResetProbe() | Rediscover() | IdleEnded() | OpenChannel() | CloseChannel():
                 self.links.execute(action)
             case AskBroker():
                 self.links.execute(action)

@@ -24,6 +24,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
+    IdleEnded,
     LogMessage,
     OpenChannel,
     Probe,
@@ -251,7 +252,7 @@ class Driver:
                 self.clock.after(0.0, self.clients[connection].resume_use)
             case LogMessage(_, message) if message.startswith("acknowledged writes were not known"):
                 self.acknowledged.given_up.update(self.world.nodes)
-            case LogMessage() | Prevented() | WatchUses():
+            case LogMessage() | Prevented() | WatchUses() | IdleEnded():
                 pass
             case _:
                 assert_never(action)

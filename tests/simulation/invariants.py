@@ -56,7 +56,10 @@ class Before:
 
 
 def the_head_is_correct(driver: "Driver", _event: Event) -> None:
-    """The head is at most what is committed, and at least what was committed when its probe was sent."""
+    """The head is at most what is committed, and at least what was committed when its probe was sent.
+
+    Only a tentative head from a leader that was suspended may be lower.
+    """
     head, world = driver.core.cluster.view.head, driver.world
     if head is None or head is driver.before.head or world.log_replaced:
         return
@@ -64,7 +67,8 @@ def the_head_is_correct(driver: "Driver", _event: Event) -> None:
     committed = world.log.committed
     if head.offset > committed:
         raise Violation("the_head_is_correct", f"head {head} above {committed}, which is committed")
-    if head.leader_epoch >= 0 and head.offset < driver.history.at(head.probe_sent):
+    is_excused = head.is_tentative and head.leader_epoch in world.log.suspended_epochs
+    if head.leader_epoch >= 0 and not is_excused and head.offset < driver.history.at(head.probe_sent):
         raise Violation(
             "the_head_is_correct",
             f"{head}, but {driver.history.at(head.probe_sent)} was committed at {head.probe_sent}",
@@ -184,7 +188,7 @@ def held_bytes_are_correct(driver: "Driver", _event: Event) -> None:
 def no_read_waits_for_a_token_above_the_head(driver: "Driver", _event: Event) -> None:
     """A read does not wait for a client's token above the head, once the upstream connection is open to refuse it."""
     head = driver.core.cluster.view.head
-    if head is None or head.leader_epoch < 0:
+    if head is None or head.leader_epoch < 0 or head.is_tentative:
         return
     for exchange, held in driver.core.gate.held.items():
         bound = held.bound

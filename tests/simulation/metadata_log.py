@@ -39,6 +39,7 @@ class MetadataLog:
         epoch: that of the present leader, or of the last one while there is none.
         leader_id: None while there is no leader, or it hangs.
         deposed: a former leader that still responds.
+        suspended_epochs: those whose leader responds as if it were followed, after another was elected.
         on_commit: called with every offset that is committed.
     """
 
@@ -47,6 +48,7 @@ class MetadataLog:
         self.epoch = random.randint(3, 9)
         self.leader_id: int | None = VOTERS[0]
         self.deposed: Deposed | None = None
+        self.suspended_epochs: set[int] = set()
         self.on_commit: list[Committed] = []
         self._clock = clock
         self._random = random

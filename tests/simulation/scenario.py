@@ -64,7 +64,7 @@ class Scenario:
     waiting_bytes_max: int
     sessions_max: int
     session_idle_ms: int
-    idle_interval_ms: int
+    idle_interval_ms: int | None
     min_interval_ms: int
     probe_timeout_ms: int
     refused: str

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from random import Random
+from typing import Any
 
 from tests.simulation import invariants
 from tests.simulation.application import Application, Plan
@@ -22,7 +23,7 @@ from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.core.cluster.head import LEASE_MS
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Offset
-from tidegate.sidecar.core.cluster.probing import Pace
+from tidegate.sidecar.core.cluster.pace import IDLE_HEAD_MS, Pace
 from tidegate.sidecar.core.exchanges.actions import TokenRefusal
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import TokenRequested
@@ -46,8 +47,10 @@ class World:
         counts: how often each thing happened, to assert that everything does.
     """
 
-    def __init__(self, seed: int) -> None:
-        self.scenario = scenario = scenario_of(seed)
+    log_class = MetadataLog
+
+    def __init__(self, seed: int, **changes: Any) -> None:
+        self.scenario = scenario = replace(scenario_of(seed), **changes)
         self.random = Random(f"world {seed}")
         self.state_random = Random(f"states {seed}")
         self.login_random = Random(f"world logins {seed}")
@@ -55,7 +58,7 @@ class World:
         self.clock = Clock()
         self.trace = Trace()
         self.counts: Counter[str] = Counter()
-        self.log = MetadataLog(self.clock, self.random)
+        self.log = self.log_class(self.clock, self.random)
         self.network = Network(
             self.clock,
             self.random,
@@ -138,7 +141,8 @@ class World:
         # Requests in flight must time out, brokers be found again, and holds end; then nothing may wait.
         # An idle core requests the head only now and then, and does not detect another log before that.
         # If that has a lower epoch, its leader must have kept the lease for a while.
-        longest_ms = max(scenario.probe_timeout_ms, scenario.wait_timeout_ms, scenario.idle_interval_ms + 2 * LEASE_MS)
+        idle_ms = scenario.idle_interval_ms or (1.5 * IDLE_HEAD_MS if self.log_replaced else 0)
+        longest_ms = max(scenario.probe_timeout_ms, scenario.wait_timeout_ms, idle_ms + 2 * LEASE_MS)
         clock.run(clock.now_ms + longest_ms + SETTLE_MS)
         invariants.every_request_has_a_response(self)
         if not scenario.fresh or scenario.level.name == "EVENTUAL":

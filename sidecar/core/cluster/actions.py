@@ -73,6 +73,11 @@ class Rediscover:
 
 
 @dataclass(frozen=True, slots=True)
+class IdleEnded:
+    """Run discovery, and reconnect to brokers, if that was put off because the sidecar was idle."""
+
+
+@dataclass(frozen=True, slots=True)
 class LogMessage:
     """Write this to the log."""
 
@@ -80,7 +85,9 @@ class LogMessage:
     message: str
 
 
-ClusterAction = OpenChannel | CloseChannel | Watch | Unwatch | ResetProbe | Probe | ProbeHead | Rediscover | LogMessage
+ClusterAction = (
+    OpenChannel | CloseChannel | Watch | Unwatch | ResetProbe | Probe | ProbeHead | Rediscover | IdleEnded | LogMessage
+)
 
 
 class ClusterTurn(Protocol):

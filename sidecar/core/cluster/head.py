@@ -96,6 +96,7 @@ class Verdict(Enum):
     """Whether a DescribeQuorum response counts, and if not, why."""
 
     CONFIRMED = "confirmed"
+    TENTATIVE = "the leader may have been suspended while the sidecar was idle"
     UNKNOWN = "the leader has not committed a record in its epoch yet"
     NO_LEASE = "no majority of the voters has fetched from the responding leader recently"
     DEPOSED = "a leader of a later epoch is known"
@@ -142,8 +143,12 @@ def advanced(known: Head | None, response: QuorumDescription, sent: Seq) -> Head
     offset = response.high_watermark - 1
     if known is None:
         return Head(offset=offset, leader_epoch=response.leader_epoch, probe_sent=sent)
-    latest = max(sent, known.probe_sent)
-    return Head(offset=max(offset, known.offset), leader_epoch=response.leader_epoch, probe_sent=latest)
+    return Head(
+        offset=max(offset, known.offset),
+        leader_epoch=response.leader_epoch,
+        probe_sent=max(sent, known.probe_sent),
+        is_tentative=known.is_tentative and sent < known.probe_sent,
+    )
 
 
 def broker_max(brokers: Iterable[Broker], known: Head | None) -> Head | None:

@@ -13,9 +13,10 @@ from collections.abc import Collection
 from tidegate.sidecar.core.cluster.actions import ClusterTurn, ProbeHead
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
-from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq, broker_name
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset, Seq, broker_name
 from tidegate.sidecar.core.cluster.leadership import Leadership
-from tidegate.sidecar.core.cluster.probing import Pace
+from tidegate.sidecar.core.cluster.pace import IDLE_HEAD_MS, Pace
+from tidegate.sidecar.core.cluster.tentative import TentativeHeads
 from tidegate.sidecar.core.cluster.view import Head
 
 RETRY_MS = 20
@@ -34,6 +35,9 @@ class HeadTracker:
         faulty: those of them that refuse in another way than Kafka does.
         unavailable: DescribeQuorum has had no response for a probe timeout, as when the controllers are down.
         problem: why the head is not confirmed; None if it is, or was not requested yet.
+        needs_lease: tentative heads resolve no promise, as at level `linearizable`. By default, the sidecar then asks
+            often enough for there to be none.
+        is_active: the active interval applies, for a reason that the tracker does not know.
     """
 
     def __init__(self, turn: ClusterTurn, pace: Pace) -> None:
@@ -41,6 +45,9 @@ class HeadTracker:
         self.faulty: set[NodeId] = set()
         self.unavailable = False
         self.problem: str | None = None
+        self.needs_lease = False
+        self.is_active = False
+        self.tentative = TentativeHeads()
         self._turn = turn
         self._pace = pace
         self._in_flight: dict[NodeId, tuple[Seq, float]] = {}
@@ -48,6 +55,7 @@ class HeadTracker:
         self._refused: dict[NodeId, float] = {}
         self._not_before_ms = float("-inf")
         self._last_sent_ms = float("-inf")
+        self._idle_interval_ms = 0.0
         self._attempts = pace.start
         self._preferred: NodeId | None = None
         self._wanted = False
@@ -59,8 +67,12 @@ class HeadTracker:
         self._unanswered_ms: float | None = None
         self._refused_by_all = False
 
-    def received(self, event: HeadReceived, known: Head | None) -> Verdict | None:
-        """Returns whether the head in a response replaces the known one; None if its request was lost before."""
+    def received(self, event: HeadReceived, known: Head | None, shown: Offset = UNKNOWN_OFFSET) -> Verdict | None:
+        """Returns whether the head in a response replaces the known one; None if its request was lost before.
+
+        Args:
+            shown: the highest position that probes had found which were sent before the request.
+        """
         now_ms = self._turn.now_ms
         sent_ms = self._answered(event.via, event.sent)
         if sent_ms is None:
@@ -70,9 +82,23 @@ class HeadTracker:
         self._allow(event.via)
         self._refused_by_all = False
         verdict = self._leadership.evaluate(
-            known, event.response, sent=event.sent, sent_ms=sent_ms, now=self._turn.seq, now_ms=now_ms
+            known,
+            event.response,
+            sent=event.sent,
+            sent_ms=sent_ms,
+            now=self._turn.seq,
+            now_ms=now_ms,
+            pauses=self._pauses,
         )
-        if verdict is Verdict.CONFIRMED or verdict is Verdict.REGRESSED:
+        if verdict is Verdict.TENTATIVE and event.response.high_watermark - 1 < shown:
+            # Another leader has committed more, or the probe was slow. If this lasts, the head becomes `unavailable`.
+            self._back_off(now_ms)
+            return Verdict.NO_LEASE
+        if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED, Verdict.TENTATIVE):
+            if verdict is Verdict.TENTATIVE:
+                self.tentative.received(event.via, event.sent)
+            else:
+                self.tentative.confirmed(event.sent)
             self._confirmed_through[event.via] = event.sent
             self.problem = self._unanswered_ms = None
             self.unavailable = False
@@ -80,6 +106,24 @@ class HeadTracker:
             self.problem = verdict.value
             self._back_off(now_ms)
         return verdict
+
+    @property
+    def _pauses(self) -> bool:
+        return self._pace.can_idle and not (self.needs_lease and self._pace.idle_interval_ms is None)
+
+    @property
+    def _is_in_doubt(self) -> bool:
+        return self._pauses and self._leadership.is_in_doubt(self._turn.now_ms)
+
+    @property
+    def expects_tentative(self) -> bool:
+        """Whether the next head will be tentative, and may resolve promises all the same."""
+        return self._is_in_doubt and not self.needs_lease
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the last request has brought no head for so long that it may become `unavailable`."""
+        return self._unanswered_ms is not None and self._turn.now_ms >= self._unanswered_ms + HEDGE_MS
 
     def failed(self, event: HeadFailed) -> bool:
         """Takes an error; returns whether this broker refused the request."""
@@ -138,9 +182,10 @@ class HeadTracker:
         self._confirmed_through.pop(node_id, None)
         self.refusals.pop(node_id, None)
 
-    def prefer(self, node_id: NodeId) -> None:
+    def prefer(self, node_id: NodeId, answered: Seq) -> None:
         """Sends the next request to this broker: it forwarded a write, so it knows the leader that committed it."""
         self._preferred = node_id
+        self.tentative.written(node_id, answered)
 
     def want(self, wanted: bool) -> None:
         """Requests the head as often as allowed, until the next call with False."""
@@ -160,11 +205,12 @@ class HeadTracker:
         while self._due_ms(live) <= now_ms:
             free = sorted(n for n in live if n not in self._in_flight and self._refused.get(n, now_ms) <= now_ms)
             via = self._preferred if self._preferred in free else free[self._attempts % len(free)]
-            if needed := self._wanted_through.intersection(free):
+            forwarders = self.tentative.forwarders if self.expects_tentative else ()
+            if needed := self._wanted_through.union(forwarders).intersection(free):
                 via = min(needed, key=lambda node_id: self._confirmed_through.get(node_id, NEVER))
             self._preferred = None
             self._in_flight[via] = (seq, now_ms)
-            self._last_sent_ms = now_ms
+            self._last_sent_ms, self._idle_interval_ms = now_ms, self._pace.idle_ms(IDLE_HEAD_MS, seq)
             if self._unanswered_ms is None:
                 self._unanswered_ms = now_ms
             self._turn.add(ProbeHead(via, seq))
@@ -186,10 +232,16 @@ class HeadTracker:
         elif self._in_flight:
             interval = HEDGE_MS if self._wanted else pace.timeout_ms
         elif self._wanted:
-            interval = pace.min_interval_ms
-        else:
+            is_blocked = self._is_in_doubt and (self.needs_lease or self.tentative.is_blocked(live))
+            interval = max(RETRY_MS if is_blocked else 0, pace.min_interval_ms)
+        elif not self._pauses or self.is_active or (self._unanswered_ms is not None and not self._last_was_refused):
             # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
-            interval = max(pace.idle_interval_ms - max(0.0, self._round_trip_ms - HEDGE_MS), pace.idle_interval_ms / 2)
+            interval = pace.active_interval_ms
+            interval = max(interval - max(0.0, self._round_trip_ms - HEDGE_MS), interval / 2)
+            if self._pauses and self._unanswered_ms is not None and self.problem is None:
+                interval = HEDGE_MS
+        else:
+            interval = self._idle_interval_ms
         return max(self._last_sent_ms + interval, self._not_before_ms, self._first_free_ms(live))
 
     def _first_free_ms(self, live: Collection[NodeId]) -> float:

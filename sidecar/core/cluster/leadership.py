@@ -5,7 +5,7 @@
 - **A leader that was suspended.** When it resumes, it stamps the queued fetches with its present time, so it seems to
   have a majority although another leader may have been elected. After a silence long enough for an election its
   responses count only once a majority has fetched after the first of them. Before the first head no silence can be
-  measured, so the same holds after a slow response.
+  measured, so the same holds after a slow response. If the sidecar is silent itself, they are `tentative` until then.
 - **A recreated log.** The cluster was formatted again with the same cluster id, and starts with a low epoch and offset.
   The offset of one leader never goes back, and a deposed leader loses its lease: a leader that keeps the lease in a
   lower epoch leads another log.
@@ -33,9 +33,23 @@ class Leadership:
         self._learned: Seq = NEVER
         self._awake_ms: int | None = None
         self._other_log_ms: float | None = None
+        self._responded_ms = float("-inf")
+        self._has_followers = True
+
+    def is_in_doubt(self, now_ms: float) -> bool:
+        """Returns whether another leader may have been elected since the last response that counted."""
+        return self._has_followers and now_ms - self._confirmed_ms > SILENCE_MS
 
     def evaluate(
-        self, known: Head | None, response: QuorumDescription, *, sent: Seq, sent_ms: float, now: Seq, now_ms: float
+        self,
+        known: Head | None,
+        response: QuorumDescription,
+        *,
+        sent: Seq,
+        sent_ms: float,
+        now: Seq,
+        now_ms: float,
+        pauses: bool = False,
     ) -> Verdict:
         """Returns whether a response may replace the known head.
 
@@ -43,18 +57,25 @@ class Leadership:
             known: the present head.
             sent, sent_ms: when the request was sent.
             now, now_ms: when the response arrived.
+            pauses: the sidecar asks so rarely that it misses suspensions, and whole epochs.
         """
+        if (now_ms if pauses else sent_ms) - self._responded_ms > SILENCE_MS:
+            # That the voters have fetched since an old response says nothing about a suspension after it.
+            self._awake_ms = None
+        self._responded_ms, self._has_followers = now_ms, len(response.voters) > 1
         verdict = heads.evaluate(known, response)
         if verdict is Verdict.DEPOSED and heads.lease_holds(response):
             if self._other_log_ms is None:
                 self._other_log_ms = now_ms
             elif sent_ms - self._other_log_ms > LEASE_MS:
                 verdict = Verdict.REGRESSED
-        elif verdict is Verdict.CONFIRMED and known is not None and known.leader_epoch == response.leader_epoch:
-            if sent > self._learned and response.high_watermark - 1 < known.offset:
+        elif verdict is Verdict.CONFIRMED and known is not None:
+            is_same = known.leader_epoch == response.leader_epoch
+            if is_same and sent > self._learned and response.high_watermark - 1 < known.offset:
                 verdict = Verdict.REGRESSED
-            elif now_ms - self._confirmed_ms > SILENCE_MS and not self._is_followed(response):
-                verdict = Verdict.NO_LEASE
+            elif (is_same or pauses) and self.is_in_doubt(now_ms) and not self._is_followed(response):
+                # The highest position, which replaces a head that is refused, is no earlier response of a leader.
+                verdict = Verdict.TENTATIVE if pauses and known.leader_epoch >= 0 else Verdict.NO_LEASE
         elif verdict is Verdict.CONFIRMED and known is None:
             is_suspect = now_ms - sent_ms > HEDGE_MS or self._awake_ms is not None
             if is_suspect and not self._is_followed(response):
@@ -62,6 +83,8 @@ class Leadership:
         if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED):
             self._confirmed_ms, self._learned = max(sent_ms, self._confirmed_ms), now
             self._awake_ms = self._other_log_ms = None
+        elif verdict is Verdict.TENTATIVE:
+            self._learned, self._other_log_ms = now, None
         return verdict
 
     def _is_followed(self, response: QuorumDescription) -> bool:

@@ -1,35 +1,17 @@
 """The schedule of probes: when to request the position of which broker.
 
 While a read waits, the next probe follows the last response, at least ``min_interval_ms`` after the last probe;
-otherwise there is one every ``idle_interval_ms``. One probe serves all reads that wait, so the cost does not grow with
-the request rate, and hardly with the number of brokers. Responses to reads that carry the position count as probes.
+otherwise the active or the idle interval of `pace` applies. One probe serves all reads that wait, so the cost does not
+grow with the request rate, and hardly with the number of brokers. Responses to reads that carry the position count as
+probes.
 """
-
-from dataclasses import dataclass
 
 from tidegate.sidecar.core.cluster.bursts import BROKERS_MAX, Bursts
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
+from tidegate.sidecar.core.cluster.pace import IDLE_POSITION_MS, Pace
 
 SLOW_TIMEOUT_MS = 10_000
 """The timeout of probes to a broker that is slower than the configured one; opening a connection may take as long."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Pace:
-    """The ``cluster.probe`` section of the configuration, in ms.
-
-    Attributes:
-        start: any number. It selects the broker that DescribeQuorum is sent to, and should differ between sidecars: a
-            broker forwards one request at a time to the controller, so those of many would delay its metadata writes.
-        bursts: also send those of `bursts`, at moments that ``start`` selects.
-    """
-
-    idle_interval_ms: int = 1000
-    min_interval_ms: int = 2
-    timeout_ms: int = 1000
-    start: int = 0
-    bursts: bool = False
-
 
 FULL_PACE_MAX = 3
 """If requests wait for more brokers than this, each is probed less often, so that their number does not multiply the
@@ -40,6 +22,8 @@ WAITED_PART = 0.05
 LATE_INTERVAL_MS = 50
 """A broker that stays behind is probed after another twentieth of the time that requests have waited for it, at most
 after this time: many sidecars that probe it every few milliseconds would keep it from catching up."""
+ADVANCE_MS = 2 * IDLE_POSITION_MS
+"""By how much `PositionProbes.advance` may bring the next idle probe forward."""
 
 
 class _Probe:
@@ -50,17 +34,31 @@ class _Probe:
         muted_until_ms: the connection takes no request before.
         timeout_ms: the configured one, or `SLOW_TIMEOUT_MS`.
         not_before_ms: when the next is due at the earliest, however few brokers are awaited.
+        idle_ms: when the next is due while the sidecar is idle.
+        is_requested: the next is due after the active interval.
+        is_advanced: the same, but it takes the place of the next idle one.
     """
 
-    __slots__ = ("awaited_since_ms", "in_flight", "muted_until_ms", "not_before_ms", "sent", "sent_ms", "timeout_ms")
+    __slots__ = (
+        "awaited_since_ms",
+        "idle_ms",
+        "in_flight",
+        "is_advanced",
+        "is_requested",
+        "muted_until_ms",
+        "not_before_ms",
+        "sent",
+        "sent_ms",
+        "timeout_ms",
+    )
 
     def __init__(self, timeout_ms: int) -> None:
         self.timeout_ms = timeout_ms
-        self.in_flight = False
+        self.in_flight = self.is_requested = self.is_advanced = False
         self.sent: Seq = NEVER
         self.sent_ms = float("-inf")
         self.awaited_since_ms: float | None = None
-        self.muted_until_ms = self.not_before_ms = float("-inf")
+        self.muted_until_ms = self.not_before_ms = self.idle_ms = float("-inf")
 
 
 class PositionProbes:
@@ -76,6 +74,7 @@ class PositionProbes:
         self._wanted: frozenset[NodeId] = frozenset()
         self._wanted_interval_ms: float = pace.min_interval_ms
         self._bursts: Bursts | None = None
+        self._is_active = False
 
     def opened(self, node_id: NodeId, round_trip_ms: float = 0.0) -> None:
         """A probe connection opened; its first probe is due at once, and gets more time if the broker needs it."""
@@ -124,7 +123,7 @@ class PositionProbes:
             return
         before, self._wanted = self._wanted, node_ids
         interval_ms = self._pace.min_interval_ms * max(1.0, len(node_ids) / FULL_PACE_MAX)
-        self._wanted_interval_ms = min(interval_ms, self._pace.idle_interval_ms)
+        self._wanted_interval_ms = min(interval_ms, self._pace.active_interval_ms)
         for node_id in before - node_ids:
             self.moved(node_id)
         for node_id in node_ids - before:
@@ -137,6 +136,25 @@ class PositionProbes:
                 due_ms = probe.sent_ms + interval_ms
                 next_ms[node_id] = due_ms if due_ms > probe.not_before_ms else probe.not_before_ms
         self._earliest_ms = None
+
+    def keep_up(self, is_active: bool) -> None:
+        """Selects the active or the idle interval for the brokers that no request waits for."""
+        if is_active != self._is_active:
+            self._is_active = is_active
+            for node_id in self._probes:
+                self._plan(node_id)
+
+    def request(self, node_id: NodeId) -> None:
+        """Probes a broker once, as soon as the active interval allows."""
+        if (probe := self._probes.get(node_id)) is not None and not probe.is_requested:
+            probe.is_requested = True
+            self._plan(node_id)
+
+    def advance(self, node_id: NodeId, now_ms: float) -> None:
+        """The same instead of its next idle probe, so however often this is called, the average rate stays."""
+        if (probe := self._probes.get(node_id)) is not None and probe.idle_ms - now_ms <= ADVANCE_MS:
+            probe.is_advanced = True
+            self._plan(node_id)
 
     def moved(self, node_id: NodeId) -> None:
         """The broker has shown something new, or no request waits for it any more."""
@@ -158,6 +176,7 @@ class PositionProbes:
         probe = self._probes.get(node_id)
         if probe is not None and not probe.in_flight:
             probe.sent_ms = max(probe.sent_ms, sent_ms)
+            probe.idle_ms = max(probe.idle_ms, sent_ms + self._idle_interval_ms(node_id, probe))
             self._plan(node_id)
 
     def due(self, now_ms: float, seq: Seq) -> list[NodeId]:
@@ -170,6 +189,7 @@ class PositionProbes:
         for node_id in due:
             probe = self._probes[node_id]
             probe.in_flight, probe.sent, probe.sent_ms = True, seq, now_ms
+            self._plan_idle(node_id, probe)
             if probe.awaited_since_ms is None and node_id in self._wanted:
                 probe.awaited_since_ms = now_ms
             self._plan(node_id)
@@ -189,9 +209,24 @@ class PositionProbes:
             self._earliest_ms = min(self._next_ms.values()) if self._next_ms else float("inf")
         return self._earliest_ms
 
-    def _idle_due_ms(self, sent_ms: float) -> float:
-        due_ms = sent_ms + self._pace.idle_interval_ms
-        if self._bursts is None or len(self._probes) > BROKERS_MAX:
+    def _idle_interval_ms(self, node_id: NodeId, probe: _Probe) -> float:
+        return self._pace.idle_ms(IDLE_POSITION_MS, node_id, probe.sent)
+
+    def _plan_idle(self, node_id: NodeId, probe: _Probe) -> None:
+        """Plans the idle probe after the one that has just been sent."""
+        interval_ms = self._idle_interval_ms(node_id, probe)
+        is_instead = probe.is_advanced and not (probe.is_requested or self._is_active or node_id in self._wanted)
+        if is_instead and self._pace.idle_interval_ms is None:
+            probe.idle_ms = max(probe.idle_ms, probe.sent_ms) + interval_ms
+        else:
+            probe.idle_ms = max(probe.idle_ms, probe.sent_ms + interval_ms)
+        probe.is_requested = probe.is_advanced = False
+
+    def _unwanted_due_ms(self, probe: _Probe) -> float:
+        due_ms, sent_ms = probe.idle_ms, probe.sent_ms
+        if self._is_active or probe.is_requested or probe.is_advanced:
+            due_ms = min(due_ms, sent_ms + self._pace.active_interval_ms)
+        if self._bursts is None or not 1 < len(self._probes) <= BROKERS_MAX:
             return due_ms
         return min(due_ms, max(self._bursts.next_round_ms(sent_ms), sent_ms + self._pace.min_interval_ms))
 
@@ -206,7 +241,7 @@ class PositionProbes:
             probe.not_before_ms = max(probe.sent_ms + late_ms, probe.muted_until_ms)
             next_ms = max(probe.sent_ms + self._wanted_interval_ms, probe.not_before_ms)
         else:
-            next_ms = max(self._idle_due_ms(probe.sent_ms), probe.muted_until_ms)
+            next_ms = max(self._unwanted_due_ms(probe), probe.muted_until_ms)
         # The earliest time has to be searched for only if it was this one, or this one is before it.
         if self._earliest_ms is not None and min(next_ms, self._next_ms.get(node_id, next_ms)) <= self._earliest_ms:
             self._earliest_ms = None

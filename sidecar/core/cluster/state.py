@@ -5,7 +5,7 @@ what they wait for. The rules are elsewhere: `positions` reads the response to o
 `probing` has their schedule, `head_tracker` requests the head, and `offer` says what all that amounts to.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from enum import Enum
 from types import MappingProxyType
@@ -27,7 +27,9 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.evidence import Evidence
 from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
+from tidegate.sidecar.core.cluster.idling import Idling
 from tidegate.sidecar.core.cluster.ids import (
+    NEVER,
     UNKNOWN_OFFSET,
     Identity,
     NodeId,
@@ -39,9 +41,11 @@ from tidegate.sidecar.core.cluster.ids import (
 from tidegate.sidecar.core.cluster.lag import Lag, Lags
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
-from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
+from tidegate.sidecar.core.cluster.pace import Pace
+from tidegate.sidecar.core.cluster.probing import PositionProbes
 from tidegate.sidecar.core.cluster.roster import Roster, changes_roster
-from tidegate.sidecar.core.cluster.view import Broker, Channel, View
+from tidegate.sidecar.core.cluster.tentative import witnesses
+from tidegate.sidecar.core.cluster.view import Broker, Channel, Head, View
 
 THROTTLE_MS_MIN: Final = 250
 """A read needs up to four probes, one after the other: with shorter delays they fit into a second."""
@@ -73,6 +77,7 @@ class Cluster:
         loads: the requests in flight to each broker.
         channels: open connections for routed reads, by broker and identity.
         head_tracker: how brokers respond to DescribeQuorum.
+        idling: whether the sidecar is idle.
         delays: how long after the first broker each one shows a change.
         head_ms, probed_ms: when the head, and each broker's position, was last updated.
     """
@@ -95,6 +100,7 @@ class Cluster:
         self.head_ms = float("-inf")
         self.probed_ms: dict[NodeId, float] = {}
         self.head_tracker = HeadTracker(turn, pace)
+        self.idling = Idling(turn, pace)
         self.delays = Delays()
         self._turn = turn
         self._brokers: dict[NodeId, Broker] = {}
@@ -150,10 +156,14 @@ class Cluster:
 
     def is_news(self, address: Address) -> bool:
         """Returns whether to take an address from a response to a client; discovery knows better, if it can log in."""
-        known = self.addresses.get(address.node_id)
-        if known is None:
+        if address.node_id not in self.addresses:
             return True
-        return (known.host, known.port) != (address.host, address.port) and bool(self.live) and not self.logged_in
+        return self.has_moved(address) and bool(self.live) and not self.logged_in
+
+    def has_moved(self, address: Address) -> bool:
+        """Returns whether a broker is known at another address."""
+        known = self.addresses.get(address.node_id, address)
+        return (known.host, known.port) != (address.host, address.port)
 
     def _forget(self, node_ids: list[NodeId]) -> None:
         brokers = dict(self._brokers)
@@ -232,6 +242,7 @@ class Cluster:
         broker = self.view.brokers[node_id]
         self.delays.position(broker, sent_ms, self._turn.now_ms)
         self._lags.position(broker, sent_ms)
+        self._prove_tentative_head()
 
     def _with_delay(self, broker: Broker) -> Broker:
         """Returns a broker that has answered a probe; a slow one counts as throttled, because reads cannot wait."""
@@ -328,6 +339,7 @@ class Cluster:
         if probe_closed:
             self._position_probes.closed(node_id)
             self.head_tracker.lost(node_id)
+            self.head_tracker.tentative.found_down(node_id, self._turn.now_ms)
             self.refused_logins.pop(node_id, None)
         if (broker := self.view.brokers.get(node_id)) is not None:
             self._put(replace(positions.incarnation_ended(broker), up=broker.up and not probe_closed))
@@ -336,16 +348,28 @@ class Cluster:
 
     def head_received(self, event: HeadReceived) -> heads.Verdict | None:
         """Takes a DescribeQuorum response if it counts; returns None if its request was lost before."""
-        verdict = self.head_tracker.received(event, self.view.head)
+        shown = (broker.visible for broker in witnesses(self.view) if broker.learned < event.sent)
+        verdict = self.head_tracker.received(event, self.view.head, max(shown, default=UNKNOWN_OFFSET))
+        if verdict is heads.Verdict.TENTATIVE:
+            self._take_head(heads.advanced(self.view.head, event.response, NEVER), event.response, NEVER)
+            self._prove_tentative_head()
         if verdict is heads.Verdict.CONFIRMED or verdict is heads.Verdict.REGRESSED:
             known = None if verdict is heads.Verdict.REGRESSED else self.view.head
-            self.view = replace(self.view, head=heads.advanced(known, event.response, event.sent))
-            self.head_ms = self._turn.now_ms
-            self._lags.head(self.view.head, self.head_ms)
-            self._compare_positions(event.response.high_watermark - 1, event.sent)
+            self._take_head(heads.advanced(known, event.response, event.sent), event.response, event.sent)
             if verdict is heads.Verdict.REGRESSED:
                 self._log("warning", f"{verdict.value}: all sessions start again")
         return verdict
+
+    def _take_head(self, head: Head, response: heads.QuorumDescription, sent: Seq) -> None:
+        self.view = replace(self.view, head=head)
+        self.head_ms = self._turn.now_ms
+        self._lags.head(head, self.head_ms)
+        self._compare_positions(response.high_watermark - 1, sent)
+
+    def _prove_tentative_head(self) -> None:
+        tracker = self.head_tracker
+        if not tracker.needs_lease and (head := tracker.tentative.proven(self.view, self._turn.now_ms)) is not None:
+            self.view = replace(self.view, head=head)
 
     def _compare_positions(self, head: Offset, sent: Seq) -> None:
         self.evidence.head_confirmed(head, sent, self._turn.seq)
@@ -398,8 +422,35 @@ class Cluster:
         """Probes these brokers, and the head, as often as allowed until the next call."""
         if head and self.head_is_refused:
             node_ids |= self.roster.with_position.intersection(self.roster.live)
-        self._position_probes.want(node_ids)
-        self.head_tracker.want(head and not self.head_is_refused)
+        tracker, head = self.head_tracker, head and not self.head_is_refused
+        turn, is_tentative = self._turn, head and tracker.expects_tentative
+        unprobed = tracker.tentative.to_probe(self.view, turn.seq, turn.now_ms, is_wanted=is_tentative)
+        self._position_probes.want(node_ids | unprobed if unprobed else node_ids)
+        tracker.want(head)
+        if head or (node_ids and len(self.roster.live) < len(self._brokers)):
+            self.idling.brokers_needed()
+
+    def keep_up(self, given_up: Collection[NodeId]) -> None:
+        """Selects the active or the idle pace.
+
+        Args:
+            given_up: the brokers that writes do not wait for. Only a recent head tells that one has caught up.
+        """
+        tracker = self.head_tracker
+        tracker.is_active = self.idling.is_looked_at or any(node_id in self.roster.live for node_id in given_up)
+        # Without a head, sessions require the highest position, which must not be an old one.
+        self._position_probes.keep_up(tracker.is_active or tracker.is_overdue or self.offer is Offer.UNKNOWN)
+        self.idling.update(is_busy=bool(given_up) or not self.roster.live)
+
+    def check(self, node_id: NodeId) -> None:
+        """Finds out soon whether a broker that a client depends on responds."""
+        self._position_probes.request(node_id)
+        if node_id in self._brokers and not self._brokers[node_id].up:
+            self.idling.brokers_needed()
+
+    def advance_probe(self, node_id: NodeId) -> None:
+        """Probes a broker soon instead of later: the later a promise on it is resolved, the more it requires."""
+        self._position_probes.advance(node_id, self._turn.now_ms)
 
     def overdue(self) -> list[NodeId]:
         """Returns the brokers whose probe has timed out."""

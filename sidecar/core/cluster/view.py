@@ -80,11 +80,13 @@ class Head:
         offset: the last committed offset, inclusive (DescribeQuorum's high watermark minus one).
         leader_epoch: that of the leader that responded; -1 if it was not a leader that did.
         probe_sent: when the probe that found it was sent.
+        is_tentative: the log may have been longer then, see `tentative`.
     """
 
     offset: Offset
     leader_epoch: int
     probe_sent: Seq
+    is_tentative: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -164,6 +164,11 @@ class TokenRequested:
     merged: Offset = UNKNOWN_OFFSET
 
 
+@dataclass(frozen=True, slots=True)
+class StateRequested:
+    """Somebody looks at the brokers' positions or the head; scrapes and health checks do not count."""
+
+
 # Time
 
 
@@ -186,6 +191,7 @@ Event = (
     | ResponseBuilt
     | BrokerAnswered
     | TokenRequested
+    | StateRequested
     | ResponseBlocked
     | ChannelThrottled
     | ClusterEvent

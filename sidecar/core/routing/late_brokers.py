@@ -30,6 +30,11 @@ class LateBrokers:
     def __contains__(self, node_id: NodeId) -> bool:
         return (node_id, None) in self._given_up
 
+    @property
+    def given_up(self) -> list[NodeId]:
+        """The brokers that were too late by their positions."""
+        return [node_id for node_id, api_key in self._given_up if api_key is None]
+
     def has_given_up(self, node_id: NodeId, api_key: int = ApiKey.CREATE_TOPICS) -> bool:
         """Returns whether a broker was too late, by its position or by the object of such a write."""
         return node_id in self or ((node_id, api_key) in self._given_up and node_id in self.without_position)

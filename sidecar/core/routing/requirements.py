@@ -108,7 +108,7 @@ class Requirements:
         """Takes the response to a metadata write; `acknowledge` has to follow."""
         self.unacknowledged.setdefault(write.connection, {})[write] = self._turn.seq, is_change
         if write.channel is not None and not self._cluster.has_no_offsets:
-            self._cluster.head_tracker.prefer(write.channel.node_id)
+            self._cluster.head_tracker.prefer(write.channel.node_id, self._turn.seq)
 
     def acknowledge(self, write: Exchange, head: Head | None = None) -> None:
         """Records a write, unless that is done.
@@ -173,4 +173,4 @@ class Requirements:
             if exchange.kind is Kind.WRITE:
                 session.bound.write = AcknowledgedWrite(request.api_key, request.client_id, self._turn.now_ms)
             else:
-                self._cluster.head_tracker.prefer(channel.node_id)
+                self._cluster.head_tracker.prefer(channel.node_id, received)

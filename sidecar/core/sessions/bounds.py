@@ -211,6 +211,8 @@ class Bound:
                 self.visible, self.why = head.offset, self.head_why
             self.head = self.head if self.head >= head.probe_sent else NEVER
             if self.head_best_effort < head.probe_sent:
+                if head.is_tentative:
+                    self.at_least(self.lost)
                 self.head_best_effort, self.lost = NEVER, UNKNOWN_OFFSET
             # The head includes all that any broker had before its probe was sent.
             self.brokers = {node_id: p for node_id, p in self.brokers.items() if p.seq >= head.probe_sent}
@@ -246,7 +248,7 @@ class Bound:
             if self.client_token > self.visible:
                 self.visible, self.why = self.client_token, WaitReason.CLIENT_STATE
             self.client_token_since = NEVER
-        elif self.client_token_since < head.probe_sent and head.leader_epoch >= 0:
+        elif self.client_token_since < head.probe_sent and head.leader_epoch >= 0 and not head.is_tentative:
             self.unreachable = True
 
     def broker_changed(self, before: Broker, broker: Broker) -> None:

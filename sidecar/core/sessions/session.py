@@ -90,6 +90,9 @@ class Sessions:
     Args:
         sessions_max: how many are kept.
         idle_ms: how long one without clients is kept.
+
+    Attributes:
+        promised: the brokers on which a promise was made or renewed since the owner last cleared this.
     """
 
     def __init__(self, sessions_max: int, idle_ms: int) -> None:
@@ -98,6 +101,7 @@ class Sessions:
         self._idle_ms = idle_ms
         self._awaiting_head: set[Session] = set()
         self._awaiting_broker: dict[NodeId, set[Session]] = {}
+        self.promised: set[NodeId] = set()
 
     def limit(self, sessions_max: int, idle_ms: int) -> None:
         """Changes the limits."""
@@ -157,6 +161,7 @@ class Sessions:
         else:
             session.bound.after_broker(broker, seq)
         self._awaiting_broker.setdefault(broker.node_id, set()).add(session)
+        self.promised.add(broker.node_id)
         if session.bound.head_promised:
             self._awaiting_head.add(session)
 
@@ -174,7 +179,9 @@ class Sessions:
             session.bound.broker_changed(before, broker)
             if session.bound.head_promised:
                 self._awaiting_head.add(session)
-            if broker.node_id not in session.bound.brokers and broker.node_id not in session.bound.effective_brokers:
+            if broker.node_id in session.bound.brokers:
+                self.promised.add(broker.node_id)
+            elif broker.node_id not in session.bound.effective_brokers:
                 waiting.discard(session)
 
     def broker_gone(self, node_id: NodeId) -> None:

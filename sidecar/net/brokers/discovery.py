@@ -1,4 +1,4 @@
-"""Discovers the brokers of the cluster every few seconds.
+"""Discovers the brokers of the cluster: every few seconds, or about once a minute while the sidecar is idle.
 
 It sends a DescribeCluster request, which needs no privilege, on a connection that is open. If a thousand sidecars
 connected and logged in each time, they would keep the brokers busy, most of all while one is down.
@@ -10,6 +10,7 @@ responses to the clients name the real ones.
 import asyncio
 import contextlib
 import logging
+import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -21,6 +22,7 @@ from tidegate.sidecar.core.cluster.ids import NodeId, Offset, is_bootstrap
 from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
+from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.staggered import first_success
 from tidegate.sidecar.net.brokers.watcher import Watcher
 
@@ -28,6 +30,8 @@ log = logging.getLogger("tidegate.discovery")
 
 INTERVAL_S: Final = 5.0
 RETRY_S: Final = 0.5
+IDLE_FACTOR: Final = 24
+"""While the sidecar is idle, a random pause of up to this many intervals follows each."""
 NEXT_SERVER_S: Final = 1.0
 _FIRST_STAND_IN: Final = -2
 """The node id of the first bootstrap server; -1 means no node."""
@@ -110,6 +114,7 @@ class Discovery:
         self.fault: str | None = "the cluster has not been described yet"
         self.described = asyncio.Event()
         self.rounds = 0
+        self.idle_pause = IdlePause(watcher.cluster.idling)
         self._watcher = watcher
         self._cluster = watcher.cluster
         self._timeout_ms = timeout_ms
@@ -129,10 +134,13 @@ class Discovery:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(delay_s):
                     await self._refresh_requested.wait()
+            if self.fault is None and not self._refresh_requested.is_set():
+                await self.idle_pause.take(delay_s * IDLE_FACTOR * random.random())
 
     def refresh(self) -> None:
         """Starts the next attempt now instead of at the next interval."""
         self._refresh_requested.set()
+        self.idle_pause.end()
 
     def use(self, bootstrap: Sequence[HostPort]) -> None:
         """Replaces the bootstrap servers. New ones are asked before the known brokers: their cluster may be another."""

@@ -32,6 +32,7 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
 from tidegate.sidecar.core.cluster.ids import Seq, broker_name
+from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry, state_in
 from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
@@ -40,6 +41,7 @@ from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_M
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
+from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import Login
 
@@ -47,6 +49,8 @@ log = logging.getLogger("tidegate.links")
 
 REFUSED_CHECK_S: Final = 1.0
 """How often a broker that rejects the login is checked for being up; logins are tried less often."""
+SPREAD_S: Final = 5.0
+"""Idle sidecars spread their logins to a broker that has joined or returned over this time."""
 
 
 def is_own(own: Set[tuple[str, int]], host: str, port: int) -> bool:
@@ -88,18 +92,19 @@ class Link:
     """The watcher's connections to one broker.
 
     Args:
-        timeout_ms: that of a probe.
         spare: a connection to this broker that has logged in.
 
     Attributes:
         fault: why there is no probe connection; None while there is one, or a closed one is being replaced.
+        timeout_ms: that of a probe.
     """
 
     def __init__(
-        self, owner: LinkOwner, connector: Connector, address: Address, timeout_ms: int, spare: BrokerConnection | None
+        self, owner: LinkOwner, connector: Connector, address: Address, cluster: Cluster, spare: BrokerConnection | None
     ) -> None:
         self.node_id = address.node_id
-        self.timeout_ms = timeout_ms
+        self.timeout_ms = cluster.pace.timeout_ms
+        self.idle_pause = IdlePause(cluster.idling)
         self.fault: BrokerUnavailable | None = None
         self.is_closed = False
         self._server = HostPort(address.host, address.port)
@@ -143,6 +148,7 @@ class Link:
         if address is None:
             address, *others = await self._addresses()
             if others:
+                self.idle_pause.end()
                 await self._was_tried.wait()
                 address = self._resolved or address
         access = self._connector.access
@@ -232,6 +238,8 @@ class Link:
 
     async def _keep_probe_connection(self, spare: BrokerConnection | None) -> None:
         backoff, login_backoff = Backoff(), Backoff(LOGIN_BACKOFF_FACTOR)
+        if spare is None:
+            await self.idle_pause.take(SPREAD_S * random.random())
         while True:
             try:
                 connection = await self._open_probe_connection(spare)
@@ -239,6 +247,8 @@ class Link:
                 self._failed(error)
                 delay_s = login_backoff.failed(self, LOGIN_BACKOFF_S_MAX) if self._is_refused else backoff.failed(self)
                 await self._pause(delay_s * (0.5 + random.random()))
+                if not self._is_refused:
+                    await self.idle_pause.take(SPREAD_S * random.random())
                 continue
             finally:
                 spare = None

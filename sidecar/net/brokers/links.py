@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from tidegate.codec import CodecError
 from tidegate.config.values import HostPort
-from tidegate.sidecar.core.cluster.actions import CloseChannel, OpenChannel, Rediscover, Unwatch, Watch
+from tidegate.sidecar.core.cluster.actions import CloseChannel, IdleEnded, OpenChannel, Rediscover, Unwatch, Watch
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.cluster.write_checks import Describe
 from tidegate.sidecar.core.exchanges.actions import Action, AskBroker
@@ -51,6 +51,10 @@ class Links(Watcher):
                 links[node_id].start_task(self._ask(action))
             case Rediscover():
                 self.discovery.refresh()
+            case IdleEnded():
+                self.discovery.idle_pause.end()
+                for link in links.values():
+                    link.idle_pause.end()
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker: the same address as the sidecar's own.

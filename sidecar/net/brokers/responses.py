@@ -263,8 +263,10 @@ class Responses:
 
     def _assign_ports(self, named: tuple[Address, ...]) -> None:
         """Assigns a port to each broker that the response names and the core does not know."""
-        fresh = tuple(filter(self._driver.core.cluster.is_news, named))
-        if fresh:
+        cluster = self._driver.core.cluster
+        fresh = tuple(filter(cluster.is_news, named))
+        # For a broker that has moved, the event makes an idle sidecar run discovery.
+        if fresh or (cluster.idling.is_idle and any(map(cluster.has_moved, named))):
             self._driver.handle(BrokersSeen(fresh))
 
     def _close(self, client: ClientHandle, error: CodecError | PortsExhausted) -> None:

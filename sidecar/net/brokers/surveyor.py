@@ -31,7 +31,7 @@ from tidegate.sidecar.core.cluster.events import (
 from tidegate.sidecar.core.cluster.evidence import TRIAL_MS
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
 from tidegate.sidecar.core.cluster.offer import Offer
-from tidegate.sidecar.core.cluster.probing import Pace
+from tidegate.sidecar.core.cluster.pace import Pace
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.survey import NO_POSITION, BrokerPosition, NoHead, Survey, head_since
 from tidegate.sidecar.core.cluster.view import Head

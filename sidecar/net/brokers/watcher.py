@@ -52,7 +52,7 @@ class Watcher:
         match action:
             case Watch(address):
                 spare = self._spare.pop(HostPort(address.host, address.port), None)
-                links[address.node_id] = Link(self.owner, self.connector, address, self.cluster.pace.timeout_ms, spare)
+                links[address.node_id] = Link(self.owner, self.connector, address, self.cluster, spare)
             case Unwatch(node_id) if node_id in links:
                 links.pop(node_id).close()
             case Probe(node_id, sent) if node_id in links:

@@ -62,7 +62,7 @@ INTERFACE: Final[dict[str, Plain]] = {
     "cluster.security.sasl.aws_role_session_name": None,
     "cluster.security.sasl.aws_role_external_id": None,
     "cluster.security.sasl.aws_sts_region": None,
-    "cluster.probe.idle_interval_ms": 1000,
+    "cluster.probe.idle_interval_ms": None,
     "cluster.probe.min_interval_ms": 2,
     "cluster.probe.timeout_ms": 1000,
     "listeners[*].name": "default",

@@ -12,6 +12,7 @@ from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
+    IdleEnded,
     LogMessage,
     OpenChannel,
     Probe,
@@ -35,7 +36,7 @@ from tidegate.sidecar.core.cluster.events import (
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.leadership import WAKING_MS
-from tidegate.sidecar.core.cluster.probing import Pace
+from tidegate.sidecar.core.cluster.pace import Pace
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
     AskBroker,
@@ -384,6 +385,8 @@ def _describe(action: Action) -> str:
             return "deliver"
         case Rediscover():
             return "rediscover"
+        case IdleEnded():
+            return "idle ended"
         case Refuse(exchange, reason):
             return f"refuse {_name(exchange)}: {reason}"
         case CloseClient(_, cause):

@@ -7,7 +7,8 @@ import pytest
 
 from tidegate.sidecar.core.cluster.bursts import BROKERS_MAX, PERIOD_MS, QUIET_MS, Bursts
 from tidegate.sidecar.core.cluster.delays import LATE_MS, Delays
-from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
+from tidegate.sidecar.core.cluster.pace import Pace
+from tidegate.sidecar.core.cluster.probing import PositionProbes
 from tidegate.sidecar.core.cluster.view import Broker
 
 NOOP_MS = 500

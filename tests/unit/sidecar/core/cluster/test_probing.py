@@ -10,7 +10,8 @@ from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
 from tidegate.sidecar.core.cluster.head_tracker import RETRY_MS, HeadTracker
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
-from tidegate.sidecar.core.cluster.probing import Pace, PositionProbes
+from tidegate.sidecar.core.cluster.pace import Pace
+from tidegate.sidecar.core.cluster.probing import PositionProbes
 from tidegate.sidecar.core.exchanges.turn import Turn
 
 PACE = Pace(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=500)
@@ -163,7 +164,7 @@ def test_after_an_unusable_response_another_broker_is_asked_later() -> None:
 def test_the_broker_that_relayed_a_write_is_asked_first() -> None:
     probes = HeadProbes(PACE)
     probes.tracker.want(True)
-    probes.tracker.prefer(TWO)
+    probes.tracker.prefer(TWO, Seq(1))
     assert probes.due(0, Seq(1), [ONE, TWO]) == TWO
     probes.answered(TWO, Seq(1))
     assert probes.due(2, Seq(2), [ONE, TWO]) == ONE

@@ -5,7 +5,7 @@ import pytest
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.probing import Pace
+from tidegate.sidecar.core.cluster.pace import Pace
 from tidegate.sidecar.core.cluster.state import Guarantee
 from tidegate.sidecar.core.messages.disposition import plain_request
 

@@ -1,0 +1,51 @@
+"""How often brokers and the head are probed.
+
+There is one sidecar for each instance of an application, so what an idle one sends, a cluster gets thousands of times.
+With the default intervals, no broker gets more than one request in five seconds from it, `bursts` and discovery
+included, and the controller no more than one in thirty.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+from zlib import crc32
+
+ACTIVE_MS: Final = 1000
+"""The interval while no request waits, but there is a reason to keep up: `idling` has the reasons."""
+IDLE_POSITION_MS: Final = 20_000
+IDLE_HEAD_MS: Final = 45_000
+"""The average intervals by default."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pace:
+    """The ``cluster.probe`` section of the configuration, in ms.
+
+    Attributes:
+        idle_interval_ms: None: the default intervals, which vary at random.
+        start: any number. It selects the broker that DescribeQuorum is sent to, and should differ between sidecars: a
+            broker forwards one request at a time to the controller, so those of many would delay its metadata writes.
+            It also selects the random moments.
+        bursts: also send those of `bursts`.
+    """
+
+    idle_interval_ms: int | None = ACTIVE_MS
+    min_interval_ms: int = 2
+    timeout_ms: int = 1000
+    start: int = 0
+    bursts: bool = False
+
+    @property
+    def can_idle(self) -> bool:
+        """Whether probes are rarer while the sidecar is idle."""
+        return self.idle_interval_ms is None or self.idle_interval_ms > ACTIVE_MS
+
+    @property
+    def active_interval_ms(self) -> int:
+        """The interval while the sidecar is not idle, and no request waits."""
+        return min(self.idle_interval_ms or ACTIVE_MS, ACTIVE_MS)
+
+    def idle_ms(self, default_ms: int, *key: float) -> float:
+        """Returns the next idle interval: by default 0.5 to 1.5 times ``default_ms``, depending on ``key``."""
+        if self.idle_interval_ms is not None:
+            return self.idle_interval_ms
+        return default_ms * (0.5 + crc32(repr((self.start, key)).encode()) % 1009 / 1009)

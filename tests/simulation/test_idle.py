@@ -1,0 +1,126 @@
+"""The default pace, with seconds between the requests: under the usual faults, and with suspended leaders."""
+
+import os
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from tests.simulation.metadata_log import Deposed, MetadataLog
+from tests.simulation.requests import WRITES, note_of
+from tests.simulation.scenario import KINDS, Kind
+from tests.simulation.trace import Violation
+from tests.simulation.world import World
+from tidegate.sidecar.core.cluster import tentative
+from tidegate.sidecar.core.cluster.head import LEASE_MS
+from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
+from tidegate.sidecar.core.cluster.leadership import Leadership
+from tidegate.sidecar.core.sessions.levels import Level
+
+pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(1800)]
+
+SEEDS = 2000 if os.environ.get("TIDEGATE_NIGHTLY") else 15
+IDLE = {"idle_interval_ms": None, "duration_ms": 20_000.0, "noop_ms": 500.0}
+
+
+class SuspendingLog(MetadataLog):
+    """A leader is suspended, and resumes at the worst moment: when it is asked after its successor has committed."""
+
+    def suspend(self, node_ids):
+        if self.leader_id is not None and self._has_committed and self.deposed is None:
+            self.suspended_epochs.add(self.epoch)
+            self.deposed = Deposed(
+                leader_id=self.leader_id,
+                epoch=self.epoch,
+                high_watermark=self.committed + 1,
+                last_fetch_ms=float("inf"),
+                reaches=frozenset(node_ids),
+                until_ms=float("inf"),
+            )
+            self._leave(self._random.uniform(1600, 2600))
+
+    def forwards(self, node_id):
+        """A broker that forwards a write finds the next leader, and stays with that."""
+        if self.deposed is not None:
+            self.deposed = replace(self.deposed, reaches=self.deposed.reaches - {node_id})
+
+    def describe_quorum(self, node_id, then):
+        deposed, now_ms = self.deposed, self._clock.now_ms
+        if deposed is not None and (now_ms >= deposed.until_ms or not deposed.reaches):
+            self.deposed = None
+        elif deposed is not None and node_id in deposed.reaches and deposed.last_fetch_ms > now_ms:
+            if self.leader_id is None or not self._has_committed:
+                self._clock.after(100, self.describe_quorum, node_id, then)
+                return
+            # It stamps the queued fetches with the present time.
+            self.deposed = replace(deposed, last_fetch_ms=now_ms, until_ms=now_ms + 2 * LEASE_MS)
+        super().describe_quorum(node_id, then)
+
+
+class SuspendingWorld(World):
+    """Its only faults are suspensions. With room for one session, clients keep starting new ones."""
+
+    log_class = SuspendingLog
+
+    def __init__(self, seed, **changes):
+        calm = {"brokers": 3, "clients": 3, "burst": 0.3, "scope": "client_id", "sessions_max": 1 + seed % 2}
+        super().__init__(seed * len(KINDS) + KINDS.index(Kind.LAG), **(IDLE | calm | changes))
+        for _ in range(6):
+            self.clock.after(self.random.uniform(500, IDLE["duration_ms"]), self._suspend)
+
+    def _suspend(self):
+        if not self.healed:
+            self.trace.add(self.clock.now_ms, 0, "fault", "suspend")
+            self.log.suspend(self.members)
+
+    def work_of(self, exchange, *, read_only):
+        work, planned = super().work_of(exchange, read_only=read_only), note_of(exchange).planned
+
+        def forwarding(process, then):
+            if planned.api_key in WRITES or (planned.missing and not read_only):
+                self.log.forwards(process.node_id)
+            work(process, then)
+
+        return forwarding
+
+
+def run(make, seeds=SEEDS):
+    for seed in range(seeds):
+        make(seed).run()
+
+
+def test_the_usual_faults_break_no_invariant():
+    run(partial(World, **IDLE), 3 * SEEDS)
+
+
+@pytest.mark.parametrize(
+    ("level", "interval_ms"), [(Level.SESSION, None), (Level.LINEARIZABLE, None), (Level.LINEARIZABLE, 5000)]
+)
+def test_no_suspended_leader_breaks_an_invariant(level, interval_ms):
+    run(partial(SuspendingWorld, level=level, idle_interval_ms=interval_ms, wait_timeout_ms=3000))
+
+
+def any_broker_proves_a_write(patch):
+    patch.setattr(tentative.TentativeHeads, "written", lambda *_: None)
+
+
+def every_level_takes_a_tentative_head(patch):
+    patch.setattr(HeadTracker, "needs_lease", property(lambda _: False, lambda *_: None), raising=False)
+
+
+def a_fetch_long_ago_counts(patch):
+    patch.setattr(Leadership, "_responded_ms", property(lambda _: float("inf"), lambda *_: None), raising=False)
+
+
+@pytest.mark.parametrize(
+    ("bring_back", "level", "invariant"),
+    [
+        (any_broker_proves_a_write, Level.SESSION, "live_brokers_have_the_write|proven_reads_are_fresh"),
+        (every_level_takes_a_tentative_head, Level.LINEARIZABLE, "proven_reads_are_fresh"),
+        (a_fetch_long_ago_counts, Level.SESSION, "the_head_is_correct"),
+    ],
+)
+def test_an_invariant_detects_the_bug(bring_back, level, invariant, monkeypatch):
+    bring_back(monkeypatch)
+    with pytest.raises(Violation, match=invariant):
+        run(partial(SuspendingWorld, level=level), 1000)

@@ -1,0 +1,246 @@
+"""What an idle core sends, and that nothing takes longer for it. Brokers and leader respond after a millisecond."""
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster import state, tentative
+from tidegate.sidecar.core.cluster.events import HeadReceived, ProbeOpened
+from tidegate.sidecar.core.cluster.head import Voter
+from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.pace import Pace
+from tidegate.sidecar.core.cluster.state import Guarantee
+from tidegate.sidecar.core.exchanges.events import StateRequested
+from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
+from tidegate.sidecar.core.sessions.levels import Level
+
+RECORD_MS = 500
+MINUTE_MS = 60_000
+HOUR_MS = 60 * MINUTE_MS
+
+
+class Running(Conversation):
+    """A core before a cluster whose log gets a record every 500 ms; the voters fetch at these moments.
+
+    Attributes:
+        late_ms: of each broker; a broker with None does not respond.
+        resumed: the brokers that ask a leader which was suspended at that offset.
+        sent: when each probe was sent, and to which broker; None for the head.
+    """
+
+    def __init__(self, *, brokers=3, interval_ms=None, start=0, **settings):
+        pace = Pace(idle_interval_ms=interval_ms, start=start, bursts=interval_ms is None)
+        super().__init__(
+            brokers=brokers, settings=GateSettings(**{"write_barrier": Barrier.NONE} | settings), pace=pace
+        )
+        self.late_ms = dict.fromkeys(range(1, brokers + 1), 0)
+        self.resumed = {}
+        self.sent = []
+        self.guarantees = set()
+        for node_id in self.late_ms:
+            self(ProbeOpened(NodeId(node_id)))
+        self.run(5000)
+        self.guarantees.clear()
+
+    def offset(self, ago_ms=0):
+        return 100 + int((self.now_ms - ago_ms) // RECORD_MS)
+
+    def step(self, until_ms):
+        positions = [node_id for node_id in self.probes if self.late_ms[node_id] is not None]
+        heads = [via for via in self.head_probes if self.late_ms[via] is not None]
+        if not positions and not heads:
+            return self.wait(max(0.0, min(self.core.wakeup_ms(), until_ms) - self.now_ms))
+        self.sent += [(self.now_ms, each) for each in (*positions, *(None for _ in heads))]
+        lines = self.wait(1)
+        for via in heads:
+            lines += self(HeadReceived(NodeId(via), self.head_probes.pop(via), self._quorum(via)))
+        for node_id in positions:
+            lines += self.probed(node_id, self.offset(self.late_ms[node_id]))
+        self.guarantees.add(self.core.cluster.guarantee()[0])
+        return lines
+
+    def _quorum(self, via):
+        now_ms = int(self.now_ms)
+        fetched_ms = self.resumed_ms if via in self.resumed else now_ms - now_ms % RECORD_MS
+        voters = [Voter(replica_id=101 + n, last_fetch_ms=fetched_ms, last_caught_up_ms=now_ms) for n in range(3)]
+        offset, epoch = (self.resumed[via], 5) if via in self.resumed else (self.offset(), 5 + bool(self.resumed))
+        return replace(quorum(offset, epoch=epoch), voters=tuple(voters))
+
+    def resume(self, *node_ids, suspended_ms):
+        self.resumed, self.resumed_ms = dict.fromkeys(node_ids, self.offset(suspended_ms)), int(self.now_ms)
+
+    def run(self, ms):
+        """Returns the number of probes to each broker, and for the head."""
+        until_ms, first = self.now_ms + ms, len(self.sent)
+        while self.now_ms < until_ms:
+            self.step(until_ms)
+        return Counter(node_id for _, node_id in self.sent[first:])
+
+    def time_until(self, start, lines):
+        """Returns the ms until an action whose description has this start."""
+        since_ms = self.now_ms
+        while not any(line.startswith(start) for line in lines):
+            assert self.now_ms < since_ms + 10_000
+            lines = self.step(self.now_ms + 1000)
+        return self.now_ms - since_ms
+
+    def read(self, client):
+        """Returns for how many ms it was held."""
+        held_ms = self.time_until("send", self.request(client, ApiKey.METADATA))
+        self.respond(self.last[-1])
+        return held_ms
+
+    def creates(self, client):
+        return self.write(client, ApiKey.CREATE_TOPICS, {"topics": [{"name": "t"}]}, {"topics": [{"name": "t"}]})
+
+
+@pytest.mark.parametrize("start", range(5))
+def test_ten_minutes_beside_a_client_that_refreshes_its_metadata_every_few_seconds(start):
+    core = Running(start=start)
+    client, sent = core.client(1), Counter()
+    for _ in range(200):
+        core.read(client)
+        sent += core.run(3000)
+    assert 8 <= sent[None] <= 20
+    # The broker that forwards a DescribeQuorum gets two requests for it, and one a minute is for discovery.
+    assert 60 < max(sent[node_id] for node_id in (1, 2, 3)) <= 120 - 2 * sent[None] - 10
+    assert core.guarantees == {Guarantee.FULL}
+
+
+def test_sidecars_that_start_together_ask_at_different_moments():
+    seconds = Counter()
+    for start in range(60):
+        core = Running(start=start, brokers=1)
+        core.run(70_000)
+        seconds[next(at_ms for at_ms, node_id in core.sent if node_id is None and at_ms > 6000) // 1000] += 1
+    assert len(seconds) >= 25
+    assert max(seconds.values()) <= 5
+
+
+@pytest.mark.parametrize("level", [Level.SESSION, Level.LINEARIZABLE])
+def test_an_explicit_interval_is_kept_and_lowers_no_guarantee(level):
+    core = Running(interval_ms=5000, level=level)
+    assert set(core.run(MINUTE_MS).values()) == {12}
+    assert core.guarantees == {Guarantee.FULL}
+
+
+def test_a_look_has_everything_probed_once_a_second_and_no_longer():
+    core, sent = Running(), Counter()
+    for _ in range(100):
+        core(StateRequested())
+        sent += core.run(100)
+    assert set(sent.values()) <= {10, 11}
+    core.run(3000)
+    assert not core.run(5000)
+
+
+@pytest.mark.parametrize("since_record_ms", [10, 250, 450])
+@pytest.mark.parametrize("level", [Level.SESSION, Level.LINEARIZABLE])
+def test_after_an_hour_nothing_waits_for_the_voters(level, since_record_ms):
+    core = Running(level=level, write_barrier=Barrier.VISIBLE)
+    operations = [
+        lambda: core.read(core.client(2, session="new")),
+        lambda: core.time_until("token", core.token("another")),
+        lambda: core.time_until("deliver", core.creates(core.client(3, session="new"))),
+    ]
+    for operation, pause_ms in zip(operations, (HOUR_MS / 6, MINUTE_MS, MINUTE_MS), strict=True):
+        core.run(pause_ms - core.now_ms % RECORD_MS + since_record_ms)
+        assert operation() <= 5
+
+
+def test_a_session_that_has_lost_its_broker_does_not_wait_for_the_voters():
+    core = Running()
+    first, second = core.client(1), core.client(2)
+    core.read(first)
+    core.run(MINUTE_MS)
+    core.read(first)
+    core.down(1)
+    assert core.read(second) <= 5
+
+
+def test_what_a_read_has_shown_is_found_out_within_a_second():
+    """Later, the session would require more, and wait for a late broker that has long had what was shown."""
+    core = Running()
+    core.late_ms[2] = 600
+    first, second = core.client(1), core.client(2, identity=None)
+    core.read(first)
+    core.run(30_000)
+    core.read(first)
+    core.run(2000)
+    assert core.read(second) <= 2
+
+
+@pytest.mark.parametrize("reaches", [(1,), (1, 2)])
+def test_a_resumed_leader_is_not_believed_if_a_broker_shows_more(reaches):
+    assert a_new_session_has_the_head(reaches)
+
+
+@pytest.mark.parametrize("bug", [{"visible": -1}, {"probe_sent": 10**9}], ids=["not compared", "not probed again"])
+def test_without_fresh_positions_it_would_be(bug, monkeypatch):
+    for module in (state, tentative):
+        monkeypatch.setattr(module, "witnesses", lambda view: [replace(b, **bug) for b in view.brokers.values()])
+    assert not a_new_session_has_the_head((1, 2))
+
+
+def a_new_session_has_the_head(reaches):
+    core = Running()
+    core.run(30_000)
+    core.late_ms |= dict.fromkeys(reaches, 3000)
+    core.now_ms += 3000
+    core.resume(*reaches, suspended_ms=3000)
+    required = core.offset()
+    core.time_until("token", core.token("new"))
+    return core.core.sessions.find("new").bound.visible >= required
+
+
+def test_a_broker_that_may_have_returned_is_tried_before_a_tentative_head_counts():
+    core = Running()
+    core.down(3)
+    core.run(30_000)
+    assert core.token("new") == ["idle ended"]
+    core.run(10)
+    assert core.core.sessions.awaits_head
+    core.down(3)
+    assert core.time_until("token", []) <= 25
+
+
+def test_a_tentative_head_refuses_no_token():
+    core = Running()
+    core.run(30_000)
+    assert core.time_until("token: UNREACHED", core.token(merged=10**6)) > 100
+
+
+def test_a_broker_that_stays_late_delays_no_second_write():
+    core = Running(write_barrier=Barrier.VISIBLE)
+    core.late_ms[3] = 4000
+    client = core.client(1)
+    core.run(30_000)
+    assert core.time_until("deliver", core.creates(client)) >= 3000
+    core.run(5 * MINUTE_MS)
+    assert core.time_until("deliver", core.creates(client)) <= 5
+    core.late_ms[3] = 0
+    core.run(2000)
+    assert not core.core.gate.late.given_up
+    assert core.run(MINUTE_MS)[None] <= 3
+
+
+def test_a_broker_that_hangs_is_noticed_when_a_client_connects_to_it():
+    core = Running()
+    core.late_ms[2] = None
+    core.client(2, connected=False)
+    core.run(2100)
+    assert core.core.cluster.live == [1, 3]
+
+
+def test_a_write_ends_idling_before_it_is_sent():
+    core = Running()
+    client = core.client(1)
+    core.read(client)
+    core.run(5000)
+    assert core.core.cluster.idling.is_idle
+    assert core.request(client, ApiKey.METADATA) == ["send Metadata upstream"]
+    core.respond(core.last[-1])
+    assert core.request(client, ApiKey.CREATE_TOPICS) == ["idle ended", "send CreateTopics upstream"]
