@@ -34,6 +34,7 @@ PROMISED: Final = {
 }
 READS: Final = 1_000_000 if os.environ.get("TIDEGATE_NIGHTLY") else 1
 """Through both sidecars; the last history is completed."""
+HISTORIES_WITH_PAUSES: Final = 2
 
 
 @pytest.fixture
@@ -52,13 +53,15 @@ def groups(kafka: KafkaCluster) -> Iterator[list[Group]]:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600 + READS / 50)
-def test_only_direct_reads_are_stale_under_faults(kafka: KafkaCluster, groups: list[Group]) -> None:
+@pytest.mark.timeout(900 + READS / 50)
+@pytest.mark.parametrize("pause_s", [0, pytest.param(8, marks=pytest.mark.nightly)], ids=["busy", "with pauses"])
+def test_only_direct_reads_are_stale_under_faults(kafka: KafkaCluster, groups: list[Group], pause_s: float) -> None:
     report = Report()
     for seed in count():
-        run_history(kafka, groups, list(FAULTS), seed, report)
+        run_history(kafka, groups, list(FAULTS), seed, report, pause_s)
         print(report.table(), flush=True)  # noqa: T201 -- the result of the nightly run
-        if report.reads[SESSION] + report.reads[LINEARIZABLE] >= READS:
+        reads = report.reads[SESSION] + report.reads[LINEARIZABLE]
+        if (seed + 1 == HISTORIES_WITH_PAUSES) if pause_s else (reads >= READS):
             break
     assert report.reads[SESSION]
     assert report.reads[LINEARIZABLE]

@@ -1,4 +1,4 @@
-"""A deposed controller that is resumed after a suspension makes no read stale (consistency level `linearizable`)."""
+"""A deposed controller that is resumed after a suspension makes no read stale that has to start at the head."""
 
 import asyncio
 from contextlib import suppress
@@ -21,11 +21,14 @@ TIMEOUT_S = 5.0
 """Of one attempt: a request that a suspended controller got is never answered."""
 
 
+@pytest.mark.parametrize(
+    "consistency", [{"level": "linearizable"}, {"scope": "connection"}], ids=["linearizable", "new sessions"]
+)
 async def test_a_broker_that_starts_during_the_suspension_makes_no_read_stale(
-    kafka: KafkaCluster, topic_name: str
+    kafka: KafkaCluster, topic_name: str, consistency: dict[str, str]
 ) -> None:
     """Only the broker that starts finds the new controller; the others stay with the suspended one."""
-    settings = {"consistency": {"level": "linearizable"}}
+    settings = {"consistency": consistency}
     with await asyncio.to_thread(SidecarProcess, kafka.bootstrap, settings=settings) as sidecar:
         deposed = await asyncio.to_thread(kafka.active_controller)
         others = [node_id for node_id in kafka.controllers if node_id != deposed]

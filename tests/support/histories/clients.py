@@ -23,6 +23,8 @@ REGISTERS: Final = 12
 """Of each kind, that one client writes."""
 PAUSE_S: Final = 0.05
 """After an error, so that a broker that refuses connections does not cause a busy loop."""
+WORK_S: Final = 0.3
+"""Between two pauses of all clients, if there are any."""
 SETTINGS: Final = {"socket.timeout.ms": int(TIMEOUT_S * 1000), "log_level": 0}
 
 
@@ -60,6 +62,28 @@ class Board:
         return list(self._names[kind])
 
 
+class Pauses:
+    """The times at which all clients pause together, so that their sidecars are idle.
+
+    Args:
+        longest_s: each is at least a quarter of this; 0: there are none.
+    """
+
+    def __init__(self, longest_s: float, seed: int) -> None:
+        self._longest_s = longest_s
+        self._rng = random.Random(f"{seed} pauses")
+        self._ends_s = time.monotonic()
+        self._lock = threading.Lock()
+
+    def left_s(self) -> float:
+        """Returns how long the present pause lasts; 0 or less while the clients work."""
+        with self._lock:
+            now_s = time.monotonic()
+            if now_s > self._ends_s + WORK_S:
+                self._ends_s = now_s + self._rng.uniform(self._longest_s / 4, self._longest_s)
+            return self._ends_s - now_s
+
+
 class Client:
     """One client and its records.
 
@@ -69,13 +93,14 @@ class Client:
         errors: requests for reads that failed, which are not in the history.
     """
 
-    def __init__(self, name: str, session: str, servers: str, board: Board, seed: int) -> None:
+    def __init__(self, name: str, session: str, servers: str, board: Board, pauses: Pauses, seed: int) -> None:
         self.history: list[Operation] = []
         self.requests = self.errors = 0
         self._name = name
         self._session = session
         self._servers = servers
         self._board = board
+        self._pauses = pauses
         self._numbers = itertools.count()
         self._rng = random.Random(f"{seed} {name}")
         self._own = [(self._new(kind), ABSENT) for kind in KINDS for _ in range(REGISTERS)]
@@ -96,7 +121,11 @@ class Client:
         slots = range(len(self._own))
         first = iter(slots)
         while not self._over.is_set():
-            slot = next(first, self._rng.choice(slots) if self._rng.random() < WRITES else None)
+            slot = next(first, None)
+            if slot is None:
+                has_paused = (left_s := self._pauses.left_s()) > 0 and not self._over.wait(left_s)
+                # The first request after a pause is the one that meets an idle sidecar.
+                slot = self._rng.choice(slots) if self._rng.random() < (0.5 if has_paused else WRITES) else None
             if not (self._read(admin) if slot is None else self._write(admin, slot)):
                 self._over.wait(PAUSE_S)
 
@@ -154,18 +183,19 @@ class Client:
 class Clients:
     """Running clients of several groups; the end of its block stops them."""
 
-    def __init__(self, groups: Sequence[Group], prefix: str, seed: int) -> None:
+    def __init__(self, groups: Sequence[Group], prefix: str, seed: int, pause_s: float = 0.0) -> None:
         """Starts them.
 
         Args:
             groups: of clients, which all use the same registers.
             prefix: of the names of all registers.
             seed: of all random choices.
+            pause_s: the longest of the `Pauses`.
         """
-        self.board = Board()
+        self.board, pauses = Board(), Pauses(pause_s, seed)
         self.by_group: Mapping[str, Sequence[Client]] = {
             group.name: [
-                Client(f"{prefix}-{group.name}-{number}", group.name, group.servers, self.board, seed)
+                Client(f"{prefix}-{group.name}-{number}", group.name, group.servers, self.board, pauses, seed)
                 for number in range(group.clients)
             ]
             for group in groups

@@ -84,17 +84,21 @@ class Report:
 
 
 def run_history(
-    kafka: KafkaCluster, groups: Sequence[Group], faults: Sequence[str], seed: int, report: Report
+    kafka: KafkaCluster, groups: Sequence[Group], faults: Sequence[str], seed: int, report: Report, pause_s: float = 0.0
 ) -> list[Operation]:
-    """Lets the clients work while one fault follows another, and adds what they saw to the report; returns it, too."""
+    """Lets the clients work while one fault follows another, and adds what they saw to the report; returns it, too.
+
+    Args:
+        pause_s: the clients pause together, for up to this long; each fault lasts that much longer.
+    """
     rng = random.Random(seed)
     started_s = time.monotonic()
-    with Clients(groups, f"{PREFIX}-{seed}", seed) as clients:
+    with Clients(groups, f"{PREFIX}-{seed}", seed, pause_s) as clients:
         for fault in faults:
             kafka.lag(ALWAYS_LATE_MS)
             time.sleep(QUIET_S)
             FAULTS[fault](kafka, rng)
-            time.sleep(FAULT_S)
+            time.sleep(FAULT_S + pause_s)
             kafka.heal()
             report.faults[fault] += 1
     erase_all(AdminClient({"bootstrap.servers": kafka.bootstrap}), PREFIX)
