@@ -12,6 +12,7 @@ from typing import Final
 from tests.benchmarks import (
     bulk,
     codec,
+    fleet,
     gated_read,
     header_tokens,
     held_reads,
@@ -99,6 +100,11 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "bulk": Benchmark(
         title="jobs of many metadata writes, on real Kafka",
         run=lambda quick: bulk.main(["--versions", VERSIONS[0], "--sizes", "3"] if quick else []),
+        needs_kafka=True,
+    ),
+    "fleet": Benchmark(
+        title="what many sidecars cost a cluster, on real Kafka",
+        run=lambda quick: fleet.main(["--minutes", "0.1", "--sidecars", "10", "--rounds", "1"] if quick else []),
         needs_kafka=True,
     ),
     "visible": Benchmark(

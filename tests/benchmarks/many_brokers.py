@@ -38,6 +38,7 @@ PAUSE_S = 0.33
 """Between two writes; it is no fraction of `RECORD_S`, so they meet the log's records at all moments."""
 TARGET_BROKERS = 150
 TARGET_MS = 100
+TARGET_IDLE_PERCENT = 1
 
 
 class TopicCluster(FakeCluster):
@@ -120,7 +121,7 @@ def measure(count, idle_s, writes):
         SidecarProcess(cluster.recv(), settings=settings, listener=listener, patient=False) as sidecar,
         socket.create_connection(sidecar.nodes[1]) as client,
     ):
-        time.sleep(idle_s / 3)
+        time.sleep(idle_s / 2)
         before_s, since_s = cpu_s(sidecar.pid), time.monotonic()
         time.sleep(idle_s)
         idle = (cpu_s(sidecar.pid) - before_s) / (time.monotonic() - since_s)
@@ -142,15 +143,20 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Prints the table."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.many_brokers", description=main.__doc__)
     parser.add_argument("--brokers", type=int, nargs="+", default=[3, 30, TARGET_BROKERS], help="a row for each")
-    parser.add_argument("--seconds", type=float, default=5.0, help="for which the idle sidecar is measured")
+    parser.add_argument("--seconds", type=float, default=20.0, help="for which the idle sidecar is measured")
     parser.add_argument("--writes", type=int, default=11, help="for each row")
     args = parser.parse_args(arguments)
-    sys.stdout.write("| brokers | idle, % of a core | ms of CPU for one CreateTopics | target | not proven |\n")
-    sys.stdout.write("|---|---|---|---|---|\n")
+    sys.stdout.write(
+        "| brokers | idle, % of a core | target | ms of CPU for one CreateTopics | target | not proven |\n"
+    )
+    sys.stdout.write("|---|---|---|---|---|---|\n")
     for count in args.brokers:
         idle, write_ms, unproven = measure(count, args.seconds, args.writes)
         target = verdict(write_ms, TARGET_MS, at_most=True) if count == TARGET_BROKERS else ""
-        sys.stdout.write(f"| {count} | {idle * 100:.1f} | {write_ms:.0f} | {target} | {unproven:.0f} |\n")
+        idle_target = verdict(idle * 100, TARGET_IDLE_PERCENT, at_most=True) if count == TARGET_BROKERS else ""
+        sys.stdout.write(
+            f"| {count} | {idle * 100:.1f} | {idle_target} | {write_ms:.0f} | {target} | {unproven:.0f} |\n"
+        )
         sys.stdout.flush()
 
 

@@ -45,6 +45,7 @@ class Gateway:
         forgets_after_s: a connection of Tidegate's own that was idle for longer leads nowhere any more.
         forgotten: the number of requests that were lost so.
         own_connections, own_requests: those of Tidegate itself, by node id; and by API key.
+        own_log: when each of these requests came, its node id, and its payload.
     """
 
     def __init__(self, brokers, tls=None):
@@ -58,6 +59,7 @@ class Gateway:
         self.forgotten = 0
         self.own_connections = Counter()
         self.own_requests = Counter()
+        self.own_log = []
         self._brokers = brokers
         self._tls = tls
         self._servers = []
@@ -108,6 +110,7 @@ class Gateway:
         header, _ = read_request_header(request)
         if header.client_id == CLIENT_ID:
             self.own_requests[header.api_key] += 1
+            self.own_log.append((time.monotonic(), node_id, request))
             self.own_connections[node_id] += asyncio.current_task() not in self._own_tasks
             self._own_tasks.add(asyncio.current_task())
             if time.monotonic() - idle_since_s > self.forgets_after_s:

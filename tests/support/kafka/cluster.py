@@ -190,11 +190,11 @@ class KafkaCluster:
         """
         self._delay(self.lagging_broker, delay_ms, feed_only=feed_only)
 
-    def lag_everywhere(self, delay_ms: float | None) -> None:
+    def lag_everywhere(self, delay_ms: float | None, *, feed_only: bool = True) -> None:
         """Delays the metadata of all brokers, until `heal`; None stops it, so that whichever is asked is stale."""
         self._disturbed = True
         for node_id in self.brokers:
-            self._delay(node_id, delay_ms, feed_only=True)
+            self._delay(node_id, delay_ms, feed_only=feed_only)
 
     def pause_feed(self) -> None:
         """Stops the metadata of the last broker until `lag` is called; it still sends heartbeats and serves clients."""
