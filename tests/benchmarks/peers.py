@@ -6,8 +6,8 @@ Both are compiled with gcc on first use, into `build/bench`.
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -18,22 +18,18 @@ SOURCES: Final = Path(__file__).parent / "native"
 BUILD: Final = Path(__file__).resolve().parents[2] / "build" / "bench"
 
 
-_NO_ANSWER: Final = 3
-"""The client's exit code."""
-
-
 class LoadError(Exception):
     """The client did not get its responses."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Found:
-    """The results of a run of the client.
+    """The results of a round of the client.
 
     Attributes:
         responses: their number.
         response_bytes: their average size.
-        rate: responses a second, without the first fifth of the time.
+        rate: responses a second, without the first fifth of the time; 0 if there was none in time.
         p50_us, p99_us: the latency.
         cpu_us: the CPU time of the proxy for each response; 0 without one.
     """
@@ -68,30 +64,47 @@ def stub(port: int, responses: Mapping[tuple[int, int], bytes], *, quiet: bool =
             yield process.pid
 
 
-def load(port: int, request: bytes, *, connections: int, in_flight: int, seconds: float, pid: int = 0) -> Found | None:
-    """Repeats a request, with so many in flight on each connection; returns None if there was no response in time.
+@contextmanager
+def client(
+    port: int, request: bytes, *, connections: int, in_flight: int, pid: int = 0
+) -> Iterator[Callable[[float], Found]]:
+    """Opens connections; yields a function that repeats a request for some seconds, with so many in flight on each.
 
-    Raises:
-        LoadError: A connection was closed, or a response was out of order.
+    That raises `LoadError` if a connection was closed, or a response was out of order or missing.
     """
     with tempfile.NamedTemporaryFile() as file:
         file.write(request)
         file.flush()
-        command = [str(_built("load")), str(port), str(connections), str(in_flight), str(seconds), file.name, str(pid)]
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=60 + seconds, check=False)
-    if ended.returncode == _NO_ANSWER:
-        return None
-    if ended.returncode != 0:
-        raise LoadError(ended.stderr.strip())
-    received, responses, counted, counted_s, p50_us, p99_us, cpu_s = map(float, ended.stdout.split())
-    return Found(
-        responses=int(responses),
-        response_bytes=received / responses,
-        rate=counted / counted_s,
-        p50_us=p50_us,
-        p99_us=p99_us,
-        cpu_us=cpu_s / counted * 1e6 if pid else 0.0,
-    )
+        command = [str(_built("load")), str(port), str(connections), str(in_flight), file.name, str(pid)]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0) as process:
+
+            def run_round(seconds: float) -> Found:
+                with suppress(BrokenPipeError):
+                    process.stdin.write(f"{seconds}\n".encode())
+                if not (line := process.stdout.readline()):
+                    raise LoadError(process.stderr.read().decode().strip())
+                received, responses, counted, counted_s, p50_us, p99_us, cpu_s = map(float, line.split())
+                return Found(
+                    responses=int(responses),
+                    response_bytes=received / responses,
+                    rate=counted / counted_s,
+                    p50_us=p50_us,
+                    p99_us=p99_us,
+                    cpu_us=cpu_s / counted * 1e6 if pid and counted else 0.0,
+                )
+
+            try:
+                yield run_round
+            finally:
+                process.kill()
+
+
+def load(port: int, request: bytes, *, connections: int, in_flight: int, seconds: float, pid: int = 0) -> Found | None:
+    """Runs one round of a `client`; returns None if there was no response in time."""
+    with client(port, request, connections=connections, in_flight=in_flight, pid=pid) as run_round:
+        found = run_round(seconds)
+    return found if found.rate else None
 
 
 def _built(name: str) -> Path:

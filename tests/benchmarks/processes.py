@@ -1,11 +1,11 @@
-"""Starts and stops the processes of a benchmark, and reads their CPU time and memory."""
+"""Starts and stops the processes of a benchmark, places them on cores, and reads their CPU time and memory."""
 
 import os
 import socket
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from tests.support.kafka.java import end_group
@@ -32,6 +32,25 @@ def running(command: Sequence[str], port: int, *, quiet: bool = False) -> Iterat
         yield process
     finally:
         end_group(process)
+
+
+@contextmanager
+def pinned(pids: Iterable[int], core: int) -> Iterator[None]:
+    """Keeps all threads of these processes on one core during the block, and the processes that they start."""
+    allowed = {pid: os.sched_getaffinity(pid) for pid in pids}
+    try:
+        for pid in allowed:
+            _allow(pid, {core})
+        yield
+    finally:
+        for pid, cores in allowed.items():
+            _allow(pid, cores)
+
+
+def _allow(pid: int, cores: set[int]) -> None:
+    for thread in Path(f"/proc/{pid}/task").glob("*"):
+        with suppress(ProcessLookupError):
+            os.sched_setaffinity(int(thread.name), cores)
 
 
 def cpu_s(pid: int) -> float:

@@ -1,10 +1,14 @@
 """The sidecar compared with no proxy, HAProxy and a plain relay on uvloop, in one run on loopback.
 
-    python -m tests.benchmarks.proxy_cost [--quick] [--baseline CHECKOUT] [small|large|tls|gated|memory|kafka|tools ...]
+    python -m tests.benchmarks.proxy_cost [--quick] [--unpinned] [--baseline CHECKOUT] [SECTION ...]
 
-A client in C sends requests to a stub broker in C, then to real Kafka. All routes alternate in rounds, and the
-median of each counts, so that other load affects all alike; only the ratios are meaningful. Every part is a process
-of its own.
+A client in C sends requests to a stub broker in C (small, large, tls, gated, memory), then to real Kafka (kafka,
+tools). Every part is a process of its own, and only the ratios are meaningful.
+
+Two things would make them differ by half between runs. The speed of a virtual machine changes from second to second, so
+the routes alternate in rounds much shorter than that. And three busy processes on two cores stay for seconds in one of
+several placements, so with the stub each proxy has one thread and one core, and client and stub share another. That
+core can limit the rate, which hides a part of the difference between proxies; their CPU time shows all of it.
 """
 
 import argparse
@@ -12,16 +16,16 @@ import os
 import socket
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from tests.benchmarks import exchanges, kafka_topics, peers
-from tests.benchmarks.processes import cpu_s, resident_mb
+from tests.benchmarks.processes import cpu_s, pinned, resident_mb
 from tests.benchmarks.report import Target, table, verdict
-from tests.benchmarks.rounds import Figures, Load, in_turns, medians
+from tests.benchmarks.rounds import Figures, Load, in_turns, together
 from tests.benchmarks.routes import (
     BASELINE,
     DIRECT,
@@ -52,13 +56,18 @@ class Run:
 
     Attributes:
         seconds: of each round, for each load on each route.
+        stub_rounds, stub_seconds: the same with the stub broker.
         records: of each round of Kafka's producer; the consumer reads twice as many.
+        is_pinned: false leaves the placement to the scheduler, and gives HAProxy two threads.
         baseline: the checkout of a version to compare with.
     """
 
     rounds: int
     seconds: float
+    stub_rounds: int
+    stub_seconds: float
     records: int
+    is_pinned: bool = True
     baseline: Path | None = None
 
     def measure(self, found: Mapping[str, Route], loads: Sequence[Load], *names: str) -> dict[str, dict[str, Figures]]:
@@ -66,10 +75,24 @@ class Run:
         chosen = {name: found[name] for name in names if name in found}
         return in_turns(chosen, loads, rounds=self.rounds, seconds=self.seconds)
 
+    @property
+    def haproxy_threads(self) -> int:
+        """With the stub broker. On one core, a second thread only makes HAProxy slower."""
+        return 1 if self.is_pinned else 2
 
-FULL: Final = Run(rounds=6, seconds=1.5, records=700_000)
-"""Shorter rounds measure on which core the scheduler has started the client, before it balances the load."""
-QUICK: Final = Run(rounds=1, seconds=0.15, records=20_000)
+    @contextmanager
+    def with_stub(self, found: Mapping[str, Route], broker_pids: Iterable[int], cores: int = 2) -> Iterator["Run"]:
+        """Places proxies, broker and clients on one or two cores; yields a run with the stub's rounds."""
+        with ExitStack() as stack:
+            if self.is_pinned:
+                chosen = sorted(os.sched_getaffinity(0))[-cores:]
+                stack.enter_context(pinned([route.pid for route in found.values() if route.pid], chosen[-1]))
+                stack.enter_context(pinned([os.getpid(), *broker_pids], chosen[0]))
+            yield replace(self, rounds=self.stub_rounds, seconds=self.stub_seconds)
+
+
+FULL: Final = Run(rounds=6, seconds=1.5, stub_rounds=60, stub_seconds=0.04, records=700_000)
+QUICK: Final = Run(rounds=1, seconds=0.15, stub_rounds=3, stub_seconds=0.05, records=20_000)
 
 
 def small(run: Run) -> None:
@@ -83,19 +106,19 @@ def small(run: Run) -> None:
         _load("fetch, 1 partition", fetch, 64),
         _load("fetch, 24 partitions", wide_fetch, 64),
     ]
-    with _stub(run) as found:
-        measured = run.measure(found, loads, HAPROXY, RELAY, SIDECAR, INTERPRETED, BASELINE)
-    _rates("requests a second", measured, Target(against=HAPROXY, ratio=0.85))
+    with _stub(run) as (found, stub), run.with_stub(found, [stub]) as placed:
+        measured = placed.measure(found, loads, HAPROXY, RELAY, SIDECAR, INTERPRETED, BASELINE)
+    _rates("requests a second", measured, Target(against=HAPROXY, ratio=1.0))
     if run.baseline is not None:
         _rates("requests a second", measured, Target(of=INTERPRETED, against=BASELINE, ratio=0.8))
-    _cpu(measured, HAPROXY)
+    _cpu(measured, HAPROXY, 1.0)
 
 
 def large(run: Run) -> None:
     """Measures produces and fetches of a megabyte with the stub broker."""
-    with _stub(run) as found:
+    with _stub(run) as (found, stub), run.with_stub(found, [stub]) as placed:
         loads = _large(*exchanges.large_requests())
-        measured = run.measure(found, loads, HAPROXY_LARGE, RELAY, SIDECAR, INTERPRETED, BASELINE)
+        measured = placed.measure(found, loads, HAPROXY_LARGE, RELAY, SIDECAR, INTERPRETED, BASELINE)
     _rates("MB/s", measured, Target(against=HAPROXY_LARGE, ratio=0.95))
     _cpu(measured, HAPROXY_LARGE)
 
@@ -109,24 +132,50 @@ def tls(run: Run) -> None:
     loads = [_load("produce, 1 partition", produce, 64), *_large(*exchanges.large_requests())[:2]]
     with tempfile.TemporaryDirectory() as folder:
         ca = Authority(Path(folder))
+        bind, server = f"ssl crt {ca.sign('broker').both_file}", f"ssl ca-file {ca.ca_file}"
+        threads = run.haproxy_threads
         with (
-            peers.stub(stub_port, exchanges.stub_responses(broker_port)),
-            haproxy(broker_port, stub_port, LARGE_BUFFER_BYTES, bind=f"ssl crt {ca.sign('broker').both_file}"),
-            haproxy(port, broker_port, LARGE_BUFFER_BYTES, server=f"ssl ca-file {ca.ca_file}") as other,
+            peers.stub(stub_port, exchanges.stub_responses(broker_port)) as stub,
+            haproxy(broker_port, stub_port, LARGE_BUFFER_BYTES, threads=threads, bind=bind) as broker,
+            haproxy(port, broker_port, LARGE_BUFFER_BYTES, threads=threads, server=server) as other,
             sidecar(broker_port, ca.ca_file) as ours,
         ):
-            measured = run.measure({HAPROXY_LARGE: other, SIDECAR: ours}, loads, HAPROXY_LARGE, SIDECAR)
+            found = {HAPROXY_LARGE: other, SIDECAR: ours}
+            with run.with_stub(found, [stub, broker.pid]) as placed:
+                measured = placed.measure(found, loads, HAPROXY_LARGE, SIDECAR)
     _cpu(measured, HAPROXY_LARGE, 1.3)
 
 
 def gated(run: Run) -> None:
-    """Measures the latency of a gated read that need not wait, and of a forwarded request with the same bytes."""
-    apis = {"forwarded": exchanges.FORWARDED, "gated": exchanges.GATED}
-    loads = [_load(kind, exchanges.small(api), 1) for kind, api in apis.items()]
-    with _stub(run) as found:
-        measured = run.measure(found, loads, DIRECT, HAPROXY, SIDECAR, INTERPRETED, BASELINE)
+    """Measures the latency of a gated read that need not wait, and of a forwarded request with the same bytes.
+
+    Between two cores, much of what any proxy adds is the time to wake a core. On one core it is all the proxy's work.
+    """
+    requests = {
+        "forwarded": exchanges.small(exchanges.FORWARDED),
+        "gated": exchanges.small(exchanges.GATED),
+        "Metadata": exchanges.metadata(),
+    }
+    placements = {"two cores": 2, "one core": 1} if run.is_pinned else {"unpinned": 2}
+    measured = {}
+    with _stub(run) as (found, stub):
+        for placement, cores in placements.items():
+            loads = [_load(f"{kind}, {placement}", request, 1) for kind, request in requests.items()]
+            with run.with_stub(found, [stub], cores) as placed:
+                short = replace(placed, seconds=placed.seconds / 2)
+                measured |= short.measure(found, loads, DIRECT, HAPROXY, SIDECAR, INTERPRETED, BASELINE)
     target = Target(against=BASELINE, ratio=1, at_most=True) if run.baseline else Target(against=HAPROXY)
     _say(table("p50, us", measured, lambda each: each.p50_us, target, ".1f"))
+    added = {
+        load: {
+            name: replace(each, p50_us=each.p50_us - of_load[DIRECT].p50_us)
+            for name, each in of_load.items()
+            if name != DIRECT
+        }
+        for load, of_load in measured.items()
+    }
+    wanted = Target(against=HAPROXY, ratio=1.2, at_most=True)
+    _say(table("us added to the direct p50", added, lambda each: each.p50_us, wanted, ".1f"))
     _cpu(measured, target.against)
 
 
@@ -162,7 +211,7 @@ def tools(run: Run) -> None:
 
 def memory(run: Run) -> None:
     """Measures the memory of each proxy with many idle connections that were used once."""
-    with _stub(run) as found:
+    with _stub(run) as (found, _):
         _say(f"| resident MB | before | {IDLE_CONNECTIONS} idle connections | target |\n|---|---|---|---|", end="\n")
         for name, route in found.items():
             if route.pid is None:
@@ -191,16 +240,20 @@ def _tools(run: Run, cluster: kafka_topics.Cluster, found: Mapping[str, Route]) 
                 before_s = cpu_s(route.pid)
                 rate = rate_of(route.port, records)
                 rounds[name].append(Figures(rate=rate, cpu_us=(cpu_s(route.pid) - before_s) / records * 1e6))
-        measured[tool] = {name: medians(each) for name, each in rounds.items()}
+        measured[tool] = {name: together(each) for name, each in rounds.items()}
     _rates("records a second", measured, Target(against=HAPROXY, ratio=0.95))
     _say(table("CPU us for a record", measured, lambda each: each.cpu_us, Target(against=HAPROXY), ".3f"))
 
 
 @contextmanager
-def _stub(run: Run) -> Iterator[Mapping[str, Route]]:
+def _stub(run: Run) -> Iterator[tuple[Mapping[str, Route], int]]:
+    """Yields the routes to a stub broker, and its process id."""
     (port,) = free_ports(1)
-    with peers.stub(port, exchanges.stub_responses(port)), routes(port, run.baseline) as found:
-        yield found
+    with (
+        peers.stub(port, exchanges.stub_responses(port)) as stub,
+        routes(port, run.baseline, run.haproxy_threads) as found,
+    ):
+        yield found, stub
 
 
 def _load(what: str, request: bytes, connections: int, in_flight: int = 1) -> Load:
@@ -232,6 +285,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.proxy_cost", description=main.__doc__)
     parser.add_argument("sections", nargs="*", metavar="SECTION", help=f"of {', '.join(SECTIONS)} (all)")
     parser.add_argument("--quick", action="store_true", help="a short test run; the figures are not meaningful")
+    parser.add_argument("--unpinned", action="store_true", help="no fixed cores, and two threads for HAProxy")
     parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="of another version, to measure that too")
     args = parser.parse_args(arguments)
     if unknown := set(args.sections) - set(SECTIONS):
@@ -244,7 +298,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     _say(f"the sidecar is {running_build()}")
     for name in args.sections or SECTIONS:
         _say(f"-- {name}")
-        SECTIONS[name](replace(QUICK if args.quick else FULL, baseline=args.baseline))
+        SECTIONS[name](replace(QUICK if args.quick else FULL, is_pinned=not args.unpinned, baseline=args.baseline))
         _say(f"load average of the last minute: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
 
 

@@ -1,11 +1,12 @@
-"""Runs loads on several routes to a broker in alternating rounds; the median of each figure counts."""
+"""Runs loads on several routes to a broker in alternating rounds, so that a change in the machine's speed hits all."""
 
 from collections import deque
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
-from statistics import median
+from contextlib import ExitStack
+from dataclasses import dataclass
+from statistics import fmean, median
 
-from tests.benchmarks.peers import LoadError, load
+from tests.benchmarks.peers import LoadError, client
 from tests.benchmarks.routes import Route
 
 
@@ -30,7 +31,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Figures:
-    """What a round has measured, or the medians of all rounds.
+    """What a round has measured, or all rounds together.
 
     Attributes:
         rate: responses a second.
@@ -47,42 +48,50 @@ class Figures:
 def in_turns(
     routes: Mapping[str, Route], loads: Sequence[Load], *, rounds: int, seconds: float
 ) -> dict[str, dict[str, Figures]]:
-    """Returns the medians of each route, by name of load and name of route.
-
-    Ignores rounds without any response, which happen if the machine pauses.
+    """Returns the figures of all rounds together, by name of load and name of route.
 
     Raises:
         LoadError: There was no response to a load on one of the routes, a connection was closed, or responses were too
             small.
     """
-    found: dict[str, dict[str, list[Figures]]] = {each.name: {name: [] for name in routes} for each in loads}
-    order = deque(routes.items())
-    for _ in range(rounds):
-        # Kafka takes records faster after a pause, which would favour the first route.
-        order.rotate()
-        for each in loads:
-            for name, route in order:
-                if (figures := _once(route, each, seconds)) is not None:
-                    found[each.name][name].append(figures)
-    for load_name, of_load in found.items():
-        if missing := [name for name in routes if not of_load[name]]:
-            raise LoadError(f"{load_name}: no response through {', '.join(missing)}")
-    return {load_name: {name: medians(of_load[name]) for name in routes} for load_name, of_load in found.items()}
+    return {each.name: _in_turns(routes, each, rounds, seconds) for each in loads}
 
 
-def medians(rounds: Sequence[Figures]) -> Figures:
-    """Returns the median of each figure."""
-    return Figures(**{name: median(getattr(each, name) for each in rounds) for name in asdict(rounds[0])})
+def together(rounds: Sequence[Figures]) -> Figures:
+    """Returns the rate and the CPU time over all rounds, and the median of their latencies.
 
-
-def _once(route: Route, of: Load, seconds: float) -> Figures | None:
-    found = load(
-        route.port, of.request, connections=of.connections, in_flight=of.in_flight, seconds=seconds, pid=route.pid or 0
+    The median of short rounds would leave out what a proxy does once a second.
+    """
+    rates = [each.rate for each in rounds]
+    answered = [each for each in rounds if each.rate]
+    return Figures(
+        rate=fmean(rates),
+        p50_us=median(each.p50_us for each in answered),
+        p99_us=median(each.p99_us for each in answered),
+        cpu_us=fmean([each.cpu_us for each in rounds], rates),
     )
-    if found is None:
-        return None
-    if found.response_bytes < of.response_bytes_min:
-        raise LoadError(
-            f"{of.name}: responses of {found.response_bytes:.0f} bytes, expected at least {of.response_bytes_min}"
-        )
-    return Figures(rate=found.rate, p50_us=found.p50_us, p99_us=found.p99_us, cpu_us=found.cpu_us)
+
+
+def _in_turns(routes: Mapping[str, Route], load: Load, rounds: int, seconds: float) -> dict[str, Figures]:
+    figures: dict[str, list[Figures]] = {name: [] for name in routes}
+    with ExitStack() as clients:
+        order = deque()
+        for name, route in routes.items():
+            opened = client(
+                route.port, load.request, connections=load.connections, in_flight=load.in_flight, pid=route.pid or 0
+            )
+            order.append((name, clients.enter_context(opened)))
+        for _ in range(rounds):
+            # Kafka takes records faster after a pause, which would favour the first route.
+            order.rotate()
+            for name, run_round in order:
+                found = run_round(seconds)
+                if found.response_bytes < load.response_bytes_min:
+                    expected = f"expected at least {load.response_bytes_min}"
+                    raise LoadError(f"{load.name}: responses of {found.response_bytes:.0f} bytes, {expected}")
+                figures[name].append(
+                    Figures(rate=found.rate, p50_us=found.p50_us, p99_us=found.p99_us, cpu_us=found.cpu_us)
+                )
+    if missing := [name for name in routes if not any(each.rate for each in figures[name])]:
+        raise LoadError(f"{load.name}: no response through {', '.join(missing)}")
+    return {name: together(each) for name, each in figures.items()}

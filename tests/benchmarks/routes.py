@@ -24,7 +24,6 @@ SIDECAR: Final = "sidecar"
 INTERPRETED: Final = "interpreted"
 BASELINE: Final = "baseline"
 
-HAPROXY_THREADS: Final = 2
 LARGE_BUFFER_BYTES: Final = 131072
 
 
@@ -42,14 +41,14 @@ def missing() -> str | None:
 
 
 @contextmanager
-def routes(broker_port: int, baseline: Path | None) -> Iterator[Mapping[str, Route]]:
+def routes(broker_port: int, baseline: Path | None, haproxy_threads: int = 2) -> Iterator[Mapping[str, Route]]:
     """Runs all proxies for one broker, each in its own process; ``baseline`` is the checkout of another version."""
     with ExitStack() as stack:
         found = {DIRECT: Route(port=broker_port)}
         port, large_port, relay_port = free_ports(3)
         if missing() is None:
             for name, at, buffer_bytes in ((HAPROXY, port, None), (HAPROXY_LARGE, large_port, LARGE_BUFFER_BYTES)):
-                found[name] = stack.enter_context(haproxy(at, broker_port, buffer_bytes))
+                found[name] = stack.enter_context(haproxy(at, broker_port, buffer_bytes, threads=haproxy_threads))
         command = [sys.executable, "-m", "tests.benchmarks.relay", str(relay_port), str(broker_port)]
         found[RELAY] = Route(port=relay_port, pid=stack.enter_context(running(command, relay_port)).pid)
         found[SIDECAR] = stack.enter_context(sidecar(broker_port))
@@ -72,12 +71,12 @@ def sidecar(broker_port: int, ca_file: Path | None = None) -> Iterator[Route]:
 
 @contextmanager
 def haproxy(
-    port: int, broker_port: int, buffer_bytes: int | None, *, bind: str = "", server: str = ""
+    port: int, broker_port: int, buffer_bytes: int | None, *, threads: int = 2, bind: str = "", server: str = ""
 ) -> Iterator[Route]:
     """Runs HAProxy in TCP mode, with its default buffers or larger ones, and further options of its two sides."""
     tune = "" if buffer_bytes is None else f"    tune.bufsize {buffer_bytes}\n"
     text = f"""global
-    nbthread {HAPROXY_THREADS}
+    nbthread {threads}
     maxconn 4096
 {tune}
 defaults

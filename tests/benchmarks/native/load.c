@@ -1,12 +1,14 @@
 /* A client that costs next to nothing: sends one request again and again, and times the answers.
 
-   usage: load PORT CONNECTIONS IN_FLIGHT SECONDS REQUEST PID
+   usage: load PORT CONNECTIONS IN_FLIGHT REQUEST PID
 
    REQUEST is a file with one whole frame; only its correlation id changes. Every answer brings the next request, all
-   that one reading of the socket allows in one writing. Answers must come in order. The time begins when every
-   connection has had an answer, and its first fifth does not count. Prints: the bytes of all answers, all answers, those
-   that count, their seconds, the median and the 99th percentile of their times in microseconds, and the CPU seconds of
-   the process PID meanwhile. Ends with 3 and without a word when no answer came in time. One thread, one epoll loop. */
+   that one reading of the socket allows in one writing. Answers must come in order. One thread, one epoll loop.
+
+   Each line of the input is the seconds of a round. The connections stay open between rounds, with nothing in flight.
+   A round begins when every connection has had an answer, and its first fifth does not count. After each it prints: the
+   bytes of all answers, all answers, those that count, their seconds, the median and the 99th percentile of their times
+   in microseconds, and the CPU seconds of the process PID meanwhile. */
 
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -22,7 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { INPUT = 1 << 18, HEADER = 8, EVENTS = 256, SAMPLES = 1 << 22, SETUP_S = 30 };
+enum { INPUT = 1 << 18, HEADER = 8, EVENTS = 256, SAMPLES = 1 << 22, PATIENCE_S = 30 };
 
 struct connection {
     int fd;
@@ -39,8 +41,8 @@ static char *request, input[INPUT];
 static size_t request_size;
 static uint32_t in_flight;
 static uint32_t *samples_ns;
-static size_t all_answers, answers, sampled, received;
-static int counts, loop, served;
+static size_t all_answers, answers, sampled, received, unanswered;
+static int asks, counts, loop, served;
 
 static void die(const char *what) {
     fprintf(stderr, "load: %s: %s\n", what, errno ? strerror(errno) : "the connection was closed");
@@ -85,6 +87,7 @@ static void ask(struct connection *c, uint32_t count) {
         c->out_end -= c->out_at;
         c->out_at = 0;
     }
+    unanswered += count;
     for (; count; count--) {
         uint32_t id = htonl(c->sent_id);
         memcpy(c->out + c->out_end, request, request_size);
@@ -97,6 +100,7 @@ static void ask(struct connection *c, uint32_t count) {
 
 static void answered(struct connection *c, double at_s) {
     all_answers++;
+    unanswered--;
     if (counts) {
         answers++;
         if (sampled < SAMPLES) samples_ns[sampled++] = (at_s - c->sent_s[c->next_id % in_flight]) * 1e9;
@@ -133,7 +137,7 @@ static void take(struct connection *c, const char *at, size_t left) {
             done++;
         }
     }
-    if (done) ask(c, done);
+    if (done && asks) ask(c, done);
 }
 
 static int by_size(const void *a, const void *b) {
@@ -152,21 +156,66 @@ static void load_request(const char *path) {
     fclose(file);
 }
 
+static void turn(void) {
+    struct epoll_event events[EVENTS];
+    int count = epoll_wait(loop, events, EVENTS, 100);
+    for (int i = 0; i < count; i++) {
+        struct connection *c = events[i].data.ptr;
+        if (events[i].events & EPOLLOUT) flush(c);
+        if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) {
+            ssize_t size = read(c->fd, input, INPUT);
+            if (size == 0) errno = 0;
+            if (size == 0 || (size < 0 && errno != EAGAIN)) die("read");
+            if (size > 0) take(c, input, size);
+        }
+    }
+}
+
+static void turn_until(double end_s) {
+    while (now_s() < end_s) turn();
+}
+
+static void turn_patiently(double since_s) {
+    errno = ETIMEDOUT;
+    if (now_s() > since_s + PATIENCE_S) die("answers are missing");
+    turn();
+}
+
+static void run_round(struct connection *all, int connections, double seconds, clockid_t cpu) {
+    double from_s, counted_s, cpu_s;
+    all_answers = answers = sampled = received = 0;
+    asks = 1;
+    for (int i = 0; i < connections; i++) ask(&all[i], in_flight);
+    for (from_s = now_s(); served < connections;) turn_patiently(from_s);
+    turn_until(now_s() + seconds / 5);
+    counts = 1;
+    cpu_s = seconds_of(cpu);
+    from_s = now_s();
+    turn_until(from_s + seconds * 4 / 5);
+    counted_s = now_s() - from_s;
+    cpu_s = seconds_of(cpu) - cpu_s;
+    asks = counts = 0;
+    for (from_s = now_s(); unanswered;) turn_patiently(from_s);
+    if (!sampled) samples_ns[0] = 0;
+    qsort(samples_ns, sampled, sizeof *samples_ns, by_size);
+    printf("%zu %zu %zu %f %f %f %.9f\n", received, all_answers, answers, counted_s, samples_ns[sampled / 2] / 1e3,
+           samples_ns[sampled * 99 / 100] / 1e3, cpu_s);
+    fflush(stdout);
+}
+
 int main(int argc, char **argv) {
     struct sockaddr_in address = {.sin_family = AF_INET};
-    struct epoll_event events[EVENTS];
-    double seconds, from_s, end_s, at_s, cpu_s = 0;
+    double seconds;
     clockid_t cpu;
-    int connections, on = 1, begun = 0;
-    if (argc != 7) {
-        fprintf(stderr, "usage: load PORT CONNECTIONS IN_FLIGHT SECONDS REQUEST PID\n");
+    int connections, on = 1;
+    if (argc != 6) {
+        fprintf(stderr, "usage: load PORT CONNECTIONS IN_FLIGHT REQUEST PID\n");
         return 2;
     }
     connections = atoi(argv[2]);
     in_flight = atoi(argv[3]);
-    seconds = atof(argv[4]);
-    load_request(argv[5]);
-    if ((errno = clock_getcpuclockid(atoi(argv[6]), &cpu))) die("PID");
+    load_request(argv[4]);
+    if ((errno = clock_getcpuclockid(atoi(argv[5]), &cpu))) die("PID");
     samples_ns = malloc(SAMPLES * sizeof *samples_ns);
     loop = epoll_create1(0);
     address.sin_port = htons(atoi(argv[1]));
@@ -183,35 +232,6 @@ int main(int argc, char **argv) {
         c->out = malloc(in_flight * request_size);
         if (epoll_ctl(loop, EPOLL_CTL_ADD, c->fd, &event)) die("epoll_ctl");
     }
-    for (int i = 0; i < connections; i++) ask(&all[i], in_flight);
-    from_s = end_s = now_s() + SETUP_S;
-    for (at_s = now_s(); at_s < end_s; at_s = now_s()) {
-        int count = epoll_wait(loop, events, EVENTS, 100);
-        if (!begun && served == connections) {
-            begun = 1;
-            from_s = at_s + seconds / 5;
-            end_s = at_s + seconds;
-        }
-        if (!counts && at_s >= from_s) {
-            counts = 1;
-            from_s = at_s;
-            cpu_s = seconds_of(cpu);
-        }
-        for (int i = 0; i < count; i++) {
-            struct connection *c = events[i].data.ptr;
-            if (events[i].events & EPOLLOUT) flush(c);
-            if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) {
-                ssize_t size = read(c->fd, input, INPUT);
-                if (size == 0) errno = 0;
-                if (size == 0 || (size < 0 && errno != EAGAIN)) die("read");
-                if (size > 0) take(c, input, size);
-            }
-        }
-    }
-    cpu_s = seconds_of(cpu) - cpu_s;
-    qsort(samples_ns, sampled, sizeof *samples_ns, by_size);
-    if (!sampled) return 3; /* No answer came in time: nothing is broken, but there is nothing to say. */
-    printf("%zu %zu %zu %f %f %f %f\n", received, all_answers, answers, at_s - from_s, samples_ns[sampled / 2] / 1e3,
-           samples_ns[sampled * 99 / 100] / 1e3, cpu_s);
+    while (scanf("%lf", &seconds) == 1) run_round(all, connections, seconds, cpu);
     return 0;
 }
