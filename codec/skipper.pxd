@@ -3,6 +3,7 @@ cimport cython
 cdef int _ERROR_CODE, _ARRAY, _REPEAT, _VARINT, _COMPACT, _INT16, _INT32, _DEPTH_MAX
 
 ctypedef long long int64
+ctypedef const unsigned char *pointer
 
 
 @cython.final
@@ -14,7 +15,7 @@ cdef class Program:
     cdef public object bulk
 
 
-@cython.locals(usual=bytes, length=int64, count=int64, index=Py_ssize_t)
+@cython.locals(usual=pointer, view=pointer, length=int64, pairs=int64, count=int64, index=int64)
 cdef int64 _count_usual(Program step, bytes data, int64 at, int64 end, int64 count_max) except -1
 
 

@@ -70,10 +70,14 @@ class Program:
 
 def _count_usual(step: Program, data: bytes, at: int, end: int, count_max: int) -> int:
     """Returns how many times in a row the bytes are as `Program.usual` says."""
-    usual, length, count = step.usual, step.usual_bytes, 0
+    length, pairs, count = step.usual_bytes, len(step.usual), 0
+    if at < 0 or end > len(data):
+        raise IndexError("outside the data")
+    # Compiled, these two are pointers, whose indexes are not checked: no offset in `usual` is as high as `length`.
+    usual, view = step.usual, data
     while count < count_max and at + length <= end:
-        for index in range(0, len(usual), 2):
-            if data[at + usual[index]] > usual[index + 1]:
+        for index in range(0, pairs, 2):
+            if view[at + usual[index]] > usual[index + 1]:
                 return count
         at += length
         count += 1

@@ -195,3 +195,11 @@ def test_builds_agree_whichever_byte_of_usual_partitions_differs(key, version, t
         assert outcome(whole, version, (at,), table) == (len(whole) - 1, set())
         for byte in (0, 1, 2, 0x80):
             outcome(whole[:at] + bytes((byte,)) + whole[at + 1 :] + bytes(300), version, table=table)
+
+
+def test_an_end_beyond_the_data_reads_nothing_there():
+    whole = body(COMPACT, [[partition(COMPACT, 0, 0, 3)] * 100])
+    for skipper, program in builds(FETCH, COMPACT):
+        skipper.start(program)
+        with pytest.raises(IndexError):
+            skipper.feed(whole[: len(whole) // 2], 0, len(whole))
