@@ -16,6 +16,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.net.credentials.access import Endpoint
+from tidegate.sidecar.net.relay import Relay
 from tidegate.sidecar.net.response_budget import ResponseBudget
 
 
@@ -160,8 +161,8 @@ class ResponseHandler(Protocol):
 
     budget: ResponseBudget
 
-    def fast_response(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float) -> bytes | None:
-        """Returns the response for the client if it can take the fast path."""
+    def deliver_fast(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float, relay: Relay) -> bool:
+        """Delivers a response through the client's relay if it can take the fast path; returns whether it could."""
 
     def received(self, exchange: Exchange, payload: bytes, ports: NodePorts) -> None:
         """Handles a response from the client's own broker."""

@@ -36,6 +36,7 @@ cdef class Count:
 cdef class Traffic:
     cdef public long long client_bytes_in, client_bytes_out, broker_bytes_in, broker_bytes_out
     cdef readonly object relayed_requests, forwarded_seconds
+    cdef readonly Skipper skipper
 
 
 @cython.final
@@ -75,6 +76,7 @@ cdef class InFlight:
 
 @cython.final
 cdef class Burst:
+    cdef object _loop
     cdef list _sides
     cdef Py_ssize_t _in_turn, _undeferred
 
@@ -120,6 +122,7 @@ cdef class Relay:
     cdef readonly bytes tail
     cdef readonly bint has_responded
     cdef public bint suspended, held, watched, looks_for_state, takes_tokens
+    cdef bint _is_at_last_frame
     cdef Traffic _counters
     cdef InFlight _relayed
     cdef public object clock_s
@@ -134,10 +137,12 @@ cdef class Relay:
 
     @cython.locals(room=Py_ssize_t)
     cpdef from_client(self, bytes data)
+    cpdef send(self, bytes request)
+    cdef _flush_early(self, Side side)
     cpdef remember(self, api, Known known)
     cpdef forward(self, Known known, Py_ssize_t correlation_id, Py_ssize_t size, double arrived_s)
     @cython.locals(
-        broker=Side, known=Known, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t,
+        broker=Side, known=Known, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t, is_sent=bint,
         size=Py_ssize_t, step=Py_ssize_t, room=Py_ssize_t, api=Py_ssize_t, correlation_id=Py_ssize_t, arrived_s=double,
     )
     cdef Py_ssize_t _requests(self, bytes data) except? -1
@@ -157,7 +162,7 @@ cdef class Relay:
     cdef _responses(self, bytes data)
     @cython.locals(slot=_Slot, known=Known)
     cdef Known _passing(self, Py_ssize_t correlation_id)
-    @cython.locals(tail_start=Py_ssize_t)
+    @cython.locals(skipper=Skipper, tail_start=Py_ssize_t)
     cdef bint _is_unchanged(self, Known known, bytes data, Py_ssize_t start, Py_ssize_t end) except -1
     @cython.locals(slot=_Slot, known=Known)
     cdef _complete(self, double arrived_s)

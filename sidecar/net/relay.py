@@ -129,12 +129,14 @@ class Traffic:
         relayed_requests: by (API key, decision "plain" or "silent").
         forwarded_seconds: by API key, latency of requests whose responses were forwarded unread or on the fast path:
             the broker's time alone.
+        skipper: for responses that have arrived whole; one for all stays in the processor's cache.
     """
 
     def __init__(self) -> None:
         self.client_bytes_in = self.client_bytes_out = self.broker_bytes_in = self.broker_bytes_out = 0
         self.relayed_requests: defaultdict[tuple[int, str], Count] = defaultdict(Count)
         self.forwarded_seconds: defaultdict[int, Histogram] = defaultdict(Histogram)
+        self.skipper = Skipper()
 
 
 class Known:
@@ -219,6 +221,7 @@ class Burst:
     """
 
     def __init__(self) -> None:
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._sides: list[Side] = []
         self._in_turn = 0
         self._undeferred = _UNDEFERRED
@@ -233,7 +236,9 @@ class Burst:
     def add(self, side: "Side") -> None:
         """Calls `Side.send_deferred` before the event loop waits again."""
         if not self._in_turn:
-            asyncio.get_running_loop().call_soon(self._end_turn)
+            # Asking for the loop takes a system call in Python 3.11.
+            self._loop = self._loop or asyncio.get_running_loop()
+            self._loop.call_soon(self._end_turn)
         self._in_turn += 1
         self._sides.append(side)
         if len(self._sides) == _BURST_MAX:
@@ -445,7 +450,8 @@ class Relay:
         self._known: dict[int, Known] = {}
         self._latest: Known | None = None
         self._latest_api = 0
-        self._skipper: Skipper = None  # type: ignore[assignment]  # made by the first request that needs it
+        self._is_at_last_frame = False
+        self._skipper: Skipper = None  # type: ignore[assignment]  # made for the first streamed response
 
     def open(self, connection: ClientConnection, load: Load, dispatcher: "Dispatcher") -> None:
         """Begins to relay; a client that is refused instead is `Side.ended`."""
@@ -500,8 +506,6 @@ class Relay:
         if known.count is None:
             decision = "silent" if known.is_silent else "plain"
             known.count = self._counters.relayed_requests[known.request.api_key, decision]
-            if known.program is not None:
-                self._skipper = self._skipper or Skipper()
         known.count.value += 1
         if not known.is_silent:
             self._relayed.add(known, correlation_id, arrived_s)
@@ -512,6 +516,17 @@ class Relay:
             self.behind.append(request)
         else:
             self.broker.write(request)
+
+    def send_early(self, request: bytes) -> None:
+        """Like `send`, but the last request of a read from the socket leaves before the caller goes on."""
+        self.send(request)
+        self._flush_early(self.broker)
+
+    def _flush_early(self, side: Side) -> None:
+        # A write can lead to a call of the client's `update_reading`, which may close one that is watched.
+        if self._is_at_last_frame and side.corked and not self.watched:
+            side.flush(b"")
+            side.corked = True
 
     def hold(self) -> None:
         """Holds back all requests but the one that is being streamed."""
@@ -558,14 +573,16 @@ class Relay:
                     continue
             if unwritten < position:
                 broker.write(data[unwritten:position])
+            self._is_at_last_frame = position + 4 + size == length
             if known is None:
                 position = self._dispatcher.request(data, position)
+                room = self._room()
             else:
-                self._dispatcher.gated(
-                    known.request, correlation_id, data[position : position + 4 + size], arrived_s * 1000.0
-                )
+                received = _part(data, position, position + 4 + size)
+                is_sent = self._dispatcher.gated(known.request, correlation_id, received, arrived_s * 1000.0)
                 position += 4 + size
-            unwritten, room = position, self._room()
+                room = room - 1 if is_sent and not (self.suspended or self.held) else self._room()
+            unwritten = position
             if self.client.ended:
                 break
         broker.flush(_part(data, unwritten, position))
@@ -574,7 +591,9 @@ class Relay:
     def _room(self) -> int:
         if self.suspended or self.held:
             return 0
-        return self._connection.room() if self._exchanges else self._in_flight_max - self._relayed.count
+        if self._exchanges:
+            return self._connection.room()
+        return self._in_flight_max - self._relayed.count
 
     def _find(self, api: int, data: bytes, position: int, size: int) -> Known | None:
         """Returns the known request that the frame at ``position`` repeats, if its size is allowed."""
@@ -620,6 +639,11 @@ class Relay:
         client.corked = corked
         client.write(payload)
 
+    def respond_early(self, payload: bytes) -> None:
+        """Like `respond`, but the last response of a read from the socket leaves before the caller goes on."""
+        self.respond(payload)
+        self._flush_early(self.client)
+
     def collect(self, begun: bytes) -> None:
         """Buffers the response whose frame has ``begun``, and dispatches it once it is complete."""
         # Without the size, which could be removed from megabytes only by a second copy.
@@ -630,6 +654,7 @@ class Relay:
         """Streams the response whose frame has ``begun``."""
         self._streamed, self._response_left = known, _int32(begun, 0)
         if known.program is not None:
+            self._skipper = self._skipper or Skipper()
             self._skipper.start(known.program)
         self._stream(begun, 4)
 
@@ -646,7 +671,7 @@ class Relay:
                 unwritten = position = self._stream(data, 0)
             elif self._collected_bytes and length:
                 unwritten = position = self._collected_bytes
-                self._collected_bytes = 0
+                self._collected_bytes, self._is_at_last_frame = 0, position == length
                 self._dispatcher.response(_int32(data, 0), data[:position], arrived_s * 1000.0)
             while position < length and not broker.ended:
                 if self.takes_tokens:
@@ -673,6 +698,7 @@ class Relay:
                     client.write(data[unwritten:start])
                 unwritten = position = min(end, length)
                 if end <= length:
+                    self._is_at_last_frame = end == length
                     self._dispatcher.response(correlation_id, data[start + 4 : end], arrived_s * 1000.0)
                 elif known is None:
                     self._dispatcher.response_begun(correlation_id, data[start:], size)
@@ -700,11 +726,12 @@ class Relay:
         """Returns whether a response has no partition with an error, and nothing in its tail, like nearly all."""
         if known.program is None:
             return True
-        self._skipper.start(known.program)
-        tail_start = self._skipper.feed(data, start, end)
+        skipper = self._counters.skipper
+        skipper.start(known.program)
+        tail_start = skipper.feed(data, start, end)
         return (
             tail_start == end - len(known.empty_tail)
-            and not self._skipper.error_codes
+            and not skipper.error_codes
             and data.startswith(known.empty_tail, tail_start)
         )
 

@@ -3,6 +3,9 @@
 Nearly every read of a healthy cluster takes it. It only recognises reads that the gate would forward in the same way;
 if it declines, the request or response goes to the core as an event.
 
+Deciding and recording are separate calls, so that the caller can send in between: nobody waits for the records. No
+event may come between the two.
+
 The result for a connection can change only with an event. So it is cached as an `UpstreamRoute` until the next one. A
 test compares both paths (`tests/unit/sidecar/core/routing/test_fast_path.py`).
 """
@@ -29,9 +32,10 @@ class UpstreamRoute:
         request: the latest request that was found to be allowed; None: there was none.
     """
 
-    __slots__ = ("broker", "incarnation", "process", "request", "session", "upstream")
+    __slots__ = ("broker", "connection", "incarnation", "process", "request", "session", "upstream")
 
-    def __init__(self, session: Session, upstream: Channel, broker: Broker) -> None:
+    def __init__(self, connection: ClientConnection, session: Session, upstream: Channel, broker: Broker) -> None:
+        self.connection = connection
         self.session = session
         self.upstream = upstream
         self.broker = broker
@@ -56,53 +60,58 @@ class FastPath:
         """Clears the cached routes, because an event is handled."""
         self._routes.clear()
 
-    def request(self, connection: ClientConnection, request: Request, correlation_id: int, now_ms: float) -> bool:
-        """Returns whether a new read can be sent upstream now; if so, it is recorded as sent."""
+    def route_of_request(self, connection: ClientConnection, request: Request, now_ms: float) -> UpstreamRoute | None:
+        """Returns the route if a new read can be sent upstream now; the caller then sends it, and calls `sent`."""
         if now_ms >= self._turn.wakeup_ms or not connection.can_follow_upstream():
-            return False
+            return None
         route = self._routes.get(connection) or self._find_route(connection)
         if route is None:
-            return False
+            return None
         if route.request is request:
-            if has_less_loaded_broker(route.upstream, self._cluster.loads):
-                return False
-        elif self._may_send(route, request):
-            route.request = request
-        else:
-            return False
+            return None if has_less_loaded_broker(route.upstream, self._cluster.loads) else route
+        if not self._may_send(route, request):
+            return None
+        route.request = request
+        return route
+
+    def sent(self, route: UpstreamRoute, request: Request, correlation_id: int, now_ms: float) -> None:
+        """Records a read that was sent on its `route_of_request`."""
         self._sessions.seen(route.session, now_ms)
-        connection.send_read_upstream(
+        route.connection.send_read_upstream(
             request, correlation_id, self._turn.skip_event(), now_ms, route.process, route.incarnation
         )
-        return True
 
-    def response(self, exchange: Exchange, now_ms: float) -> bool:
-        """Returns whether the next response from upstream can be delivered now; if so, it is recorded as delivered.
+    def route_of_response(self, exchange: Exchange, now_ms: float) -> UpstreamRoute | None:
+        """Returns the route if the next response from upstream can leave now; the caller then calls `delivered`.
 
-        Then its session requires what `Requirements.record` would add: at least what this broker had when it responded.
         Call it only for the response to a gated read, without a ConsistencyState and without a missing topic.
         """
         connection = exchange.connection
         if now_ms >= self._turn.wakeup_ms or not connection.is_only_waiting_for(exchange):
-            return False
+            return None
         route = self._routes.get(connection) or self._find_route(connection)
-        request = exchange.request
         if (
             route is None
             or exchange.stamp is not None
-            or request.mixed
+            or exchange.request.mixed
             or exchange.incarnation != route.broker.incarnation
         ):
-            return False
-        session, seq = route.session, self._turn.skip_event()
+            return None
+        return route
+
+    def delivered(self, route: UpstreamRoute, exchange: Exchange, now_ms: float) -> None:
+        """Records a response that was delivered on its `route_of_response`.
+
+        Its session now requires what `Requirements.record` would add: at least what this broker had when it responded.
+        """
+        request, session, seq = exchange.request, route.session, self._turn.skip_event()
         self._sessions.seen(session, now_ms)
         self._recent.answered(exchange, session.bound, route.broker, now_ms)
         if request.effective or not session.bound.renew_broker(route.broker, seq):
             self._sessions.require_broker(session, route.broker, seq, from_effective=request.effective)
             # A new promise may exclude brokers of other clients, and reads of what is effective.
             self.invalidate()
-        connection.read_completed(exchange)
-        return True
+        route.connection.read_completed(exchange)
 
     def _may_send(self, route: UpstreamRoute, request: Request) -> bool:
         return (
@@ -123,7 +132,7 @@ class FastPath:
             return None
         if connection in self._requirements.unacknowledged:
             return None
-        route = self._routes[connection] = UpstreamRoute(session, upstream, broker)
+        route = self._routes[connection] = UpstreamRoute(connection, session, upstream, broker)
         return route
 
 

@@ -48,6 +48,7 @@ from tidegate.sidecar.net.admin.timings import note_queued
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
+from tidegate.sidecar.net.relay import Relay
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim, ResponseBudget
 
 log = logging.getLogger("tidegate.sidecar")
@@ -70,22 +71,26 @@ class Responses:
         self._topics_revision = 0
         self._driver = driver
 
-    def fast_response(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float) -> bytes | None:
-        """Returns the response for the client, which the caller sends; None if it cannot take the fast path.
+    def deliver_fast(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float, relay: Relay) -> bool:
+        """Delivers a response through the client's relay if it can take the fast path; returns whether it could.
 
         Args:
             exchange: the next on its upstream connection, without a ConsistencyState.
         """
         driver, request = self._driver, exchange.request
         if request.kind is not _READ:
-            return self._fast_plain(exchange, payload, now_ms)
+            if (ready := self._fast_plain(exchange, payload, now_ms)) is not None:
+                relay.respond(ready)
+            return ready is not None
         ready = self.cache.find(ports, request, payload) if request.api_key in READ_HERE else payload
-        if ready is None or not driver.core.fast_path.response(exchange, now_ms):
-            return None
+        if ready is None or (route := driver.core.fast_path.route_of_response(exchange, now_ms)) is None:
+            return False
+        relay.respond_early(ready)
+        driver.core.fast_path.delivered(route, exchange, now_ms)
         driver.timings.forwarded(exchange, now_ms)
         if driver.audit is not None and (client := driver.client_of(exchange.connection)) is not None:
             driver.audit.answered(client, exchange, payload, version_sent(exchange))
-        return ready
+        return True
 
     def _fast_plain(self, exchange: Exchange, payload: bytes, now_ms: float) -> bytes | None:
         connection, request = exchange.connection, exchange.request

@@ -132,8 +132,8 @@ class Dispatcher:
         self._relay.forward(known, correlation_id, size, self._driver.clock_s())
         return position
 
-    def gated(self, request: Request, correlation_id: int, received: bytes | None, now_ms: float) -> None:
-        """Sends a read on the fast path, or passes the request to the core.
+    def gated(self, request: Request, correlation_id: int, received: bytes | None, now_ms: float) -> bool:
+        """Sends a read on the fast path and returns True, or passes the request to the core.
 
         Args:
             received: its frame, if available.
@@ -141,14 +141,18 @@ class Dispatcher:
         driver, connection = self._driver, self._connection
         if self._client.is_parting:
             # The client gets no response any more, and sends it again on its next connection.
-            return
-        if request.kind is _READ and driver.core.fast_path.request(connection, request, correlation_id, now_ms):
-            driver.counters.requests[request.api_key, "forward"] += 1
-            if received is None or request.topics_end:
-                received = frame(payload_to_send(request, correlation_id, read_only=request.topics_end > 0))
-            self._relay.send(received)
-        else:
+            return False
+        fast_path = driver.core.fast_path
+        route = fast_path.route_of_request(connection, request, now_ms) if request.kind is _READ else None
+        if route is None:
             driver.handle(RequestReceived(connection, request, correlation_id))
+            return False
+        if received is None or request.topics_end:
+            received = frame(payload_to_send(request, correlation_id, read_only=request.topics_end > 0))
+        self._relay.send_early(received)
+        fast_path.sent(route, request, correlation_id, now_ms)
+        driver.counters.requests[request.api_key, "forward"] += 1
+        return True
 
     def requests_relayed(self) -> None:
         """Reading from the client may have to pause, or its last request has arrived."""
@@ -318,8 +322,7 @@ class Dispatcher:
         request = exchange.request
         if relay.looks_for_state and can_carry(request.api_key, request.api_version):
             self._look_for_state(request, payload)
-        elif (ready := responses.fast_response(exchange, payload, client.listener.ports, now_ms)) is not None:
-            relay.respond(ready)
+        elif responses.deliver_fast(exchange, payload, client.listener.ports, now_ms, relay):
             if self._connection.waiting_bytes:
                 client.deliver()
             return

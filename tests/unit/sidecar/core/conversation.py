@@ -305,7 +305,8 @@ class Conversation:
             payload=payload,
             state=state,
         )
-        if self.fast and self.core.fast_path.request(client, request, 0, self.now_ms):
+        if self.fast and (route := self.core.fast_path.route_of_request(client, request, self.now_ms)):
+            self.core.fast_path.sent(route, request, 0, self.now_ms)
             lines = [f"send {apis.api_name(api_key)} upstream{', read-only' if may_create else ''}"]
         else:
             lines = self(RequestReceived(client, request))
@@ -325,7 +326,8 @@ class Conversation:
         upstream = exchange.channel is exchange.connection.upstream
         if self.fast and exchange.kind is apis.Kind.READ and upstream and token is None and not creates:
             assert exchange.connection.next_upstream() is exchange
-            if self.core.fast_path.response(exchange, self.now_ms):
+            if route := self.core.fast_path.route_of_response(exchange, self.now_ms):
+                self.core.fast_path.delivered(route, exchange, self.now_ms)
                 self.delivered(exchange.connection)
                 return ["deliver"]
         if upstream:

@@ -59,19 +59,17 @@ class FastPathCalls:
 @pytest.fixture
 def fast() -> Iterator[FastPathCalls]:
     found = FastPathCalls()
-    request, response = FastPath.request, FastPath.response
+    sent, delivered = FastPath.sent, FastPath.delivered
 
-    def counted_request(*args: Any) -> bool:
-        taken = request(*args)
-        found.requests += taken
-        return taken
+    def counted_request(*args: Any) -> None:
+        sent(*args)
+        found.requests += 1
 
-    def counted_response(*args: Any) -> bool:
-        taken = response(*args)
-        found.responses += taken
-        return taken
+    def counted_response(*args: Any) -> None:
+        delivered(*args)
+        found.responses += 1
 
-    with patch.object(FastPath, "request", counted_request), patch.object(FastPath, "response", counted_response):
+    with patch.object(FastPath, "sent", counted_request), patch.object(FastPath, "delivered", counted_response):
         yield found
 
 

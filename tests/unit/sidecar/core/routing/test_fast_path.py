@@ -37,7 +37,7 @@ LEVELS: Final = (Level.SESSION, Level.SESSION, Level.LINEARIZABLE, Level.EVENTUA
 SESSIONS: Final = ("service", "other", "service")
 """Of the clients that may leave."""
 
-METHODS: Final = ("request", "response")
+METHODS: Final = ("route_of_request", "route_of_response")
 
 SEEDS: Final = 120
 STEPS: Final = 40
@@ -195,7 +195,7 @@ def test_the_fast_path_equals_the_full_path() -> None:
     def counted(name: str, ask: Callable[..., Any]) -> Callable[..., Any]:
         def told(*sent: Any) -> Any:
             response = ask(*sent)
-            went[name] += response
+            went[name] += response is not None
             return response
 
         return told
@@ -224,4 +224,4 @@ def test_responses_that_carry_a_state_take_the_full_path() -> None:
         client = talk.client(1)
         # Without a bound there is nothing to stamp, and nothing to wait for.
         assert talk.request(client, ApiKey.METADATA) == ["send Metadata upstream"]
-        assert talk.core.fast_path.response(talk.last[0], talk.now_ms) is not carries_state
+        assert (talk.core.fast_path.route_of_response(talk.last[0], talk.now_ms) is None) is carries_state
