@@ -5,10 +5,11 @@
 A client in C sends requests to a stub broker in C (small, large, tls, gated, memory), then to real Kafka (kafka,
 tools). Every part is a process of its own, and only the ratios are meaningful.
 
-Two things would make them differ by half between runs. The speed of a virtual machine changes from second to second, so
-the routes alternate in rounds much shorter than that. And three busy processes on two cores stay for seconds in one of
-several placements, so with the stub each proxy has one thread and one core, and client and stub share another. That
-core can limit the rate, which hides a part of the difference between proxies; their CPU time shows all of it.
+Two things would make those of small requests differ by half between runs. The speed of a virtual machine changes from
+second to second, so in `small` and `gated` the routes alternate in rounds much shorter than that. And three busy
+processes on two cores stay for a while in one of several placements, so there each proxy has one thread and one core,
+and client and stub share another. That core can limit the rate, which hides a part of the difference between proxies;
+their CPU time shows all of it.
 """
 
 import argparse
@@ -16,7 +17,7 @@ import os
 import socket
 import sys
 import tempfile
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -56,16 +57,16 @@ class Run:
 
     Attributes:
         seconds: of each round, for each load on each route.
-        stub_rounds, stub_seconds: the same with the stub broker.
+        short_rounds, short_seconds: the same for small requests to the stub broker.
         records: of each round of Kafka's producer; the consumer reads twice as many.
-        is_pinned: false leaves the placement to the scheduler, and gives HAProxy two threads.
+        is_pinned: false leaves their placement to the scheduler, and gives HAProxy two threads.
         baseline: the checkout of a version to compare with.
     """
 
     rounds: int
     seconds: float
-    stub_rounds: int
-    stub_seconds: float
+    short_rounds: int
+    short_seconds: float
     records: int
     is_pinned: bool = True
     baseline: Path | None = None
@@ -75,24 +76,19 @@ class Run:
         chosen = {name: found[name] for name in names if name in found}
         return in_turns(chosen, loads, rounds=self.rounds, seconds=self.seconds)
 
-    @property
-    def haproxy_threads(self) -> int:
-        """With the stub broker. On one core, a second thread only makes HAProxy slower."""
-        return 1 if self.is_pinned else 2
-
     @contextmanager
-    def with_stub(self, found: Mapping[str, Route], broker_pids: Iterable[int], cores: int = 2) -> Iterator["Run"]:
-        """Places proxies, broker and clients on one or two cores; yields a run with the stub's rounds."""
+    def placed(self, found: Mapping[str, Route], stub_pid: int, cores: int = 2) -> Iterator["Run"]:
+        """Places proxies, stub and clients on one or two cores; yields a run with short rounds."""
         with ExitStack() as stack:
             if self.is_pinned:
                 chosen = sorted(os.sched_getaffinity(0))[-cores:]
                 stack.enter_context(pinned([route.pid for route in found.values() if route.pid], chosen[-1]))
-                stack.enter_context(pinned([os.getpid(), *broker_pids], chosen[0]))
-            yield replace(self, rounds=self.stub_rounds, seconds=self.stub_seconds)
+                stack.enter_context(pinned([os.getpid(), stub_pid], chosen[0]))
+            yield replace(self, rounds=self.short_rounds, seconds=self.short_seconds)
 
 
-FULL: Final = Run(rounds=6, seconds=1.5, stub_rounds=60, stub_seconds=0.04, records=700_000)
-QUICK: Final = Run(rounds=1, seconds=0.15, stub_rounds=3, stub_seconds=0.05, records=20_000)
+FULL: Final = Run(rounds=6, seconds=1.5, short_rounds=60, short_seconds=0.04, records=700_000)
+QUICK: Final = Run(rounds=1, seconds=0.15, short_rounds=3, short_seconds=0.05, records=20_000)
 
 
 def small(run: Run) -> None:
@@ -106,7 +102,7 @@ def small(run: Run) -> None:
         _load("fetch, 1 partition", fetch, 64),
         _load("fetch, 24 partitions", wide_fetch, 64),
     ]
-    with _stub(run) as (found, stub), run.with_stub(found, [stub]) as placed:
+    with _stub(run) as (found, stub), run.placed(found, stub) as placed:
         measured = placed.measure(found, loads, HAPROXY, RELAY, SIDECAR, INTERPRETED, BASELINE)
     _rates("requests a second", measured, Target(against=HAPROXY, ratio=1.0))
     if run.baseline is not None:
@@ -116,9 +112,9 @@ def small(run: Run) -> None:
 
 def large(run: Run) -> None:
     """Measures produces and fetches of a megabyte with the stub broker."""
-    with _stub(run) as (found, stub), run.with_stub(found, [stub]) as placed:
+    with _stub(replace(run, is_pinned=False)) as (found, _):
         loads = _large(*exchanges.large_requests())
-        measured = placed.measure(found, loads, HAPROXY_LARGE, RELAY, SIDECAR, INTERPRETED, BASELINE)
+        measured = run.measure(found, loads, HAPROXY_LARGE, RELAY, SIDECAR, INTERPRETED, BASELINE)
     _rates("MB/s", measured, Target(against=HAPROXY_LARGE, ratio=0.95))
     _cpu(measured, HAPROXY_LARGE)
 
@@ -132,17 +128,13 @@ def tls(run: Run) -> None:
     loads = [_load("produce, 1 partition", produce, 64), *_large(*exchanges.large_requests())[:2]]
     with tempfile.TemporaryDirectory() as folder:
         ca = Authority(Path(folder))
-        bind, server = f"ssl crt {ca.sign('broker').both_file}", f"ssl ca-file {ca.ca_file}"
-        threads = run.haproxy_threads
         with (
-            peers.stub(stub_port, exchanges.stub_responses(broker_port)) as stub,
-            haproxy(broker_port, stub_port, LARGE_BUFFER_BYTES, threads=threads, bind=bind) as broker,
-            haproxy(port, broker_port, LARGE_BUFFER_BYTES, threads=threads, server=server) as other,
+            peers.stub(stub_port, exchanges.stub_responses(broker_port)),
+            haproxy(broker_port, stub_port, LARGE_BUFFER_BYTES, bind=f"ssl crt {ca.sign('broker').both_file}"),
+            haproxy(port, broker_port, LARGE_BUFFER_BYTES, server=f"ssl ca-file {ca.ca_file}") as other,
             sidecar(broker_port, ca.ca_file) as ours,
         ):
-            found = {HAPROXY_LARGE: other, SIDECAR: ours}
-            with run.with_stub(found, [stub, broker.pid]) as placed:
-                measured = placed.measure(found, loads, HAPROXY_LARGE, SIDECAR)
+            measured = run.measure({HAPROXY_LARGE: other, SIDECAR: ours}, loads, HAPROXY_LARGE, SIDECAR)
     _cpu(measured, HAPROXY_LARGE, 1.3)
 
 
@@ -161,7 +153,7 @@ def gated(run: Run) -> None:
     with _stub(run) as (found, stub):
         for placement, cores in placements.items():
             loads = [_load(f"{kind}, {placement}", request, 1) for kind, request in requests.items()]
-            with run.with_stub(found, [stub], cores) as placed:
+            with run.placed(found, stub, cores) as placed:
                 short = replace(placed, seconds=placed.seconds / 2)
                 measured |= short.measure(found, loads, DIRECT, HAPROXY, SIDECAR, INTERPRETED, BASELINE)
     target = Target(against=BASELINE, ratio=1, at_most=True) if run.baseline else Target(against=HAPROXY)
@@ -211,7 +203,7 @@ def tools(run: Run) -> None:
 
 def memory(run: Run) -> None:
     """Measures the memory of each proxy with many idle connections that were used once."""
-    with _stub(run) as (found, _):
+    with _stub(replace(run, is_pinned=False)) as (found, _):
         _say(f"| resident MB | before | {IDLE_CONNECTIONS} idle connections | target |\n|---|---|---|---|", end="\n")
         for name, route in found.items():
             if route.pid is None:
@@ -249,9 +241,11 @@ def _tools(run: Run, cluster: kafka_topics.Cluster, found: Mapping[str, Route]) 
 def _stub(run: Run) -> Iterator[tuple[Mapping[str, Route], int]]:
     """Yields the routes to a stub broker, and its process id."""
     (port,) = free_ports(1)
+    # On one core, a second thread only makes HAProxy slower.
+    haproxy_threads = 1 if run.is_pinned else 2
     with (
         peers.stub(port, exchanges.stub_responses(port)) as stub,
-        routes(port, run.baseline, run.haproxy_threads) as found,
+        routes(port, run.baseline, haproxy_threads) as found,
     ):
         yield found, stub
 
@@ -285,7 +279,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.proxy_cost", description=main.__doc__)
     parser.add_argument("sections", nargs="*", metavar="SECTION", help=f"of {', '.join(SECTIONS)} (all)")
     parser.add_argument("--quick", action="store_true", help="a short test run; the figures are not meaningful")
-    parser.add_argument("--unpinned", action="store_true", help="no fixed cores, and two threads for HAProxy")
+    parser.add_argument("--unpinned", action="store_true", help="small, gated: no fixed cores, two HAProxy threads")
     parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="of another version, to measure that too")
     args = parser.parse_args(arguments)
     if unknown := set(args.sections) - set(SECTIONS):
