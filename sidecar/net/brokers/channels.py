@@ -122,10 +122,13 @@ class Channels:
             known = core.cluster.channels.get((self._node_id, identity))
             if known is None or is_over() or channel.has_calls:
                 return False
-            # The core takes a channel without responses for one that hangs.
-            if known in core.gate.channels.silent(now_ms() - core.gate.settings.wait_timeout_ms / 4):
+            reads = core.gate.channels.reads_on(known)
+            # The core takes a channel without responses for one that hangs. If an earlier one is still on its way to
+            # the core, that ends the silence, and reading on would not.
+            is_silent = known in core.gate.channels.silent(now_ms() - core.gate.settings.wait_timeout_ms / 4)
+            if is_silent and len(reads) <= channel.in_flight:
                 return False
-            return all(has_only_reads(read.connection) for read in core.gate.channels.reads_on(known))
+            return all(has_only_reads(read.connection) for read in reads)
 
         if not self._driver.responses.budget.admits(channel, Claim(size, is_over, may_wait, channel.resume_reading)):
             channel.pause_reading()

@@ -187,3 +187,18 @@ async def test_a_channel_is_read_before_it_would_count_as_hanging(monkeypatch):
         # A third of the timeout has passed.
         monkeypatch.setattr(channels, "silent", lambda since_ms: silent(since_ms + 100_000))
         await expect_all_topics(reader)
+
+
+async def test_a_silent_channel_is_not_read_on_while_an_earlier_response_is_being_rewritten(monkeypatch):
+    async with scene(monkeypatch, is_routed=True) as at:
+        await at.waits(is_routed=True)
+        driver, rewriting = at.sidecar.app.driver, []
+        monkeypatch.setattr(driver.piecewise_tasks, "start", lambda _owner, work: rewriting.append(work))
+        await at.asks(2)
+        (channel,) = at.budget._waiting
+        await until(lambda: channel.in_flight == 2)
+        at.slow[1].transport.abort()
+        await until(lambda: rewriting and at.budget._waiting)
+        silent = driver.core.gate.channels.silent
+        monkeypatch.setattr(driver.core.gate.channels, "silent", lambda since_ms: silent(since_ms + 100_000))
+        assert at.budget._waiting[channel].may_wait()
