@@ -102,6 +102,7 @@ class Sidecar:
         self.gate = Gate(settings, self.cluster, self.sessions, self.turn)
         self.fast_path = FastPath(self.gate.requirements, self.cluster, self.sessions, self.turn, self.gate.recent)
         self.connections: dict[int, ClientConnection] = {}
+        self._clients_of: Counter[NodeId] = Counter()
         self._wanted_probes = self.gate.wanted_probes()
         self._promised_nothing = False
         self._last_id = 0
@@ -128,12 +129,12 @@ class Sidecar:
             Its connection, whose ``node_id`` is the broker to connect to; None if no broker can serve it.
         """
         if node_id is None:
-            connections = Counter(connection.node_id for connection in self.connections.values())
-            node_id = min(self.cluster.live, key=lambda n: (is_bootstrap(n), connections[n], n), default=None)
+            node_id = min(self.cluster.live, key=lambda n: (is_bootstrap(n), self._clients_of[n], n), default=None)
         if node_id is None or node_id not in self.cluster.addresses:
             return None
         self._connected_to.add(node_id)
         self._last_id += 1
+        self._clients_of[node_id] += 1
         connection = self.connections[self._last_id] = ClientConnection(self._last_id, node_id, identity)
         return connection
 
@@ -208,7 +209,7 @@ class Sidecar:
             case ClientClosing(connection):
                 gate.release_writes(connection)
             case ClientClosed(connection):
-                self.connections.pop(connection.connection_id, None)
+                self._remove_client(connection)
                 if not connection.closed:
                     gate.client_closed(connection)
             case IdentityChanged(connection, identity):
@@ -258,6 +259,12 @@ class Sidecar:
                 assert_never(event)
 
     # Clients
+
+    def _remove_client(self, connection: ClientConnection) -> None:
+        if self.connections.pop(connection.connection_id, None) is not None:
+            self._clients_of[connection.node_id] -= 1
+            if not self._clients_of[connection.node_id]:
+                del self._clients_of[connection.node_id]
 
     def _response(self, event: ResponseReceived) -> None:
         exchange = event.exchange

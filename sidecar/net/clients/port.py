@@ -14,7 +14,8 @@ from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.reachability import PortState
 from tidegate.sidecar.net.clients.acceptor import Acceptor, Factory
 
-_BACKLOG: Final = 1024
+_BACKLOG: Final = 65_535
+"""The system lowers it to its own limit (``somaxconn``). Beyond it clients try again after seconds, or are reset."""
 
 
 class Port:
@@ -53,6 +54,9 @@ class Port:
         enable_keepalive(inherited)
         if sys.platform == "linux" and not inherited.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
             self.state = PortState.REFUSES
+        elif not is_shared:
+            # An earlier version may have set a shorter queue.
+            inherited.listen(_BACKLOG)
 
     def enter(self, state: PortState) -> None:
         """Changes the state; connections in the queue are reset when it begins to refuse.

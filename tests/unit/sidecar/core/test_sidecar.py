@@ -153,6 +153,19 @@ def test_the_bootstrap_port_uses_the_least_loaded_live_broker() -> None:
     assert talk.client(None).node_id == 1
 
 
+def test_clients_that_have_left_do_not_count_for_the_bootstrap_port():
+    talk = Conversation()
+    talk.up(1, at=10)
+    talk.up(2, at=10)
+    talk.client(1)
+    first, second, _ = (talk.client(2) for _ in range(3))
+    for client in (first, first, first):
+        talk.close(client)
+    assert talk.client(None).node_id == 1, "one against two: a close that is reported again counts once"
+    talk.close(second)
+    assert talk.client(None).node_id == 2
+
+
 def test_a_port_of_an_unknown_broker_is_refused() -> None:
     talk = Conversation(brokers=1)
     assert talk.core.open_client(address(9).node_id) is None
