@@ -4,7 +4,8 @@ Whether a leader serves a topic is a fact of the cluster, so all sessions share 
 its leaders are asked again. `sidecar.core.routing.leader_waits` holds the responses that have new topics.
 """
 
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -17,6 +18,8 @@ from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.write_checks import CheckResult, Describe
 
 TOPICS_MAX: Final = 100_000
+DELETED_MAX: Final = 256
+"""So many deleted topics stay known: late brokers still list them, and they may be created again."""
 _MISSING_MAX: Final = 1024
 _LISTS_MAX: Final = 256
 NAME_CHARS_MAX: Final = 249
@@ -97,6 +100,7 @@ class KnownTopics:
         self._topics: dict[str, KnownTopic] = {}
         self._missing: set[str] = set()
         self._known_lists: set[int] = set()
+        self._deleted: deque[tuple[str, KnownTopic]] = deque()
 
     def find_new(self, payload: bytes, api_version: int) -> Pausing[NewTopics | None]:
         """Returns what is new in a Metadata response, and notes what is missing in it.
@@ -142,6 +146,14 @@ class KnownTopics:
         if appeared := self._missing & new.topics.keys():
             self._missing -= appeared
             self._revise()
+
+    def note_deleted(self, names: Iterable[str]) -> None:
+        """Forgets these topics after `DELETED_MAX` further deletions, unless they are created again."""
+        self._deleted.extend((name, self._topics[name]) for name in names if name in self._topics)
+        while len(self._deleted) > DELETED_MAX:
+            name, deleted = self._deleted.popleft()
+            if self._topics.get(name) is deleted:
+                del self._topics[name]
 
     def _is_known(self, topic: ListedTopic) -> bool:
         known = self._topics.get(topic.name)

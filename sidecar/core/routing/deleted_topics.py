@@ -13,6 +13,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import response_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.sidecar.core.cluster.ids import Seq
+from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.view import Broker, Head
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.messages.requests import request_body
@@ -24,7 +25,8 @@ NAMES_MAX: Final = 10_000
 class DeletedTopics:
     """Their names, and the bound of the latest deletion. Where a name is not known, any topic may be among them."""
 
-    def __init__(self) -> None:
+    def __init__(self, known_topics: KnownTopics) -> None:
+        self._known_topics = known_topics
         self._names: set[str] | None = set()
         self._bound = Bound()
 
@@ -33,12 +35,14 @@ class DeletedTopics:
         self._forget_if_shown(brokers)
         self._bound.after_head(seq, WaitReason.OWN_WRITE)
         known, self._names = self._names, None
-        if known is not None and len(known) < NAMES_MAX and len(response) <= PAUSE_BYTES:
+        if len(response) <= PAUSE_BYTES:
             with suppress(CodecError):
                 start = response_body_offset(response, request.api_key, request.api_version)
                 results = decode_response(request.api_key, request.api_version, response, start)["responses"]
-                if all(result["name"] for result in results):
-                    known.update(result["name"] for result in results)
+                names = [result["name"] for result in results]
+                self._known_topics.note_deleted(names)
+                if known is not None and len(known) < NAMES_MAX and all(names):
+                    known.update(names)
                     self._names = known
 
     def head_confirmed(self, head: Head) -> None:

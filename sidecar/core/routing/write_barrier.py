@@ -22,6 +22,7 @@ from typing import Final
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId
+from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.actions import GaveUp
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -97,14 +98,16 @@ class WriteBarrier:
         pending: the writes that were acknowledged early.
     """
 
-    def __init__(self, questions: BrokerChecks, late: LateBrokers, requirements: Requirements) -> None:
+    def __init__(
+        self, questions: BrokerChecks, late: LateBrokers, requirements: Requirements, known: KnownTopics
+    ) -> None:
         self.questions = questions
         self.requirements = requirements
         self.purgatory = questions.purgatory
         self.writes: dict[Exchange, HeldWrite] = self.purgatory.of_kind(HeldWrite)
         self.late = late
         self.pending = requirements.pending
-        self.deleted = DeletedTopics()
+        self.deleted = DeletedTopics(known)
         self.series = WriteSeries(self.purgatory.turn)
         self.recent = RecentWrites()
         self._logged: set[str] = set()

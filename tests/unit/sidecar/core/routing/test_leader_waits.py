@@ -12,7 +12,7 @@ from tidegate.codec.headers import ResponseHeader, encode_response_header
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.events import ProbeDelayed
-from tidegate.sidecar.core.cluster.known_topics import KnownTopics, serves
+from tidegate.sidecar.core.cluster.known_topics import DELETED_MAX, KnownTopics, serves
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.settings import Barrier
@@ -163,6 +163,22 @@ def test_what_is_new(version):
     assert leaders(topic(topic_id=b"b")) == ({2: ({"orders": [0]}, True)} if version >= 10 else None)
     assert leaders(topic(topic_id=b"b", leaders=(2, 1)))[1] == ({"orders": [1]}, True)
     assert leaders(topic("wide", leaders=[1] * 1000)) == {1: ({}, False)}
+
+
+def test_deleted_topics_are_forgotten_but_for_the_latest_and_those_that_were_created_again():
+    talk = conversation(Barrier.EFFECTIVE)
+    known, names = talk.core.gate.leader_waits.known, [f"job-{number}" for number in range(DELETED_MAX + 2)]
+    known.add(find_new(known, *map(topic, ["kept", *names])))
+
+    def deletes(*deleted):
+        request, response = {"topics": [{"name": n} for n in deleted]}, {"responses": [{"name": n} for n in deleted]}
+        talk.write(talk.client(1), ApiKey.DELETE_TOPICS, request, response)
+
+    deletes(*names[:2])
+    known.add(find_new(known, again := topic(names[1], topic_id=b"b")))
+    deletes(*names[2:100])
+    deletes(*names[100:])
+    assert list(find_new(known, topic("kept"), topic(names[0]), again, *map(topic, names[2:])).topics) == names[:1]
 
 
 @pytest.mark.parametrize(
