@@ -33,8 +33,8 @@ def unsent_bytes(transport: asyncio.WriteTransport) -> int:
 
 def unread_bytes(transport: asyncio.BaseTransport) -> int:
     """Returns how many bytes have arrived, and have not been given to the protocol."""
-    encrypted: int = getattr(transport, "get_read_buffer_size", int)()
-    return encrypted + _queued_bytes(transport, termios.FIONREAD)
+    early: int = getattr(transport, "get_read_buffer_size", int)()
+    return early + _queued_bytes(transport, termios.FIONREAD)
 
 
 def _queued_bytes(transport: asyncio.BaseTransport, request: int) -> int:
@@ -42,12 +42,6 @@ def _queued_bytes(transport: asyncio.BaseTransport, request: int) -> int:
         with suppress(OSError, ValueError):
             return int.from_bytes(fcntl.ioctl(connection.fileno(), request, bytes(4)), sys.byteorder)
     return 0
-
-
-def keep_paused_input(transport: asyncio.BaseTransport) -> None:
-    """Makes TLS stop reading its socket as soon as it has input that waits: it discards that when the socket ends."""
-    if transport.get_extra_info("ssl_object") is not None:
-        transport.set_read_buffer_limits(high=1, low=0)  # type: ignore[attr-defined]  # all TLS transports have it
 
 
 def shut_down_output(transport: asyncio.BaseTransport) -> None:
@@ -98,8 +92,7 @@ class SendWatch:
         before, self.unsent_bytes = self.unsent_bytes, unsent_bytes(transport)
         if self.unsent_bytes != before:
             self._progress_s = now_s
-        # The transport below TLS has a buffer that cannot be asked; between two checks it would reach the kernel.
-        if self._on_sent and not self.unsent_bytes and (not before or transport.get_extra_info("ssl_object") is None):
+        if self._on_sent and not self.unsent_bytes:
             self._on_sent()
         elif self.unsent_bytes and now_s >= self._progress_s + STALLED_S:
             self._on_stalled()

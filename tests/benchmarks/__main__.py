@@ -25,6 +25,7 @@ from tests.benchmarks import (
     quorum,
     slowest_broker,
     starts,
+    tls_memory,
     turns,
     write_barrier,
 )
@@ -50,6 +51,10 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "codec": Benchmark(title="codec: hot functions", run=lambda _: codec.main()),
     "proxy": Benchmark(
         title="the sidecar and other proxies", run=lambda quick: proxy_cost.main(["--quick"] if quick else [])
+    ),
+    "tls": Benchmark(
+        title="the memory of idle TLS connections",
+        run=lambda quick: tls_memory.main(["--connections", "20"] if quick else []),
     ),
     "turns": Benchmark(
         title="how long one client blocks the others", run=lambda quick: turns.main(["--quick"] if quick else [])

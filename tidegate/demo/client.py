@@ -39,7 +39,7 @@ class Connection:
             async with asyncio.timeout(TIMEOUT_S):
                 if self._connection is None:
                     self._connection = BrokerConnection(HostPort(*self.address), FRAME_BYTES_MAX, CLIENT_ID)
-                    await self._connection.open(None, round(TIMEOUT_S * 1000))
+                    await self._connection.open(None)
                 return await self._connection.call(api_key, api_version, body)
         except (OSError, BrokerUnavailable) as error:  # a TimeoutError is an OSError
             self.close()

@@ -55,7 +55,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     connect_error,
     in_time,
 )
-from tidegate.sidecar.net.credentials.access import Access, ClientTls, explain_tls, resolved_address_of, tls_arguments
+from tidegate.sidecar.net.credentials.access import Access, ClientTls, explain_tls, open_transport, resolved_address_of
 from tidegate.sidecar.net.credentials.sasl import (
     Credentials,
     Login,
@@ -197,8 +197,10 @@ class BrokerConnection(asyncio.Protocol):
         for response in self._calls:
             if not response.done():
                 response.set_exception(self.closed_error())
-        if self.on_lost is not None:
-            self.on_lost(self._cause)
+        # The callback usually refers to this connection, which would be a reference cycle.
+        on_lost, self.on_lost = self.on_lost, None
+        if on_lost is not None:
+            on_lost(self._cause)
 
     # Requests
 
@@ -400,7 +402,7 @@ class BrokerConnection(asyncio.Protocol):
 
     # Opening
 
-    async def open(self, tls: ClientTls | None, timeout_ms: int, connected: socket.socket | None = None) -> None:
+    async def open(self, tls: ClientTls | None, connected: socket.socket | None = None) -> None:
         """Opens TCP, unless a socket is ``connected`` already, and TLS; the caller sets the timeout.
 
         Raises:
@@ -408,7 +410,7 @@ class BrokerConnection(asyncio.Protocol):
         """
         host, port, self._tls = self.address.host, self.address.port, tls
         where = {"host": host, "port": port} if connected is None else {"sock": connected}
-        await asyncio.get_running_loop().create_connection(lambda: self, **tls_arguments(tls, timeout_ms) | where)
+        await open_transport(self, tls, **where)
 
     async def log_in(self, credentials: Login | None, timeout_ms: int) -> None:
         """Authenticates if credentials are given, now and before each session expires.
@@ -662,7 +664,7 @@ async def connect(
     connection = BrokerConnection(HostPort(host, port), frame_bytes_max)
     try:
         async with asyncio.timeout(timeout_ms / 1000):
-            await connection.open(tls, timeout_ms, connected)
+            await connection.open(tls, connected)
             response = await connection.api_versions()
             connection.versions = response.versions
             if response.position is not None and has_position(response.versions):

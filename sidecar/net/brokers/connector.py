@@ -120,8 +120,12 @@ class Connector:
 
         connection, failures = await first_success(addresses, attempt, delay_s=NEXT_ADDRESS_S)
         if connection is None:
-            # An address that has responded tells more than one that has not.
-            raise min(failures.values(), key=lambda error: error.cause in ("connect", "timeout"))
+            try:
+                # An address that has responded tells more than one that has not.
+                raise min(failures.values(), key=lambda error: error.cause in ("connect", "timeout"))
+            finally:
+                # Else the error and its traceback would be a reference cycle.
+                failures.clear()
         return connection
 
     async def _wait_for_turn(self, broker: Hashable, priority: Priority) -> None:

@@ -48,7 +48,8 @@ async def first_success(
                 try:
                     return task.result(), failures
                 except BrokerUnavailable as error:
-                    failures[candidate] = error
+                    # The traceback leads back here, and only the garbage collector would free that cycle.
+                    failures[candidate] = error.with_traceback(None)
         return None, failures
     finally:
         for task in running:

@@ -7,6 +7,7 @@ import asyncio
 import logging
 import socket
 import ssl
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -21,7 +22,7 @@ from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.reauthentication import Reauthentication
-from tidegate.sidecar.net.credentials.access import Endpoint, explain_tls, resolved_address_of, tls_arguments
+from tidegate.sidecar.net.credentials.access import Endpoint, explain_tls, open_transport, resolved_address_of
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import UpstreamOwner
@@ -103,8 +104,8 @@ class Upstream(asyncio.Protocol):
             self._end()
             delivers = False
             # Never once it is open: uvloop would drop a new connection without calling `connection_lost`.
-            if self._transport is None and self._opening is not None:
-                self._opening.cancel()
+            if self._transport is None:
+                self._stop_opening()
         if delivers:
             self._driver.deliveries.add(self)
 
@@ -143,8 +144,19 @@ class Upstream(asyncio.Protocol):
         self._end()
         if transport is not None:
             transport.abort()
-        elif self._opening is not None:
+        else:
+            self._stop_opening()
+
+    def _stop_opening(self) -> None:
+        if self._opening is not None:
             self._opening.cancel()
+        self._release()
+
+    def _release(self) -> None:
+        """Breaks the reference cycles: else the client's memory would wait for a full garbage collection."""
+        self._opening = self._watch = None
+        with suppress(AttributeError):
+            del self._client
 
     def _end(self) -> None:
         if not self._side.ended:
@@ -217,6 +229,11 @@ class Upstream(asyncio.Protocol):
             self._end()
             if is_needed:
                 self._report(UpstreamClosed(self._client.connection))
+            if self._transport is None:
+                self._release()
+        except asyncio.CancelledError:
+            # Nobody awaits the task. It would keep the traceback, which leads back to it through `limit`.
+            pass
         else:
             # Frees half a kilobyte per client.
             self._opening = None
@@ -242,8 +259,7 @@ class Upstream(asyncio.Protocol):
             if self._finishing:
                 self._hurry_setup()
             if login is None:
-                arguments = tls_arguments(endpoint.tls, SETUP_TIMEOUT_MS)
-                await loop.create_connection(lambda: self, sock=connected, **arguments)
+                await open_transport(self, endpoint.tls, sock=connected)
             else:
                 await self._open_logged_in(endpoint, login, connected)
         except BaseException:
@@ -344,7 +360,6 @@ class Upstream(asyncio.Protocol):
         driver = self._driver
         driver.counters.broker_connections[self.node_id] += 1
         driver.counters.opened["broker"] += 1
-        closing.keep_paused_input(transport)
         self._side.open(transport)  # type: ignore[arg-type]  # the same
         if self._finishing:
             self.close()
@@ -357,7 +372,7 @@ class Upstream(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Reports `UpstreamClosed` to the core, which closes the client."""
-        driver, client = self._driver, self._client
+        driver = self._driver
         if self._transport is not None:
             driver.counters.broker_connections[self.node_id] -= 1
             cause = self._cause if self._side.ended else ("broker_closed" if exc is None else "broker_reset")
@@ -369,12 +384,11 @@ class Upstream(asyncio.Protocol):
         if self in driver.deliveries:
             driver.deliveries.remove(self)
             if self._watch is not None:
-                driver.dropped(client.peer, self._watch.unsent_bytes, "broker_closed")
+                driver.dropped(self._client.peer, self._watch.unsent_bytes, "broker_closed")
         if not self._side.ended:
             self._end()
-            self._report(UpstreamClosed(client.connection))
-        # As in `Client.connection_lost`.
-        del self._client
+            self._report(UpstreamClosed(self._client.connection))
+        self._release()
 
     def _report(self, event: UpstreamClosed) -> None:
         driver = self._driver

@@ -18,7 +18,7 @@ from tidegate.config.tls import TlsContext
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
-from tidegate.sidecar.net.credentials.access import SHUTDOWN_TIMEOUT_S
+from tidegate.sidecar.net.tls import open_tls
 
 log = logging.getLogger("tidegate.tls")
 
@@ -44,6 +44,9 @@ class ClientProtocol(asyncio.Protocol):
     def awaits_first_response(self) -> bool:
         """Whether it is open and has had no response."""
         raise NotImplementedError
+
+    def handshake_failed(self) -> None:
+        """Called instead of ``connection_made``."""
 
 
 Factory = Callable[[], ClientProtocol]
@@ -84,7 +87,7 @@ class Acceptor:
         return len(self._handshakes)
 
     def listen(self, bound: socket.socket, factory: Factory) -> None:
-        """Accepts connections on a port until `stop`; ``factory`` creates their protocol after the handshake."""
+        """Accepts connections on a port until `stop`; ``factory`` creates their protocol."""
         self._ports[bound] = None
         asyncio.get_running_loop().add_reader(bound, self._accept, bound, factory)
 
@@ -162,18 +165,15 @@ class Acceptor:
             connection.close()
 
     async def _handshake(self, connection: socket.socket, peer: str, factory: Factory) -> None:
-        done = False
+        done, protocol = False, factory()
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await asyncio.get_running_loop().connect_accepted_socket(
-                factory,
-                connection,
-                ssl=self.context,
-                ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S,
-                ssl_shutdown_timeout=SHUTDOWN_TIMEOUT_S,
-            )
+            assert self.context is not None, "a reload does not turn TLS off"
+            connect = partial(asyncio.get_running_loop().connect_accepted_socket, sock=connection)
+            await open_tls(connect, protocol, self.context, timeout_s=HANDSHAKE_TIMEOUT_S)
             done = True
         except (OSError, EOFError) as error:
+            protocol.handshake_failed()
             cause, why = _explain(error)
             self._refused(cause)
             if why:

@@ -19,7 +19,7 @@ from tidegate.sidecar.net.clients.acceptor import ClientProtocol
 from tidegate.sidecar.net.clients.connection_limit import refusal
 from tidegate.sidecar.net.clients.dispatcher import Dispatcher
 from tidegate.sidecar.net.clients.parting import Parting
-from tidegate.sidecar.net.closing import SendWatch, Sink, keep_paused_input, unread_bytes
+from tidegate.sidecar.net.closing import SendWatch, Sink, unread_bytes
 from tidegate.sidecar.net.credentials import client_certificates
 from tidegate.sidecar.net.credentials.access import resolved_address_of
 from tidegate.sidecar.net.driver import Driver
@@ -110,13 +110,16 @@ class Client(ClientProtocol):
         """Whether it is open and has had no response."""
         return not (self.relay.has_responded or self.closing())
 
+    def handshake_failed(self) -> None:
+        """Releases the upstream connection, which was never opened."""
+        self.upstream.close()
+
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Starts to connect to the client's broker; closes the connection if there is none."""
         self._transport = transport  # type: ignore[assignment]  # of a stream, asyncio gives a Transport
         self.relay.client.open(self._transport)
-        keep_paused_input(transport)
         self.peer = resolved_address_of(transport) or "?"
         counters, host = self._driver.counters, host_of(self.peer)
         counters.client_opened(host)
@@ -204,6 +207,7 @@ class Client(ClientProtocol):
         for timer in (self._setup, self._ending, self._watching, self._parting):
             if timer is not None:
                 timer.cancel()
+        self._ending = None
         self.upstream.close()
         if self._admitted:
             self._driver.client_closed(self)
@@ -251,9 +255,9 @@ class Client(ClientProtocol):
             self.relay.watched = not readable or self._draining
             if readable:
                 self._has_resumed = True
-                (self._parting or self._transport).resume_reading()
+                self._transport.resume_reading()
             else:
-                (self._parting or self._transport).pause_reading()
+                self._transport.pause_reading()
                 if self._watching is None:
                     self._watch_later(had_left=False)
         if self._has_ended and (had_backlog or self._has_backlog):
@@ -417,7 +421,7 @@ class Client(ClientProtocol):
             self._finished, self._draining = None, False
             if self._ending is not None:
                 self._ending.cancel()
-            self._parting = Parting(self, self._transport, cause, reads=self._reading)
+            self._parting = Parting(self, self._transport, cause)
         self.upstream.resume_reading()
 
     def cut_off(self, cause: str) -> None:

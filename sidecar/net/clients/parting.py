@@ -8,10 +8,9 @@ write fails, whereas after a close it would succeed and be lost.
 """
 
 import asyncio
-import ssl
 from typing import TYPE_CHECKING, Final
 
-from tidegate.sidecar.net.closing import Sink, keep_paused_input, shut_down_output, unread_bytes
+from tidegate.sidecar.net.closing import Sink, shut_down_output, unread_bytes
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.clients.connection import Client
@@ -23,20 +22,16 @@ SILENT_S: Final = 5.0
 BYTES_MAX: Final = 32 << 20
 """More than the socket buffers of both sides hold: a client that sends this much more is not about to stop."""
 _CHECK_S: Final = 0.002
-_TLS_READ_BYTES: Final = 65_536
 
 
 class Parting:
     """The end of one connection, until `cancel` or `Client.cut_off`.
 
-    Args:
-        reads: reading from the transport is not paused.
-
     Attributes:
         cause: why the connection is closed.
     """
 
-    def __init__(self, client: "Client", transport: asyncio.Transport, cause: str, *, reads: bool) -> None:
+    def __init__(self, client: "Client", transport: asyncio.Transport, cause: str) -> None:
         self.cause = cause
         self._client = client
         self._transport = transport
@@ -48,22 +43,7 @@ class Parting:
         client.data_received = self._received  # type: ignore[method-assign]  # as in `Client`
         # uvloop has looked the method up before.
         transport.set_protocol(client)
-        self._tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
-        self._reads = reads
-        if self._tls is not None:
-            transport.pause_reading()
         self._timer = self._loop.call_later(0, self._check)
-
-    def pause_reading(self) -> None:
-        """Stops reading requests, in the place of the transport's method."""
-        self._reads = False
-        self._transport.pause_reading()
-
-    def resume_reading(self) -> None:
-        """Reads requests again."""
-        self._reads = True
-        if self._tls is None:
-            self._transport.resume_reading()
 
     def cancel(self) -> None:
         """Stops: the client has closed its side, or the connection has ended."""
@@ -74,29 +54,7 @@ class Parting:
         self._active_s = self._loop.time()
         self._client.relay.from_client(data)
 
-    def _decrypt(self, tls: ssl.SSLObject) -> bool:
-        """Forwards the input of TLS; returns whether more may come.
-
-        OpenSSL replies to our FIN with a fatal alert, at which the event loop would discard what it read along with it.
-        """
-        while self._reads and not self._client.closing():
-            try:
-                data = tls.read(_TLS_READ_BYTES)
-            except ssl.SSLWantReadError:
-                # Makes the transport notice that its buffer is empty, and read its socket again.
-                keep_paused_input(self._transport)
-                break
-            except ssl.SSLError:
-                data = b""
-            if not data:
-                self._client.eof_received()
-                return False
-            self._received(data)
-        return not self._client.closing()
-
     def _check(self) -> None:
-        if self._tls is not None and not self._decrypt(self._tls):
-            return
         client, transport, now_s = self._client, self._transport, self._loop.time()
         if not self._is_shut_down and not transport.get_write_buffer_size():
             self._is_shut_down, self._began_s = True, now_s

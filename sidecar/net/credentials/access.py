@@ -8,6 +8,7 @@ import asyncio
 import logging
 import ssl
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -18,14 +19,13 @@ from tidegate.config.sidecar import ClusterSecurity, Sasl
 from tidegate.config.tls import TlsContext, client_context
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.credentials.sasl import Credentials, Login
+from tidegate.sidecar.net.tls import open_tls
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.credentials.token_renewal import TokenRenewal
 
 log = logging.getLogger("tidegate.access")
 
-SHUTDOWN_TIMEOUT_S: Final = 2.0
-"""The timeout of the TLS shutdown."""
 CHECK_CERTIFICATE: Final = "check ssl.keystore.location, or in YAML cluster.security.ssl.cert_file"
 
 
@@ -56,17 +56,20 @@ def resolved_address_of(transport: asyncio.BaseTransport | None) -> str:
     return str(HostPort(peer[0], peer[1])) if peer else ""
 
 
-def tls_arguments(tls: ClientTls | None, timeout_ms: int) -> dict[str, Any]:
-    """Returns the TLS arguments of ``loop.create_connection``."""
+async def open_transport(protocol: asyncio.Protocol, tls: ClientTls | None, **where: Any) -> None:
+    """Connects a protocol to a broker; the caller sets the timeout.
+
+    Args:
+        where: ``host`` and ``port``, or ``sock``, as for ``loop.create_connection``.
+
+    Raises:
+        OSError: it fails.
+    """
+    connect = partial(asyncio.get_running_loop().create_connection, **where)
     if tls is None:
-        return {}
-    return {
-        "ssl": tls.context,
-        "server_hostname": tls.server_hostname,
-        # Longer than the caller's timeout, which has the better message.
-        "ssl_handshake_timeout": timeout_ms / 1000 + SHUTDOWN_TIMEOUT_S,
-        "ssl_shutdown_timeout": SHUTDOWN_TIMEOUT_S,
-    }
+        await connect(lambda: protocol)
+    else:
+        await open_tls(connect, protocol, tls.context, server_hostname=tls.server_hostname)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -102,7 +102,7 @@ async def scene(folder, tls="", **sections):
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch):
     """No timeout of a close is long enough."""
-    monkeypatch.setattr(f"{NET}.credentials.access.SHUTDOWN_TIMEOUT_S", 0.001)
+    monkeypatch.setattr(f"{NET}.tls.SHUTDOWN_TIMEOUT_S", 0.001)
     monkeypatch.setattr(f"{NET}.brokers.upstream.CLOSE_TIMEOUT_S", 0.001)
     monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", 0.05)
     monkeypatch.setattr(f"{NET}.clients.drain.RESPONSES_TIMEOUT_S", 0.01)
@@ -257,7 +257,7 @@ async def test_a_client_that_need_not_log_in_may_be_silent_at_first(tmp_path, mo
 @pytest.mark.parametrize("tls", ["", "listener"])
 async def test_a_producer_that_never_reads_cannot_write_on_after_its_broker_has_closed(tmp_path, monkeypatch, tls):
     """sarama with acks=0 does not answer the close of TLS, and takes each write that succeeds for delivered."""
-    monkeypatch.setattr(f"{NET}.clients.acceptor.SHUTDOWN_TIMEOUT_S", 10 * PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.tls.SHUTDOWN_TIMEOUT_S", 10 * PATIENCE_S)
     monkeypatch.setattr(f"{NET}.clients.connection.CLOSE_TIMEOUT_S", 10 * PATIENCE_S)
     async with scene(tmp_path, tls) as at:
         with await asyncio.to_thread(at.connect) as client:

@@ -7,7 +7,7 @@ import pytest
 from tests.support.certificates import Authority
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.sidecar.net.credentials.access import Access, tls_arguments
+from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.credentials.sasl import Credentials
 
 pytestmark = pytest.mark.row("5.4")
@@ -22,7 +22,6 @@ def test_without_sasl_and_tls_there_is_nothing_to_say() -> None:
     access = Access(ClusterSecurity())
     assert access.login is None
     assert access.tls("broker") is None
-    assert tls_arguments(None, 1000) == {}
 
 
 @pytest.mark.logs("the previous credentials remain in use")
@@ -57,8 +56,7 @@ def test_an_invalid_file_does_not_replace_the_tls_context(tmp_path: Path) -> Non
     tls = access.tls("broker-1")
     assert tls is not None
     assert tls.server_hostname == "broker-1"
-    arguments = tls_arguments(tls, 1000)
-    assert (arguments["ssl"], arguments["server_hostname"]) == (tls.context, "broker-1")
+    assert tls.context is access.context
     content = authority.ca_file.read_text()
     authority.ca_file.write_text("")
     with pytest.raises(ConfigError, match="holds no certificate"):

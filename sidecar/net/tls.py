@@ -1,0 +1,365 @@
+"""TLS on top of a plain transport, with little memory for a connection.
+
+    socket <─> plain transport <─> `TlsTransport` <─> protocol
+
+The event loop's own TLS gives each connection a read buffer of 256 KiB, and two buffers of OpenSSL that grow to the
+largest read and write, and never shrink. Here those two hold one record at a time. Whatever arrives is decrypted and
+delivered at once, and whatever is written is encrypted at once. So the flow control is that of the plain transport,
+and no input waits here that the end of the connection could discard.
+
+It knows nothing of Kafka.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from typing import Any, Final, cast, final
+
+SHUTDOWN_TIMEOUT_S: Final = 2.0
+"""How long `TlsTransport.close` waits for the peer to read the rest, and to close too."""
+_UNSENT_BYTES_MAX: Final = 524_288
+"""The protocol is asked to pause writing above this: two of the largest reads from another socket."""
+_PLAINTEXT_BYTES_MAX: Final = 16_384
+"""What one record can hold."""
+_RECORD_BYTES_MAX: Final = 5 + _PLAINTEXT_BYTES_MAX + 256
+"""With its header, and encrypted (RFC 8446, 5.2). A longer one of TLS 1.2 is read in two steps."""
+_RELEASED: Final = object()
+"""The ``ssl_object`` of a connection that has ended; None would say that it had no TLS."""
+
+Connect = Callable[[Callable[[], asyncio.Protocol]], Awaitable[object]]
+"""Opens a plain transport for a protocol factory, like ``loop.create_connection``."""
+
+
+async def open_tls(
+    connect: Connect,
+    protocol: asyncio.Protocol,
+    context: ssl.SSLContext,
+    *,
+    server_hostname: str | None = None,
+    timeout_s: float | None = None,
+) -> None:
+    """Opens a connection and performs the handshake; only if that succeeds does ``protocol`` hear of it.
+
+    Args:
+        server_hostname: the name that is sent and verified; None if we are the server.
+        timeout_s: of the handshake.
+
+    Raises:
+        ssl.SSLError: the handshake has failed.
+        ConnectionAbortedError: it has timed out.
+        OSError: the connection has failed, or was closed.
+    """
+    loop = asyncio.get_running_loop()
+    ended: asyncio.Future[None] = loop.create_future()
+    transport = TlsTransport(protocol, context, server_hostname, ended)
+    timer = None if timeout_s is None else loop.call_later(timeout_s, transport.time_out)
+    try:
+        await connect(lambda: transport)
+        await ended
+    except BaseException:
+        transport.abort()
+        raise
+    finally:
+        if timer is not None:
+            timer.cancel()
+    transport.raise_handshake_error()
+
+
+@final
+class TlsTransport(asyncio.Transport, asyncio.Protocol):
+    """The protocol of a plain transport, and the transport of another protocol; see `open_tls`."""
+
+    def __init__(
+        self,
+        protocol: asyncio.Protocol,
+        context: ssl.SSLContext,
+        server_hostname: str | None,
+        handshake_ended: asyncio.Future[None],
+    ) -> None:
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname is None, server_hostname)
+        self._read, self._write = self._tls.read, self._tls.write
+        self._info: dict[str, Any] = {"ssl_object": self._tls}
+        self._plain: asyncio.Transport | Any = None
+        self._protocol = protocol
+        self._handshake_ended = handshake_ended
+        self._is_established = self._is_closing = self._is_lost = self._is_paused = False
+        self._peer_has_closed = False
+        self._error: Exception | None = None
+        self._early_input: bytes | None = None
+        self._unencrypted = b""
+        self._shutdown: asyncio.TimerHandle | None = None
+
+    # The handshake
+
+    def time_out(self) -> None:
+        """Aborts the handshake, unless it has succeeded."""
+        if not self._is_established:
+            self._error = self._error or ConnectionAbortedError("the TLS handshake has timed out")
+            self.abort()
+
+    def raise_handshake_error(self) -> None:
+        """Raises why the handshake has failed, if it has."""
+        if not self._is_established:
+            try:
+                raise self._error or ConnectionResetError()
+            finally:
+                # Its traceback leads back here, and only the garbage collector would free such a cycle.
+                self._error = None
+
+    def _shake_hands(self, data: bytes) -> None:
+        self._incoming.write(data[:_RECORD_BYTES_MAX])
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            self._send_outgoing()
+            if len(data) > _RECORD_BYTES_MAX:
+                self.data_received(data[_RECORD_BYTES_MAX:])
+            return
+        except ssl.SSLError as error:
+            self._error = error.with_traceback(None)
+            self.abort()
+            return
+        self._send_outgoing()
+        if self._tls.server_side:
+            self._info |= {"peercert": self._tls.getpeercert(), "sslcontext": self._tls.context}
+        early_input = self._decrypt(data[_RECORD_BYTES_MAX:])
+        self._is_established = True
+        self._end_handshake()
+        self._protocol.connection_made(self)
+        if self._is_paused:
+            self._early_input = early_input
+        else:
+            self._deliver(early_input)
+
+    def _end_handshake(self) -> None:
+        if not self._handshake_ended.done():
+            self._handshake_ended.set_result(None)
+
+    # asyncio.Protocol
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begins the handshake."""
+        self._plain = cast(asyncio.Transport, transport)
+        if self._is_closing:
+            self._plain.abort()
+        else:
+            self._plain.set_write_buffer_limits(_UNSENT_BYTES_MAX)
+            self._shake_hands(b"")
+
+    def data_received(self, data: bytes) -> None:
+        """Decrypts the data, and passes it on in one piece."""
+        if self._is_established:
+            self._deliver(self._decrypt(data))
+        elif not self._is_closing:
+            self._shake_hands(data)
+
+    def eof_received(self) -> bool:
+        """Closes the connection, because TLS cannot be half-closed."""
+        self._close_plain()
+        return True
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Tells the protocol; that our reply to an orderly close has not arrived is no error."""
+        protocol = self._protocol
+        self._release()
+        if self._is_established:
+            protocol.connection_lost(self._error or (None if self._peer_has_closed else exc))
+        else:
+            self._error = self._error or exc
+            self._end_handshake()
+
+    def pause_writing(self) -> None:
+        """Tells the protocol."""
+        if self._is_established and not self._is_closing:
+            self._protocol.pause_writing()
+
+    def resume_writing(self) -> None:
+        """Tells the protocol."""
+        if self._is_established and not self._is_closing:
+            self._protocol.resume_writing()
+
+    # Input
+
+    def _decrypt(self, data: bytes) -> bytes:
+        """Returns the plaintext up to the peer's close or an error, and notes those."""
+        incoming, length = self._incoming, len(data)
+        source = data if length <= _RECORD_BYTES_MAX else memoryview(data)
+        position, pieces = 0, []
+        while position < length or incoming.pending:
+            if position < length and (room := _RECORD_BYTES_MAX - incoming.pending):
+                position += incoming.write(source[position : position + room])
+            try:
+                piece = self._read(_PLAINTEXT_BYTES_MAX)
+            except ssl.SSLWantReadError:
+                continue
+            except ssl.SSLZeroReturnError:
+                piece = b""
+            except ssl.SSLError as error:
+                self._error = error.with_traceback(None)
+                break
+            if not piece:
+                self._peer_has_closed = True
+                break
+            pieces.append(piece)
+        return b"".join(pieces)
+
+    def _deliver(self, plaintext: bytes) -> None:
+        if self._unencrypted:
+            unencrypted, self._unencrypted = self._unencrypted, b""
+            self._plain.writelines(self._encrypt(unencrypted))
+        if self._outgoing.pending and self._error is None:
+            self._send_outgoing()
+        if plaintext and not self._is_closing:
+            self._protocol.data_received(plaintext)
+        if self._error is not None:
+            self.abort()
+        elif self._peer_has_closed:
+            if not self._is_closing:
+                self._protocol.eof_received()
+            self.close()
+            self._close_plain()
+
+    def is_reading(self) -> bool:
+        """Whether reading is not paused."""
+        return not self._is_paused
+
+    def pause_reading(self) -> None:
+        """Leaves further input in the socket."""
+        self._is_paused = True
+        if not self._is_closing:
+            self._plain.pause_reading()
+
+    def resume_reading(self) -> None:
+        """Reads again, first what has come along with the handshake."""
+        self._is_paused = False
+        if self._early_input is not None:
+            asyncio.get_running_loop().call_soon(self._deliver_early_input)
+        elif not self._is_closing:
+            self._plain.resume_reading()
+
+    def _deliver_early_input(self) -> None:
+        if self._early_input is not None and not (self._is_paused or self._is_lost):
+            early_input, self._early_input = self._early_input, None
+            self.resume_reading()
+            self._deliver(early_input)
+
+    def get_read_buffer_size(self) -> int:
+        """Returns how many bytes have come along with the handshake, and wait for `resume_reading`."""
+        return len(self._early_input or b"")
+
+    # Output
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        """Encrypts and sends the data; ignores it once the connection is closing."""
+        if self._is_closing or not data:
+            return
+        if len(data) > _PLAINTEXT_BYTES_MAX or self._unencrypted:
+            self._plain.writelines(self._encrypt(data))
+            return
+        try:
+            self._write(data)
+        except ssl.SSLError:
+            self._plain.writelines(self._encrypt(data))
+        else:
+            self._plain.write(self._outgoing.read())
+
+    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
+        """Like `write`, with one system call for all."""
+        if not self._is_closing:
+            self._plain.writelines([record for data in list_of_data for record in self._encrypt(data)])
+
+    def _encrypt(self, data: bytes | bytearray | memoryview) -> list[bytes]:
+        if self._unencrypted:
+            self._unencrypted += data
+            return []
+        source, position, records = memoryview(data), 0, []
+        try:
+            while position < len(source):
+                position += self._write(source[position : position + _PLAINTEXT_BYTES_MAX])
+                records.append(self._outgoing.read())
+        except ssl.SSLWantReadError:
+            # The peer is in the middle of a later handshake message, such as a session ticket.
+            self._unencrypted = bytes(source[position:])
+            records.append(self._outgoing.read())
+        except ssl.SSLError as error:
+            self._error = self._error or error.with_traceback(None)
+            self.abort()
+        return records
+
+    def _send_outgoing(self) -> None:
+        if not self._plain.is_closing():
+            self._plain.write(self._outgoing.read())
+
+    def get_write_buffer_size(self) -> int:
+        """Returns how many bytes the kernel has not taken yet."""
+        return len(self._unencrypted) + (0 if self._is_lost else self._plain.get_write_buffer_size())
+
+    def can_write_eof(self) -> bool:
+        """TLS cannot be half-closed."""
+        return False
+
+    # The connection
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """Knows ``ssl_object``, a server's ``sslcontext`` and ``peercert``, and while open what its socket knows."""
+        if name in self._info:
+            return self._info[name]
+        return default if self._is_lost else self._plain.get_extra_info(name, default)
+
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        """Returns the protocol that gets the plaintext."""
+        return self._protocol
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        """Replaces it."""
+        self._protocol = cast(asyncio.Protocol, protocol)
+
+    def is_closing(self) -> bool:
+        """Whether the connection is closed or closing."""
+        return self._is_closing
+
+    def close(self) -> None:
+        """Sends the rest and ``close_notify``, and discards input until the peer closes too.
+
+        To close a socket with unread input would reset the connection, and the peer might lose our last bytes.
+        """
+        if self._is_closing:
+            return
+        self._begin_shutdown()
+        with suppress(ssl.SSLError):
+            self._tls.unwrap()
+        self._send_outgoing()
+        self._early_input = None
+        if self._peer_has_closed or self._error is not None:
+            self._plain.close()
+        else:
+            self._plain.resume_reading()
+
+    def _close_plain(self) -> None:
+        if not self._is_closing:
+            self._begin_shutdown()
+        self._plain.close()
+
+    def _begin_shutdown(self) -> None:
+        self._is_closing = True
+        self._shutdown = asyncio.get_running_loop().call_later(SHUTDOWN_TIMEOUT_S, self.abort)
+
+    def abort(self) -> None:
+        """Closes the connection at once."""
+        self._is_closing = True
+        if self._plain is None:
+            self._release()
+        else:
+            self._plain.abort()
+
+    def _release(self) -> None:
+        """Frees OpenSSL's memory now: a timer or a traceback may keep a closed connection for minutes."""
+        if self._is_lost:
+            return
+        self._is_closing = self._is_lost = True
+        if self._shutdown is not None:
+            self._shutdown.cancel()
+        del self._tls, self._read, self._write, self._incoming, self._outgoing
+        self._protocol, self._info["ssl_object"] = asyncio.Protocol(), _RELEASED

@@ -1,0 +1,257 @@
+"""The TLS transport, against a peer in memory whose bytes are cut and joined at will."""
+
+import asyncio
+import contextlib
+import gc
+import random
+import ssl
+import weakref
+
+import pytest
+
+from tests.support.certificates import Authority
+from tests.support.waiting import until
+from tests.unit.sidecar.security.test_tls import trusting
+from tidegate.config.sidecar import Ssl
+from tidegate.config.tls import server_context
+from tidegate.sidecar.net import tls
+
+RECORD_BYTES = 17_000
+DATA = random.Random(1).randbytes(300_000)
+
+
+class Wire(asyncio.Transport):
+    """The plain transport; what is written to it reaches the peer."""
+
+    def __init__(self, to_peer):
+        self.write, self.protocol, self.reads, self.closed = to_peer.write, None, True, False
+
+    def writelines(self, pieces):
+        self.write(b"".join(pieces))
+
+    def set_write_buffer_limits(self, high):
+        pass
+
+    def pause_reading(self):
+        self.reads = False
+
+    def resume_reading(self):
+        self.reads = True
+
+    def is_closing(self):
+        return self.closed
+
+    def close(self):
+        if not self.closed:
+            self.closed = True
+            asyncio.get_running_loop().call_soon(self.protocol.connection_lost, None)
+            self.protocol = None
+
+    abort = close
+
+
+class Recorder(asyncio.Protocol):
+    def __init__(self):
+        self.transport, self.received, self.ends, self.pauses = None, b"", [], False
+
+    def connection_made(self, transport):
+        self.transport = transport
+        if self.pauses:
+            transport.pause_reading()
+
+    def data_received(self, data):
+        self.received += data
+
+    def eof_received(self):
+        self.ends.append("eof")
+
+    def connection_lost(self, exc):
+        self.ends.append(exc)
+
+
+class Pair:
+    """Our transport, and the peer's TLS."""
+
+    def __init__(self, contexts, *, serves=True):
+        self.context, theirs = contexts if serves else reversed(contexts)
+        self.name = None if serves else "127.0.0.1"
+        to_peer, self.from_peer = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self.peer = theirs.wrap_bio(to_peer, self.from_peer, not serves, "127.0.0.1" if serves else None)
+        self.wire, self.ours = Wire(to_peer), Recorder()
+
+    async def begin(self):
+        async def connect(factory):
+            self.wire.protocol = factory()
+            self.wire.protocol.connection_made(self.wire)
+
+        opening = asyncio.create_task(tls.open_tls(connect, self.ours, self.context, server_hostname=self.name))
+        await until(lambda: self.wire.protocol)
+        return opening
+
+    async def open(self, first=b""):
+        """The peer sends ``first`` along with the end of its handshake."""
+        opening = await self.begin()
+        while True:
+            try:
+                self.peer.do_handshake()
+                break
+            except ssl.SSLWantReadError:
+                self.arrives()
+        if first:
+            self.peer.write(first)
+            self.arrives()
+        elif self.ours.transport is None:
+            self.arrives()
+        await opening
+        return self
+
+    def arrives(self, step=-1):
+        while data := self.from_peer.read(step):
+            self.wire.protocol.data_received(data)
+
+    def peer_reads(self):
+        pieces = []
+        with contextlib.suppress(ssl.SSLWantReadError):
+            while piece := self.peer.read(RECORD_BYTES):
+                pieces.append(piece)
+        return b"".join(pieces)
+
+    def peer_closes(self):
+        with contextlib.suppress(ssl.SSLWantReadError):
+            self.peer.unwrap()
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    authority = Authority(tmp_path_factory.mktemp("tls"))
+    return authority, authority.sign("own")
+
+
+@pytest.fixture(params=[ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=["1.2", "1.3"])
+def contexts(request, files):
+    server = server_context(Ssl(cert_file=files[1].both_file), "none")
+    server.maximum_version = request.param
+    return server, trusting(files[0])
+
+
+@pytest.mark.parametrize("serves", [True, False])
+@pytest.mark.parametrize("step", [7, 16_384, 16_406, 100_000, -1])
+async def test_bytes_pass_however_they_are_cut(contexts, serves, step):
+    pair = await Pair(contexts, serves=serves).open()
+    pieces = [DATA[:1], DATA[1:100], DATA[100:16_484], DATA[16_484 : 40_000 if step == 7 else None]]
+    for piece in pieces:
+        pair.peer.write(piece)
+        pair.ours.transport.write(piece)
+    pair.ours.transport.writelines(pieces)
+    pair.arrives(step)
+    assert pair.ours.received == b"".join(pieces)
+    assert pair.peer_reads() == 2 * b"".join(pieces)
+
+
+async def test_the_buffers_of_openssl_never_hold_more_than_a_record(contexts):
+    """They never shrink."""
+    pair = await Pair(contexts).open()
+    transport, held = pair.ours.transport, []
+
+    def watched(call):
+        def watching(argument):
+            held.append(transport._incoming.pending)
+            result = call(argument)
+            held.append(transport._outgoing.pending)
+            return result
+
+        return watching
+
+    transport._read, transport._write = watched(transport._read), watched(transport._write)
+    pair.peer.write(DATA)
+    pair.arrives()
+    transport.write(DATA)
+    transport.writelines([DATA, DATA])
+    assert 16_384 < max(held) < RECORD_BYTES
+
+
+async def test_input_ahead_of_a_close_is_delivered_and_the_close_is_answered(contexts):
+    pair = await Pair(contexts).open()
+    pair.peer.write(DATA)
+    pair.peer_closes()
+    pair.arrives()
+    await until(lambda: None in pair.ours.ends)
+    assert (pair.ours.received, pair.ours.ends) == (DATA, ["eof", None])
+    pair.peer.unwrap()
+
+
+async def test_input_ahead_of_a_damaged_record_is_delivered(contexts):
+    pair = await Pair(contexts).open()
+    pair.peer.write(DATA)
+    pair.from_peer.write(b"\x17\x03\x03\x00\x40" + bytes(64))
+    pair.arrives()
+    await until(lambda: pair.ours.ends)
+    assert pair.ours.received == DATA
+    assert isinstance(pair.ours.ends[0], ssl.SSLError)
+
+
+async def test_input_that_comes_with_the_handshake_waits_while_reading_is_paused(files):
+    pair = Pair((server_context(Ssl(cert_file=files[1].both_file), "none"), trusting(files[0])))
+    pair.ours.pauses = True
+    await pair.open(DATA)
+    assert (pair.ours.received, pair.wire.reads, pair.ours.transport.get_read_buffer_size()) == (b"", False, len(DATA))
+    pair.ours.transport.resume_reading()
+    assert not pair.wire.reads, "later input must not overtake it"
+    await until(lambda: pair.wire.reads)
+    assert pair.ours.received == DATA
+
+
+async def test_a_close_discards_input_until_the_peer_closes_too(contexts):
+    pair = await Pair(contexts).open()
+    pair.ours.transport.pause_reading()
+    pair.ours.transport.write(b"last")
+    pair.ours.transport.close()
+    pair.ours.transport.write(b"too late")
+    pair.peer.write(DATA)
+    pair.arrives()
+    assert (pair.peer_reads(), pair.wire.reads, pair.wire.closed) == (b"last", True, False)
+    pair.peer_closes()
+    pair.arrives()
+    assert pair.wire.closed
+    await until(lambda: pair.ours.ends)
+    assert (pair.ours.received, pair.ours.ends) == (b"", [None])
+
+
+async def test_a_close_does_not_wait_for_ever(contexts, monkeypatch):
+    monkeypatch.setattr(tls, "SHUTDOWN_TIMEOUT_S", 0.001)
+    pair = await Pair(contexts).open()
+    pair.ours.transport.close()
+    await until(lambda: pair.ours.ends)
+
+
+async def test_output_keeps_its_order_while_openssl_has_to_read_first(contexts):
+    pair = await Pair(contexts).open()
+    transport, write = pair.ours.transport, pair.ours.transport._write
+
+    def refuses(data):
+        raise ssl.SSLWantReadError
+
+    transport._write = refuses
+    transport.write(b"first")
+    transport._write = write
+    transport.write(b" second")
+    assert pair.peer_reads() == b""
+    pair.peer.write(b"anything")
+    pair.arrives()
+    assert pair.peer_reads() == b"first second"
+
+
+async def test_a_failed_handshake_is_freed_without_the_garbage_collector(contexts):
+    pair = Pair(contexts)
+    gc.disable()
+    try:
+        opening = await pair.begin()
+        transport = weakref.ref(pair.wire.protocol)
+        pair.wire.protocol.data_received(b"GET / HTTP/1.1\r\n\r\n")
+        await asyncio.wait([opening])
+        assert opening.exception().reason == "HTTP_REQUEST"
+        assert (pair.ours.transport, pair.ours.ends) == (None, [])
+        del opening
+        await until(lambda: transport() is None)
+    finally:
+        gc.enable()
