@@ -150,10 +150,27 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Decrypts the data, and passes it on in one piece."""
-        if self._is_established:
+        if not self._is_established:
+            if not self._is_closing:
+                self._shake_hands(data)
+        elif len(data) > _RECORD_BYTES_MAX or self._is_closing or self._unencrypted:
             self._deliver(self._decrypt(data))
-        elif not self._is_closing:
-            self._shake_hands(data)
+        else:
+            # Most reads are one record, and the loop of `_decrypt` would add a twentieth to a small request.
+            self._incoming.write(data)
+            try:
+                plaintext = self._read(_PLAINTEXT_BYTES_MAX)
+            except ssl.SSLError as error:
+                self._note_failed_read(error)
+                self._deliver(b"")
+                return
+            if not plaintext:
+                self._peer_has_closed = True
+                self._deliver(b"")
+            elif self._incoming.pending or self._outgoing.pending:
+                self._deliver(plaintext + self._decrypt(b""))
+            else:
+                self._protocol.data_received(plaintext)
 
     def eof_received(self) -> bool:
         """Closes the connection, because TLS cannot be half-closed."""
@@ -194,16 +211,20 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
                 piece = self._read(_PLAINTEXT_BYTES_MAX)
             except ssl.SSLWantReadError:
                 continue
-            except ssl.SSLZeroReturnError:
-                piece = b""
             except ssl.SSLError as error:
-                self._error = error.with_traceback(None)
+                self._note_failed_read(error)
                 break
             if not piece:
                 self._peer_has_closed = True
                 break
             pieces.append(piece)
         return b"".join(pieces)
+
+    def _note_failed_read(self, error: ssl.SSLError) -> None:
+        if isinstance(error, ssl.SSLZeroReturnError):
+            self._peer_has_closed = True
+        elif not isinstance(error, ssl.SSLWantReadError):
+            self._error = error.with_traceback(None)
 
     def _deliver(self, plaintext: bytes) -> None:
         if self._unencrypted:
