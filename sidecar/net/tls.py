@@ -59,6 +59,8 @@ async def open_tls(
         await ended
     except BaseException:
         transport.abort()
+        # If `connect` is cancelled, uvloop closes the socket without this call; a second one does nothing.
+        loop.call_soon(transport.connection_lost, None)
         raise
     finally:
         if timer is not None:
@@ -121,16 +123,18 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self._error = error.with_traceback(None)
             self.abort()
             return
-        self._send_outgoing()
         if self._tls.server_side:
             self._info |= {"peercert": self._tls.getpeercert(), "sslcontext": self._tls.context}
         early_input = self._decrypt(data[_RECORD_BYTES_MAX:])
         self._is_established = True
         self._end_handshake()
+        # The end of the handshake leaves with the first request. A broker that rejects our certificate resets the
+        # connection, and a later write would fail before its alert, which says why, has been read.
+        asyncio.get_running_loop().call_soon(self._send_outgoing)
         self._protocol.connection_made(self)
         if self._is_paused:
             self._early_input = early_input
-        else:
+        elif early_input or self._peer_has_closed or self._error is not None:
             self._deliver(early_input)
 
     def _end_handshake(self) -> None:
@@ -179,6 +183,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Tells the protocol; that our reply to an orderly close has not arrived is no error."""
+        if self._is_lost:
+            return
         protocol = self._protocol
         self._release()
         if self._is_established:
@@ -310,12 +316,12 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         return records
 
     def _send_outgoing(self) -> None:
-        if not self._plain.is_closing():
+        if not (self._is_lost or self._plain.is_closing()):
             self._plain.write(self._outgoing.read())
 
     def get_write_buffer_size(self) -> int:
         """Returns how many bytes the kernel has not taken yet."""
-        return len(self._unencrypted) + (0 if self._is_lost else self._plain.get_write_buffer_size())
+        return len(self._unencrypted) + (0 if self._plain is None else self._plain.get_write_buffer_size())
 
     def can_write_eof(self) -> bool:
         """TLS cannot be half-closed."""
@@ -327,7 +333,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         """Knows ``ssl_object``, a server's ``sslcontext`` and ``peercert``, and while open what its socket knows."""
         if name in self._info:
             return self._info[name]
-        return default if self._is_lost else self._plain.get_extra_info(name, default)
+        return default if self._plain is None else self._plain.get_extra_info(name, default)
 
     def get_protocol(self) -> asyncio.BaseProtocol:
         """Returns the protocol that gets the plaintext."""
@@ -370,17 +376,13 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
     def abort(self) -> None:
         """Closes the connection at once."""
         self._is_closing = True
-        if self._plain is None:
-            self._release()
-        else:
+        if self._plain is not None:
             self._plain.abort()
 
     def _release(self) -> None:
         """Frees OpenSSL's memory now: a timer or a traceback may keep a closed connection for minutes."""
-        if self._is_lost:
-            return
         self._is_closing = self._is_lost = True
         if self._shutdown is not None:
             self._shutdown.cancel()
         del self._tls, self._read, self._write, self._incoming, self._outgoing
-        self._protocol, self._info["ssl_object"] = asyncio.Protocol(), _RELEASED
+        self._plain, self._protocol, self._info["ssl_object"] = None, asyncio.Protocol(), _RELEASED

@@ -255,3 +255,22 @@ async def test_a_failed_handshake_is_freed_without_the_garbage_collector(context
         await until(lambda: transport() is None)
     finally:
         gc.enable()
+
+
+async def test_a_protocol_hears_of_the_end_if_the_opening_is_cancelled_after_the_handshake(contexts):
+    pair = Pair(contexts)
+
+    async def connect(factory):
+        pair.wire.protocol = factory()
+        pair.wire.protocol.connection_made(pair.wire)
+        while pair.ours.transport is None:
+            with contextlib.suppress(ssl.SSLWantReadError):
+                pair.peer.do_handshake()
+            pair.arrives()
+        # As uvloop does it: without `connection_lost`.
+        pair.wire.closed = True
+        raise asyncio.CancelledError
+
+    with pytest.raises(asyncio.CancelledError):
+        await tls.open_tls(connect, pair.ours, pair.context)
+    await until(lambda: pair.ours.ends == [None])
