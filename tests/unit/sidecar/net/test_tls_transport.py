@@ -97,12 +97,14 @@ class Pair:
                 break
             except ssl.SSLWantReadError:
                 self.arrives()
+                await asyncio.sleep(0)
         if first:
             self.peer.write(first)
             self.arrives()
         elif self.ours.transport is None:
             self.arrives()
         await opening
+        await asyncio.sleep(0)
         return self
 
     def arrives(self, step=-1):
