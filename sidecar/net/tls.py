@@ -130,12 +130,17 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._end_handshake()
         # The end of the handshake leaves with the first request. A broker that rejects our certificate resets the
         # connection, and a later write would fail before its alert, which says why, has been read.
-        asyncio.get_running_loop().call_soon(self._send_outgoing)
+        asyncio.get_running_loop().call_soon(self._send_last_flight)
         self._protocol.connection_made(self)
         if self._is_paused:
             self._early_input = early_input
         elif early_input or self._peer_has_closed or self._error is not None:
             self._deliver(early_input)
+
+    def _send_last_flight(self) -> None:
+        # The opening may have been cancelled, and then uvloop's transport is closed without saying so.
+        if not self._is_closing:
+            self._send_outgoing()
 
     def _end_handshake(self) -> None:
         if not self._handshake_ended.done():
@@ -316,7 +321,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         return records
 
     def _send_outgoing(self) -> None:
-        if not (self._is_lost or self._plain.is_closing()):
+        if not self._plain.is_closing():
             self._plain.write(self._outgoing.read())
 
     def get_write_buffer_size(self) -> int:

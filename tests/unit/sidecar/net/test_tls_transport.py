@@ -260,7 +260,7 @@ async def test_a_failed_handshake_is_freed_without_the_garbage_collector(context
 
 
 async def test_a_protocol_hears_of_the_end_if_the_opening_is_cancelled_after_the_handshake(contexts):
-    pair = Pair(contexts)
+    pair, late_writes = Pair(contexts), []
 
     async def connect(factory):
         pair.wire.protocol = factory()
@@ -269,10 +269,11 @@ async def test_a_protocol_hears_of_the_end_if_the_opening_is_cancelled_after_the
             with contextlib.suppress(ssl.SSLWantReadError):
                 pair.peer.do_handshake()
             pair.arrives()
-        # As uvloop does it: without `connection_lost`.
-        pair.wire.closed = True
+        # As uvloop closes: without `connection_lost`, `is_closing` stays false, and a write would raise.
+        pair.wire.write, pair.wire.abort = late_writes.append, lambda: None
         raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
         await tls.open_tls(connect, pair.ours, pair.context)
     await until(lambda: pair.ours.ends == [None])
+    assert not late_writes
