@@ -110,8 +110,9 @@ def _as_object(caught_up: CaughtUp) -> dict[str, Any]:
 
 def _as_line(caught_up: CaughtUp, topics: tuple[str, ...]) -> str:
     brokers = ", ".join(map(str, caught_up.brokers))
+    noun, be, s = ("broker", "is", "s") if len(caught_up.brokers) == 1 else ("brokers", "are", "")
     if caught_up.offset >= 0:
-        state = f"are at metadata offset {caught_up.offset} or later"
+        state = f"{be} at metadata offset {caught_up.offset} or later"
     else:
-        state = f"show {', '.join(topics)}" if topics else "respond"
-    return f"caught up in {caught_up.waited_ms} ms: brokers {brokers} {state}"
+        state = f"show{s} {', '.join(topics)}" if topics else f"respond{s}"
+    return f"caught up in {caught_up.waited_ms} ms: {noun} {brokers} {state}"
