@@ -10,14 +10,13 @@ import random
 import socket
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import logs, memory
-from tidegate.sidecar.core.exchanges.events import StateRequested, Tick
+from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core_settings import core_of, gate_settings
 from tidegate.sidecar.net.admin import reports
 from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
@@ -234,23 +233,19 @@ class App:
 
     def _sources(self, documents: Mapping[str, Callable[[], Any]]) -> Sources:
         driver, core = self.driver, self.driver.core
-
-        def look(report: Callable[[], Any]) -> Any:
-            driver.handle(StateRequested())
-            return report()
-
         return Sources(
             metrics=self._metrics,
             readiness=self.readiness,
             documents={
-                "/brokers": partial(look, lambda: reports.broker_rows(core, self._state.ports, driver.now_ms())),
-                "/head": partial(look, lambda: reports.head_row(core.cluster, driver.now_ms())),
+                "/brokers": lambda: reports.broker_rows(core, self._state.ports, driver.now_ms()),
+                "/head": lambda: reports.head_row(core.cluster, driver.now_ms()),
                 "/sessions": lambda: reports.session_rows(core, driver.now_ms()),
                 "/held": lambda: reports.held_rows(core, driver.now_ms()),
                 "/recent": lambda: reports.recent_rows(core, driver.now_ms()),
                 "/config": lambda: self.config.model_dump(mode="json"),
                 **documents,
             },
+            look=driver.look,
             token=TokenPage(core, driver.scope, driver.request_token).respond,
         )
 

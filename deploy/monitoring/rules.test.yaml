@@ -70,8 +70,8 @@ tests:
       # It was paused once.
       - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0 0 11 0x7"}
     promql_expr_test:
-      - {eval_time: 4m, expr: 'ALERTS{alertstate="firing"}'}
-      - eval_time: 5m
+      - {eval_time: 5m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 6m
         expr: ALERTS{alertstate="firing"}
         exp_samples:
           - labels: 'ALERTS{alertname="TidegateBrokerBehind", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="2"}'

@@ -58,9 +58,9 @@ groups:
             was removed for good is reported until it is unregistered, with Kafka 3.9 for an hour.
 
       - alert: TidegateBrokerBehind
-        # An idle sidecar seldom asks for the head, and a broker that is steadily late reaches each before the next.
-        expr: max_over_time(tidegate_broker_lag_seconds[2m]) > 10
-        for: 3m
+        # The lag is a lower bound, and an idle sidecar probes so seldom that only some probes show most of it.
+        expr: max_over_time(tidegate_broker_lag_seconds[3m]) > 10
+        for: 4m
         labels: {severity: warning}
         annotations:
           summary: "The metadata of broker {{ $labels.node_id }} is {{ $value | humanizeDuration }} behind."

@@ -15,6 +15,7 @@ same events lead to the same actions.
 """
 
 from collections import Counter
+from heapq import nsmallest
 from typing import Final, assert_never
 
 from tidegate.codec.consistency_state import ConsistencyState
@@ -64,6 +65,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.fast_path import FastPath
 from tidegate.sidecar.core.routing.gate import Gate
+from tidegate.sidecar.core.routing.purgatory import PROBE_FANOUT
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.routing.token_requests import TokenRequest
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
@@ -117,10 +119,23 @@ class Sidecar:
         # Holds may end earlier now.
         self.turn.wakeup_ms = float("-inf")
 
+    def awaits_responding_broker(self) -> bool:
+        """Returns whether a client of the bootstrap port should wait, because no broker has been probed lately.
+
+        Such a client has no other address to try, so it must not get a broker that has begun to hang since. The next
+        event has the brokers probed that it would get.
+        """
+        cluster = self.cluster
+        if not cluster.pace.can_idle:
+            return False
+        probed = [node_id for node_id in cluster.logged_in if cluster.view.brokers[node_id].responds]
+        self._connected_to.update(nsmallest(PROBE_FANOUT, probed, key=self._clients_of.__getitem__))
+        return bool(probed) and not any(map(cluster.was_just_probed, probed))
+
     def open_client(self, node_id: NodeId | None, identity: Identity | None = OWN) -> ClientConnection | None:
         """Adds a client that connected to the port of ``node_id``, or to the bootstrap port (None).
 
-        On the bootstrap port it gets the live broker with the fewest clients.
+        On the bootstrap port it gets the live broker with the fewest clients, of those that were probed lately.
 
         Args:
             identity: its principal; None: not authenticated yet, or in a way that the sidecar cannot repeat.
@@ -128,8 +143,13 @@ class Sidecar:
         Returns:
             Its connection, whose ``node_id`` is the broker to connect to; None if no broker can serve it.
         """
+
+        def rank(node_id: NodeId) -> tuple[bool, bool, int, NodeId]:
+            is_in_doubt = self.cluster.pace.can_idle and not self.cluster.was_just_probed(node_id)
+            return is_bootstrap(node_id), is_in_doubt, self._clients_of[node_id], node_id
+
         if node_id is None:
-            node_id = min(self.cluster.live, key=lambda n: (is_bootstrap(n), self._clients_of[n], n), default=None)
+            node_id = min(self.cluster.live, key=rank, default=None)
         if node_id is None or node_id not in self.cluster.addresses:
             return None
         self._connected_to.add(node_id)

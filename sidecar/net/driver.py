@@ -53,6 +53,7 @@ from tidegate.sidecar.core.exchanges.events import (
     ClientClosing,
     Event,
     ResponseBuilt,
+    StateRequested,
     Tick,
     TokenRequested,
 )
@@ -85,6 +86,7 @@ from tidegate.sidecar.net.relay import Burst
 
 log: Final = logging.getLogger("tidegate.sidecar")
 
+_LOOK_POLL_S: Final = 0.005
 _WHY_GIVEN_UP: Final = {
     "late": "not caught up within consistency.wait_timeout_ms",
     "unproven": (
@@ -222,6 +224,13 @@ class Driver:
         self.handle(request)
         return answer
 
+    async def look(self) -> None:
+        """Somebody looks at the cluster's state; returns when that is recent, or after half a second."""
+        self.handle(StateRequested())
+        while self.core.cluster.is_catching_up and not self._closed:
+            await asyncio.sleep(_LOOK_POLL_S)
+            self.handle(Tick())
+
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker.
 
@@ -255,6 +264,12 @@ class Driver:
             ) is not None:
                 held[client.listener.name] += 1
         return held
+
+    def bootstrap_must_wait(self) -> bool:
+        """Returns whether a client of the bootstrap port has to wait for a probe, which is sent if so."""
+        if must_wait := self.core.awaits_responding_broker():
+            self.handle(Tick())
+        return must_wait
 
     def open_client(self, client: ClientHandle, node_id: NodeId | None) -> ClientConnection | None:
         """Registers a new client with the core; returns None if no broker is available."""

@@ -32,6 +32,7 @@ class ServingSidecar:
 
     Attributes:
         app: the application.
+        bootstrap, admin: its addresses.
         nodes: the address of each broker for clients.
         probes: position probes sent so far.
         heads: DescribeQuorum requests sent so far.
@@ -39,6 +40,9 @@ class ServingSidecar:
 
     def __init__(self, app: App) -> None:
         self.app = app
+        self.bootstrap, self.admin = (
+            Address(at.host, at.port) for at in (app.config.listeners[0].bind, app.config.admin.bind)
+        )
         self.nodes: dict[int, Address] = {}
         self.probes = 0
         self.heads = 0

@@ -13,6 +13,8 @@ from tidegate.sidecar.core.cluster.pace import Pace
 
 LOOK_MS: Final = 2500
 """How long a look counts. The status page looks once a second."""
+FIRST_LOOK_MS: Final = 500
+"""How long a first look may wait for its probes."""
 NEED_MS: Final = 2000
 """How long a need for the present brokers counts."""
 
@@ -28,15 +30,22 @@ class Idling:
         self.is_idle = False
         self._turn = turn
         self._can_idle = pace.can_idle
-        self._looked_until_ms = self._needed_until_ms = float("-inf")
+        self._looked_since_ms = self._looked_until_ms = self._needed_until_ms = float("-inf")
 
     @property
     def is_looked_at(self) -> bool:
         """Whether somebody has just asked for the brokers' positions or the head."""
         return self._turn.now_ms < self._looked_until_ms
 
+    @property
+    def look_is_new(self) -> bool:
+        """Whether somebody has only just begun to look."""
+        return self._turn.now_ms < self._looked_since_ms + FIRST_LOOK_MS
+
     def looked(self) -> None:
         """Somebody asks for the brokers' positions or the head."""
+        if not self.is_looked_at:
+            self._looked_since_ms = self._turn.now_ms
         self._looked_until_ms = self._turn.now_ms + LOOK_MS
         self.brokers_needed()
 

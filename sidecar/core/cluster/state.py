@@ -51,6 +51,8 @@ THROTTLE_MS_MIN: Final = 250
 """A read needs up to four probes, one after the other: with shorter delays they fit into a second."""
 LINGER_MS: Final = 10_000
 """How long an obstacle counts that shows only now and then; a quota's window is about as long."""
+RECENT_MS: Final = 1500
+"""How old a response can be at the active pace."""
 
 
 class Guarantee(Enum):
@@ -242,6 +244,8 @@ class Cluster:
         broker = self.view.brokers[node_id]
         self.delays.position(broker, sent_ms, self._turn.now_ms)
         self._lags.position(broker, sent_ms)
+        if self.pace.can_idle and self.offer is Offer.HEAD and not self.evidence.awaits_head:
+            self._lags.shown(broker.visible, self._turn.now_ms)
         self._prove_tentative_head()
 
     def _with_delay(self, broker: Broker) -> Broker:
@@ -438,9 +442,26 @@ class Cluster:
         """
         tracker = self.head_tracker
         tracker.is_active = self.idling.is_looked_at or any(node_id in self.roster.live for node_id in given_up)
+        # A position shows a lag only if it is probed after the head.
+        follows_head = tracker.is_active and self._has_recent_head
         # Without a head, sessions require the highest position, which must not be an old one.
-        self._position_probes.keep_up(tracker.is_active or tracker.is_overdue or self.offer is Offer.UNKNOWN)
+        self._position_probes.keep_up(follows_head or tracker.is_overdue or self.offer is Offer.UNKNOWN)
         self.idling.update(is_busy=bool(given_up) or not self.roster.live)
+
+    @property
+    def _has_recent_head(self) -> bool:
+        return self.head_is_refused or self._turn.now_ms < self.head_ms + RECENT_MS
+
+    def was_just_probed(self, node_id: NodeId) -> bool:
+        """Returns whether a broker has responded as lately as it would have at the active pace."""
+        return self._turn.now_ms < self.probed_ms.get(node_id, float("-inf")) + RECENT_MS
+
+    @property
+    def is_catching_up(self) -> bool:
+        """Whether a look has just ended idling, and the head or some positions are still old."""
+        if not (self.pace.can_idle and self.idling.look_is_new and self._logged_in):
+            return False
+        return not (self._has_recent_head and all(map(self.was_just_probed, self._logged_in)))
 
     def check(self, node_id: NodeId) -> None:
         """Finds out soon whether a broker that a client depends on responds."""

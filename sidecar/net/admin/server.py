@@ -26,6 +26,7 @@ from tidegate.sidecar.net.admin import page
 from tidegate.sidecar.net.admin.reports import Readiness
 
 _OPEN: Final = frozenset({"/", "/livez", "/readyz"})
+_OF_THE_CLUSTER: Final = frozenset({"/brokers", "/head"})
 _METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _HTML_TYPE: Final = "text/html; charset=utf-8"
 _JSON_TYPE: Final = "application/json; charset=utf-8"
@@ -38,12 +39,14 @@ class Sources:
     Attributes:
         documents: by path; they return JSON values.
         token: the status and the JSON object at `/token` for a session, and the token to merge if there is one.
+        look: awaited before a document about the cluster is made.
     """
 
     metrics: Callable[[], bytes]
     readiness: Callable[[], Readiness]
     documents: Mapping[str, Callable[[], Any]]
     token: Callable[[str, str | None], Awaitable[tuple[HTTPStatus, Any]]]
+    look: Callable[[], Awaitable[None]] | None = None
 
 
 class AdminBindError(Exception):
@@ -119,8 +122,14 @@ class Admin:
                 return _json({"error": error}, HTTPStatus.MISDIRECTED_REQUEST)
             case "/token":
                 return self._token(request)
+            case _ if path in _OF_THE_CLUSTER and sources.look is not None:
+                return self._after(sources.look, path)
             case _:
                 return _json(sources.documents[path]())
+
+    async def _after(self, look: Callable[[], Awaitable[None]], path: str) -> Response:
+        await look()
+        return _json(self._sources.documents[path]())
 
     async def _token(self, request: Request) -> Response:
         text = request.body.decode("latin-1") if request.method == "POST" else None

@@ -16,11 +16,11 @@ class IdlePause:
     async def take(self, duration_s: float) -> None:
         """Waits this long if the sidecar is idle, or until `end` is called."""
         if self._idling.is_idle:
-            self._ended.clear()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(duration_s):
                     await self._ended.wait()
+        self._ended.clear()
 
     def end(self) -> None:
-        """Ends the present pause, if there is one."""
+        """Ends the present pause, or else the next."""
         self._ended.set()

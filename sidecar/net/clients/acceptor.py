@@ -79,6 +79,7 @@ class Acceptor:
         self._on_tls_failed = on_tls_failed
         self._handshakes: dict[asyncio.Task[Any], str] = {}
         self._ports: dict[socket.socket, asyncio.TimerHandle | None] = {}
+        self._must_wait: dict[socket.socket, Callable[[], bool]] = {}
         self._new: dict[socket.socket, deque[tuple[ClientProtocol, float]]] = {}
 
     @property
@@ -86,8 +87,15 @@ class Acceptor:
         """The number of handshakes in progress."""
         return len(self._handshakes)
 
-    def listen(self, bound: socket.socket, factory: Factory) -> None:
-        """Accepts connections on a port until `stop`; ``factory`` creates their protocol."""
+    def listen(self, bound: socket.socket, factory: Factory, must_wait: Callable[[], bool] | None = None) -> None:
+        """Accepts connections on a port until `stop`.
+
+        Args:
+            factory: creates their protocol.
+            must_wait: asked before each connection; while it returns True, they stay in the port's queue.
+        """
+        if must_wait is not None:
+            self._must_wait[bound] = must_wait
         self._ports[bound] = None
         asyncio.get_running_loop().add_reader(bound, self._accept, bound, factory)
 
@@ -100,6 +108,7 @@ class Acceptor:
         if pause is not None:
             pause.cancel()
         self._new.pop(bound, None)
+        self._must_wait.pop(bound, None)
 
     def close(self) -> None:
         """Accepts no more connections, and cancels the handshakes in progress; established connections stay open."""
@@ -113,6 +122,9 @@ class Acceptor:
         loop = asyncio.get_running_loop()
         if self._is_busy(bound, loop.time()):
             self._pause(bound, factory, _RETRY_S)
+            return
+        if bound in self._must_wait and self._must_wait[bound]():
+            self._pause(bound, factory, _RETRY_S / 2)
             return
         try:
             connection, address = bound.accept()

@@ -250,6 +250,7 @@ class Listener:
                 lambda: Client(self._driver, self, node_id),
                 inherited and inherited.socket,
                 is_shared=inherited is not None and inherited.is_shared,
+                must_wait=self._driver.bootstrap_must_wait if node_id is None else None,
             )
         except OSError as error:
             raise BindError(f"cannot listen on {address}: {error.strerror or error}") from error

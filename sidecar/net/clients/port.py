@@ -6,6 +6,7 @@ no other process can take that. Elsewhere the socket is closed, and the port is 
 
 import socket
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -23,6 +24,7 @@ class Port:
 
     Args:
         inherited: its socket; None to bind one.
+        must_wait: see `Acceptor.listen`.
         is_shared: the socket is that of a systemd socket unit, which fails if it is shut down. It never refuses.
 
     Attributes:
@@ -40,11 +42,13 @@ class Port:
         inherited: socket.socket | None = None,
         *,
         is_shared: bool = False,
+        must_wait: Callable[[], bool] | None = None,
     ) -> None:
         self.is_shared = is_shared
         self._acceptor = acceptor
         self._address = address
         self._factory = factory
+        self._must_wait = must_wait
         self.socket = inherited
         self.state = PortState.QUEUES
         if inherited is None:
@@ -73,7 +77,7 @@ class Port:
         bound = self.socket
         assert bound is not None, "it listens"
         if state is PortState.ACCEPTS:
-            self._acceptor.listen(bound, self._factory)
+            self._acceptor.listen(bound, self._factory, self._must_wait)
         else:
             self._acceptor.stop(bound)
         self.state = state

@@ -235,6 +235,52 @@ def test_a_broker_that_hangs_is_noticed_when_a_client_connects_to_it():
     assert core.core.cluster.live == [1, 3]
 
 
+def test_a_client_of_the_bootstrap_port_gets_no_broker_that_began_to_hang_while_idle():
+    core = Running()
+    core.late_ms[1] = None
+    assert core.core.awaits_responding_broker()
+    core.wait(0)
+    core.run(1)
+    assert not core.core.awaits_responding_broker()
+    assert [core.client(None).node_id for _ in range(4)] == [2, 3, 2, 3]
+
+
+def test_a_first_look_waits_for_the_lag_of_a_broker_that_has_just_got_stuck():
+    core = Running()
+    core.late_ms[3] = 3000
+    core(StateRequested())
+    since_ms, cluster = core.now_ms, core.core.cluster
+    while cluster.is_catching_up:
+        core.run(1)
+    assert core.now_ms - since_ms <= 5
+    assert cluster.view.head.offset == core.offset()
+    assert [cluster.lag(broker).records for broker in cluster.view.brokers.values()] == [0, 0, 6]
+
+
+def test_a_look_does_not_wait_long_for_a_broker_that_hangs():
+    core = Running()
+    core.late_ms[3] = None
+    core(StateRequested())
+    core.run(500)
+    assert not core.core.cluster.is_catching_up
+
+
+def test_most_idle_sidecars_alert_on_a_broker_that_is_fifteen_seconds_late():
+    """TidegateBrokerBehind needs a scrape with more than ten seconds in every three minutes, for four minutes."""
+    fired = 0
+    for start in range(20):
+        core, behind = Running(start=start), []
+        core.late_ms[3], cluster = 15_000, core.core.cluster
+        for _ in range(40):
+            core.run(15_000)
+            lags = [cluster.lag(broker) for broker in cluster.view.brokers.values()]
+            assert lags[:2] == [(0, 0.0)] * 2
+            behind.append(lags[2].ms > 10_000)
+        recent = [any(behind[max(0, at - 11) : at + 1]) for at in range(40)]
+        fired += any(all(recent[at : at + 17]) for at in range(40 - 16))
+    assert fired >= 15
+
+
 def test_a_write_ends_idling_before_it_is_sent():
     core = Running()
     client = core.client(1)
