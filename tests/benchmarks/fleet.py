@@ -7,6 +7,9 @@ steady producer and consumer, and is scraped and checked for readiness. In the r
 requests, from a random moment of the recording on, and with the brokers in another order. The sidecars share some
 hundred connections, enough that none waits for another's response. Meanwhile a direct client creates topics.
 
+All of that shares one machine, which a large fleet can keep busy. So the largest is also replayed with nothing but its
+DescribeQuorum requests: only those wait in line with writes, however many cores the brokers have.
+
 Last, the recorded sidecar is timed after pauses, beside one that asks every second.
 """
 
@@ -22,6 +25,7 @@ from collections import Counter, deque
 from collections.abc import Sequence
 from contextlib import ExitStack
 from itertools import count
+from pathlib import Path
 
 import uvloop
 from confluent_kafka import Consumer, Producer
@@ -48,6 +52,7 @@ TARGET_RATIO = 1.2
 QUIET_S = 3.0
 """Long enough for an election, so a longer pause changes nothing for the lease check."""
 TOPICS = count()
+STOP = 2**31 - 1
 
 
 def create_topic(connection):
@@ -79,6 +84,7 @@ def serve_steadily(sidecar, seconds):
             scrape_s = time.monotonic() + SCRAPE_S
             admin.metric("tidegate_ready")
             admin.get("/readyz")
+    producer.flush()
     consumer.close()
     assert consumed
 
@@ -122,17 +128,27 @@ class Replaying(asyncio.Protocol):
             self._pool.append(self._transport)
 
 
+def sent_by(fleet, recording):
+    return [each for each in recording if fleet >= 0 or int.from_bytes(each[2][:2]) == ApiKey.DESCRIBE_QUORUM]
+
+
+def busy_and_all_ticks():
+    """Of all cores, since the machine was started."""
+    ticks = list(map(int, Path("/proc/stat").read_text().split()[1:9]))
+    return sum(ticks) - ticks[3] - ticks[4], sum(ticks)
+
+
 async def replay(brokers, recording, seconds, sidecars, answered):
-    """Sends for as many sidecars as the shared value says, until that is negative."""
+    """Sends for as many sidecars as the shared value says, until `STOP`; for a negative number only DescribeQuorum."""
     loop, node_ids = asyncio.get_running_loop(), sorted(brokers)
     pools = {node_id: deque() for node_id in node_ids}
     for node_id, pool in pools.items():
         for _ in range(CONNECTIONS):
             await loop.create_connection(lambda pool=pool: Replaying(pool, answered), *brokers[node_id])
-    requests = [(at_s, node_ids.index(node_id), frame(payload)) for at_s, node_id, payload in recording]
-    while (fleet := sidecars.value) >= 0:
-        horizon_s, plan = 4 * ROUND_S, []
-        for _ in range(fleet):
+    while (fleet := sidecars.value) != STOP:
+        requests = [(at_s, node_ids.index(n), frame(payload)) for at_s, n, payload in sent_by(fleet, recording)]
+        horizon_s, plan = 2 * ROUND_S, []
+        for _ in range(abs(fleet)):
             shift_s, turn = random.uniform(0, seconds), random.randrange(len(node_ids))
             due = (((at_s + shift_s) % seconds, index, sent) for at_s, index, sent in requests)
             plan += [(at_s, node_ids[(n + turn) % len(node_ids)], sent) for at_s, n, sent in due if at_s < horizon_s]
@@ -146,30 +162,33 @@ async def replay(brokers, recording, seconds, sidecars, answered):
 
 
 def with_fleets(kafka, recording, seconds, fleets, rounds):
-    """Returns the ms of each CreateTopics, and the responses a second to the fleet, by the size of the fleet."""
+    """Returns the ms of each CreateTopics, the fleet's responses a second and the busy share of the cores, by fleet."""
     sidecars, answered = multiprocessing.RawValue("i", 0), multiprocessing.RawValue("q", 0)
     sender = multiprocessing.Process(
         target=lambda: uvloop.run(replay(kafka.brokers, recording, seconds, sidecars, answered)), daemon=True
     )
     sender.start()
-    took_ms, rates = {fleet: [] for fleet in (0, *fleets)}, {fleet: [] for fleet in (0, *fleets)}
+    took_ms, rates, busy = ({fleet: [] for fleet in (0, *fleets, -max(fleets))} for _ in range(3))
     with ExitStack() as stack:
         connections = [stack.enter_context(socket.create_connection(at)) for at in kafka.brokers.values()]
-        # The first two rounds let the brokers compile what they run.
-        for number in range(-2, rounds):
+        # The first round lets the brokers compile what they run.
+        for number in range(-1, rounds):
             for fleet in took_ms:
                 sidecars.value = fleet
                 time.sleep(ROUND_S / 2)
                 times_ms, before, since_s = [], answered.value, time.monotonic()
+                ticks = busy_and_all_ticks()
                 while time.monotonic() < since_s + ROUND_S:
                     times_ms.append(create_topic(connections[len(times_ms) % len(connections)]))
                     time.sleep(0.2)
                 if number >= 0:
                     took_ms[fleet] += times_ms
                     rates[fleet].append((answered.value - before) / (time.monotonic() - since_s))
-    sidecars.value = -1
+                    used, passed = (now - then for now, then in zip(busy_and_all_ticks(), ticks, strict=True))
+                    busy[fleet].append(used / passed)
+    sidecars.value = STOP
     sender.join()
-    return took_ms, rates
+    return took_ms, rates, busy
 
 
 # After a pause
@@ -221,8 +240,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Prints the recorded requests, the time of CreateTopics beside each fleet, and that of requests after a pause."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.fleet", description=main.__doc__)
     parser.add_argument("--minutes", type=float, default=10.0, help="of the recording")
-    parser.add_argument("--sidecars", type=int, nargs="+", default=[1000, 3000, TARGET_SIDECARS], help="a row for each")
-    parser.add_argument("--rounds", type=int, default=4, help="in which the fleets take turns")
+    parser.add_argument("--sidecars", type=int, nargs="+", default=[5000, TARGET_SIDECARS], help="a row for each")
+    parser.add_argument("--rounds", type=int, default=5, help="in which the fleets take turns")
     args = parser.parse_args(arguments)
     seconds = args.minutes * 60
     with KafkaCluster() as kafka:
@@ -231,16 +250,19 @@ def main(arguments: Sequence[str] | None = None) -> None:
             create_topic(connection)
         recording = asyncio.run(record(kafka, seconds))
         print_recording(recording, seconds)
-        took_ms, rates = with_fleets(kafka, recording, seconds, args.sidecars, args.rounds)
-        rows = [("sidecars", "requests a second", "answered", "CreateTopics, median ms", "p90", "ratio"), ("---",) * 6]
+        took_ms, rates, busy = with_fleets(kafka, recording, seconds, args.sidecars, args.rounds)
+        rows = [("sidecars", "requests a second", "answered", "cores busy", "CreateTopics, median ms", "p90", "ratio")]
+        rows.append(("---",) * len(rows[0]))
         for fleet, times_ms in took_ms.items():
             median_ms, p90_ms = statistics.median(times_ms), statistics.quantiles(times_ms, n=10)[-1]
             ratio = median_ms / statistics.median(took_ms[0])
             judged = f"{ratio:.2f} {verdict(ratio, TARGET_RATIO, at_most=True) if fleet else ''}"
-            sent, answered = fleet * len(recording) / seconds, statistics.mean(rates[fleet])
-            rows.append((fleet, f"{sent:.0f}", f"{answered:.0f}", f"{median_ms:.1f}", f"{p90_ms:.1f}", judged))
+            sent, answered = abs(fleet) * len(sent_by(fleet, recording)) / seconds, statistics.mean(rates[fleet])
+            name = fleet if fleet >= 0 else f"{-fleet}, only DescribeQuorum"
+            load = f"{sent:.0f}", f"{answered:.0f}", f"{statistics.mean(busy[fleet]):.0%}"
+            rows.append((name, *load, f"{median_ms:.1f}", f"{p90_ms:.1f}", judged))
         print_rows(rows)
-        after_pauses(kafka, 2 * args.rounds + 1)
+        after_pauses(kafka, 2 * args.rounds - 1)
 
 
 if __name__ == "__main__":

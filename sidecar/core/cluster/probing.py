@@ -7,7 +7,7 @@ probes.
 """
 
 from tidegate.sidecar.core.cluster.bursts import BROKERS_MAX, Bursts
-from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.pace import IDLE_POSITION_MS, Pace
 
 SLOW_TIMEOUT_MS = 10_000
@@ -170,6 +170,13 @@ class PositionProbes:
         probe.in_flight = False
         self._plan(node_id)
         return True
+
+    def found(self, node_id: NodeId, offset: Offset) -> None:
+        """Takes the position from the probe that has just been answered."""
+        probes = self._probes
+        if self._bursts is not None and self._bursts.ends_with(node_id, offset, probes[node_id].sent_ms, len(probes)):
+            for each in probes:
+                self._plan(each)
 
     def position_reported(self, node_id: NodeId, sent_ms: float) -> None:
         """The response to a read sent at ``sent_ms`` carried the position, which counts as a probe sent then."""

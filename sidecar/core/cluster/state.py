@@ -237,6 +237,7 @@ class Cluster:
             carries_state=event.carries_state,
         )
         self._put(broker)
+        self._position_probes.found(event.node_id, broker.visible)
         self._measure(event.node_id, self._position_probes.sent_ms(event.node_id))
         return broker
 

@@ -26,6 +26,7 @@ def idle(late_ms, seed, duration_ms=PERIOD_MS):
         while responses and responses[0][0] <= now_ms:
             _, node_id, offset = heappop(responses)
             assert probes.answered(node_id, 1)
+            probes.found(node_id, offset)
             delays.position(Broker(node_id=node_id, visible=offset), probes.sent_ms(node_id), now_ms)
         for node_id in probes.due(now_ms, 1):
             sent_ms += [now_ms - started_ms] * (node_id == 0)
@@ -44,9 +45,15 @@ def test_a_late_broker_stands_out_after_ten_idle_minutes(seed):
 
 @pytest.mark.parametrize("seed", range(5))
 def test_any_ten_minutes_have_at_most_50_probes_and_the_first_minute_one(seed):
-    *_, sent_ms = idle([0, 0], seed, 3 * PERIOD_MS)
+    *_, sent_ms = idle([0, 10**7], seed, 3 * PERIOD_MS)
     assert sent_ms[1] >= QUIET_MS
     assert 48 <= max(sum(begin <= at_ms < begin + PERIOD_MS for at_ms in sent_ms) for begin in sent_ms) <= 50
+
+
+def test_a_burst_ends_once_all_brokers_show_a_new_record():
+    probes = [len(idle([0, 3, 5], seed)[2]) for seed in range(20)]
+    assert max(probes) <= 1 + 3 * 12
+    assert sum(probes) / len(probes) < 25
 
 
 def test_a_large_cluster_gets_no_bursts():

@@ -106,7 +106,7 @@ def test_ten_minutes_beside_a_client_that_refreshes_its_metadata_every_few_secon
         sent += core.run(3000)
     assert 8 <= sent[None] <= 20
     # The broker that forwards a DescribeQuorum gets two requests for it, and one a minute is for discovery.
-    assert 60 < max(sent[node_id] for node_id in (1, 2, 3)) <= 120 - 2 * sent[None] - 10
+    assert 30 < max(sent[node_id] for node_id in (1, 2, 3)) <= 120 - 2 * sent[None] - 10
     assert core.guarantees == {Guarantee.FULL}
 
 
