@@ -41,6 +41,7 @@ from tidegate.sidecar.reloading import CHECK_INTERVAL_S, Reloader, SecurityFiles
 log = logging.getLogger("tidegate.app")
 
 READINESS_INTERVAL_S: Final = 0.25
+IDLE_INTERVALS: Final = 8
 """How often readiness is checked."""
 RETRY_S: Final = 1.0
 """How long after an unexpected exception the interrupted task is restarted."""
@@ -319,7 +320,7 @@ class App:
 
     async def _watch_brokers(self) -> None:
         while True:
-            await asyncio.sleep(READINESS_INTERVAL_S)
+            await self._until_next_review()
             with self._outlives("ports"):
                 self._reachability.review()
                 self._follow_brokers()
@@ -339,7 +340,17 @@ class App:
                 if not self.draining:
                     self._readiness_log.report(self.readiness(), self.driver.core.cluster.offer)
             memory.space_out_full_collections(self.driver.counters.client_connections)
+            await self._until_next_review()
+
+    async def _until_next_review(self) -> None:
+        """A review looks at every broker, which is most of what an idle sidecar does before a large cluster."""
+        cluster = self.driver.core.cluster
+        roster = cluster.roster
+        for _ in range(IDLE_INTERVALS):
             await asyncio.sleep(READINESS_INTERVAL_S)
+            is_unchanged = cluster.roster is roster and len(roster.live) == len(cluster.addresses)
+            if not (cluster.idling.is_idle and is_unchanged):
+                return
 
     def _ready_line(self) -> str:
         listeners = [(listener.advertised, self._state.ports[listener.name]) for listener in self.config.listeners]

@@ -451,8 +451,9 @@ class Sidecar:
     def _end_idling(self) -> None:
         """Orders the probes that no request waits for, but that should not wait for the idle interval."""
         cluster, promised = self.cluster, self.sessions.promised
-        silent = self.gate.channels.silent(self.turn.now_ms - SUSPECT_MS)
-        for node_id in self._connected_to.union(channel.node_id for channel in silent):
+        if self.gate.channels.silent_since_ms <= (since_ms := self.turn.now_ms - SUSPECT_MS):
+            self._connected_to.update(channel.node_id for channel in self.gate.channels.silent(since_ms))
+        for node_id in self._connected_to:
             cluster.check(node_id)
         for node_id in promised:
             cluster.advance_probe(node_id)

@@ -35,6 +35,11 @@ class Lags:
         # The oldest head that a broker lacks; the timeline would lose it after a while.
         self._lacked: dict[NodeId, Mark] = {}
 
+    @property
+    def highest(self) -> Offset:
+        """The highest offset that the log is known to have reached."""
+        return self._heads.highest
+
     def head(self, head: Head | None, now_ms: float) -> None:
         """Takes the present head. If that is lower than before, or gone, the log may be another one."""
         offset = UNKNOWN_OFFSET if head is None else head.offset

@@ -7,7 +7,6 @@ included, and the controller no more than one in thirty.
 
 from dataclasses import dataclass
 from typing import Final
-from zlib import crc32
 
 ACTIVE_MS: Final = 1000
 """The interval while no request waits, but there is a reason to keep up: `idling` has the reasons."""
@@ -44,8 +43,8 @@ class Pace:
         """The interval while the sidecar is not idle, and no request waits."""
         return min(self.idle_interval_ms or ACTIVE_MS, ACTIVE_MS)
 
-    def idle_ms(self, default_ms: int, *key: float) -> float:
+    def idle_ms(self, default_ms: int, *key: int) -> float:
         """Returns the next idle interval: by default 0.5 to 1.5 times ``default_ms``, depending on ``key``."""
         if self.idle_interval_ms is not None:
             return self.idle_interval_ms
-        return default_ms * (0.5 + crc32(repr((self.start, key)).encode()) % 1009 / 1009)
+        return default_ms * (0.5 + hash((self.start, *key)) % 1009 / 1009)

@@ -152,7 +152,8 @@ class PositionProbes:
 
     def advance(self, node_id: NodeId, now_ms: float) -> None:
         """The same instead of its next idle probe, so however often this is called, the average rate stays."""
-        if (probe := self._probes.get(node_id)) is not None and probe.idle_ms - now_ms <= ADVANCE_MS:
+        probe = self._probes.get(node_id)
+        if probe is not None and not probe.is_advanced and probe.idle_ms - now_ms <= ADVANCE_MS:
             probe.is_advanced = True
             self._plan(node_id)
 

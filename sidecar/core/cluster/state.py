@@ -245,7 +245,8 @@ class Cluster:
         broker = self.view.brokers[node_id]
         self.delays.position(broker, sent_ms, self._turn.now_ms)
         self._lags.position(broker, sent_ms)
-        if self.pace.can_idle and self.offer is Offer.HEAD and not self.evidence.awaits_head:
+        is_highest = broker.visible > self._lags.highest and self.pace.can_idle
+        if is_highest and self.offer is Offer.HEAD and not self.evidence.awaits_head:
             self._lags.shown(broker.visible, self._turn.now_ms)
         self._prove_tentative_head()
 
