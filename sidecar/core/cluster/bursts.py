@@ -1,8 +1,8 @@
 """When to probe all brokers in quick succession, so that `delays` has samples although nothing waits.
 
 The controller appends a record twice a second even to an idle log. A burst is long enough to see one arrive at the
-first broker, and at another that is up to 250 ms later. With longer delays, it depends on when the record comes. It ends
-once all brokers show that record, on a healthy cluster after about half of its rounds.
+first broker, and at another that is up to 250 ms later. With longer delays, it depends on when the record comes. The
+burst ends once all brokers show that record, on a healthy cluster after about half of its rounds.
 """
 
 from bisect import bisect_right

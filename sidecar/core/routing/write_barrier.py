@@ -255,6 +255,7 @@ class HeldWrite(DelayedOperation):
         self._late_ms: float | None = None
         self._lacking: dict[NodeId, Broker] = {}
         self._lacking_revision = 0
+        self._measured_revision = purgatory.cluster.revision
         self.on_reset()
 
     def on_reset(self) -> None:
@@ -391,12 +392,15 @@ class HeldWrite(DelayedOperation):
         """Notes how long it took until all brokers showed the write, if a probe has found one without it."""
         if self._late_ms is not None or self.bound.head_promised:
             return
-        awaited, offset = self._late.awaited, self.bound.visible
-        self._purgatory.cluster.delays.written(offset, self.since_ms)
-        earlier = () if woken_by is self._purgatory.cluster.view else awaited
-        seen = chain(awaited, (woken_by.brokers.get(broker.node_id, broker) for broker in earlier))
+        cluster, offset = self._purgatory.cluster, self.bound.visible
+        cluster.delays.written(offset, self.since_ms)
+        # Each broker wakes the write, so only those with news are looked at.
+        changed = (cluster.view.brokers[node_id] for node_id in cluster.changed_since(self._measured_revision))
+        news = self._late.without_late([broker for broker in changed if broker.positions])
+        self._measured_revision = cluster.revision
+        seen = chain(news, (woken_by.brokers.get(broker.node_id, broker) for broker in news))
         self._was_missed = self._was_missed or any(broker.was_below(offset, self._received) for broker in seen)
-        if all(broker.visible >= offset for broker in awaited):
+        if all(broker.visible >= offset for broker in self._late.awaited):
             self._late_ms = (self._purgatory.turn.now_ms - self.since_ms) * self._was_missed
 
     # Releasing
