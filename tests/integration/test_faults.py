@@ -269,6 +269,8 @@ async def test_clients_are_refused_immediately_while_all_brokers_are_down(
     up = dict.fromkeys(kafka.brokers, "up")
     await wait_for(admin, lambda: states(admin) == up, "not all brokers show as up again")
     await wait_for(admin, lambda: admin.get("/readyz") == FULL, "the guarantee is not full again")
+    # A port follows its broker within 500 ms, and a probe may have reached the broker before that.
+    await wait_for(admin, lambda: not any(map(refuses, sidecar.nodes.values())), "a port still refuses connections")
     async with await RawConnection.open(sidecar.bootstrap) as connection:
         assert await connection.api_versions()
     result = await run(sidecar.nodes, rounds=CLEAN_ROUNDS, kinds=[CreateTopic])
