@@ -128,6 +128,16 @@ def test_a_fatal_signal_ends_command_and_sidecar(cluster, signum):
     assert ended(process)[0] == -signum
 
 
+def test_no_command_starts_if_run_is_killed_before_it_could_end_one():
+    program = (
+        "import os, signal, socket; from tidegate.cli.run_signals import run_child\n"
+        "socket.socketpair = lambda: os.kill(os.getpid(), signal.SIGKILL)\n"
+        "run_child(lambda: os.write(1, b'started'), print)"
+    )
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=PATIENCE_S, check=False)
+    assert (result.returncode, result.stdout) == (-signal.SIGKILL, b"")
+
+
 def sidecar_of(process):
     (sidecar,) = (child for child in psutil.Process(process.pid).children() if os.getsid(child.pid) == child.pid)
     return sidecar

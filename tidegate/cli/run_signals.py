@@ -45,16 +45,26 @@ def run_child(become: Callable[[], int], on_other_child_ended: Callable[[int, in
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, {*FORWARDED, signal.SIGCHLD})
     # Without a handler, macOS discards the signal even while it is blocked.
     inherited = signal.signal(signal.SIGCHLD, lambda *_: None)
+    witness_exists, tell_child = os.pipe()
     if (child := os.fork()) == 0:
+        os.close(tell_child)
+        # If we are killed before there is a witness, nobody would end the command.
+        if not os.read(witness_exists, 1):
+            os._exit(1)
         signal.signal(signal.SIGCHLD, inherited)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         os._exit(become())
+    os.close(witness_exists)
     release_input_and_output()
     ours, theirs = socket.socketpair()
     if (witness := os.fork()) == 0:
         ours.close()
+        os.close(tell_child)
         _be_witness(theirs.fileno(), child)
     theirs.close()
+    with suppress(BrokenPipeError):
+        os.write(tell_child, b"1")
+    os.close(tell_child)
     with ours:
         while (code := _reap(child, on_other_child_ended)) is None:
             signum = signal.sigwait({*FORWARDED, signal.SIGCHLD})
