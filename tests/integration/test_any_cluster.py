@@ -30,6 +30,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import Consistency
 from tidegate.sidecar.core.cluster import evidence, obstacles
+from tidegate.sidecar.core.exchanges.events import StateRequested
 from tidegate.sidecar.net.brokers import advertised_hosts
 from tidegate.sidecar.net.brokers.broker_connection import IDLE_S, connect
 from tidegate.sidecar.net.credentials.sasl import Credentials
@@ -120,6 +121,16 @@ def warnings(caplog):
     return [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
 
 
+async def look_until(sidecar, holds):
+    """For what only probes reveal: an idle sidecar sends few unless somebody looks."""
+
+    def holds_at_a_look():
+        sidecar.app.driver.handle(StateRequested())
+        return holds()
+
+    await until(holds_at_a_look)
+
+
 async def has_guarantee(sidecar, guarantee):
     await until(lambda: sidecar.app.readiness().guarantee == guarantee)
 
@@ -199,7 +210,7 @@ async def test_brokers_that_become_slower_than_the_timeout_of_probes(gateway):
         await has_guarantee(sidecar, "full")
         gateway.round_trip_s = 1.1
         known = sidecar.app.driver.core.cluster
-        await until(lambda: all(known.obstacle(node_id) == obstacles.SLOW for node_id in gateway.nodes))
+        await look_until(sidecar, lambda: all(known.obstacle(node_id) == obstacles.SLOW for node_id in gateway.nodes))
         routes = [*gateway.nodes.values(), *(node(sidecar, node_id) for node_id in gateway.nodes)]
         assert await asyncio.gather(*map(write_and_read, routes)) == [FRESH] * 6
         assert sidecar.app.readiness().guarantee == "degraded"
@@ -278,7 +289,7 @@ async def test_without_positions_reads_cause_no_probes(gateway):
         await until(lambda: len(sidecar.app.driver.core.cluster.live) == 3)
         assert await topic_at(node(sidecar, 1), "orders") == await topic_at(gateway.nodes[1], "orders")
         started_s, before = time.monotonic(), gateway.own_requests[ApiKey.API_VERSIONS]
-        await until(lambda: gateway.own_requests[ApiKey.API_VERSIONS] > before + 6)
+        await look_until(sidecar, lambda: gateway.own_requests[ApiKey.API_VERSIONS] > before + 6)
         assert time.monotonic() - started_s > 0.9, "three brokers, each once a second"
 
 
@@ -316,7 +327,7 @@ async def test_a_scram_client_outlives_the_probe(scram_cluster, scram, monkeypat
             monkeypatch.setattr(advertised_hosts, "resolve", resolve)
             close_probes()
             await until(lambda: all(broker.up and broker.incarnation for broker in known.view.brokers.values()))
-            await until(lambda: known.view.head is not None and known.view.head.offset > through.position)
+            await look_until(sidecar, lambda: known.view.head is not None and known.view.head.offset > through.position)
             for client in (direct, through):
                 assert len((await client.call_newest(ApiKey.DESCRIBE_CLUSTER, {}))["brokers"]) == 3
             await has_guarantee(sidecar, guarantee)

@@ -119,7 +119,12 @@ async def test_a_quota_shared_with_the_clients(kafka, topic, tmp_path):
             return [read.judge(await client.ask(read.request, read.response_type)) for _ in range(4)]
 
     with SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(BOB, tmp_path), patient=False) as sidecar:
-        sidecar.wait_for_line("probes are throttled")
+        # The looks make it probe often enough to exceed the quota.
+        admin = SidecarAdmin(sidecar.admin)
+        admin.wait_until(
+            lambda: admin.rows("/brokers") and any("probes are throttled" in line for line in sidecar.log),
+            "the log does not say that probes are throttled",
+        )
         routes = [*kafka.sasl_brokers.values(), *sidecar.nodes.values()]
         assert await asyncio.gather(*map(write_and_read, routes)) == [[FRESH] * 4] * 6
         wait_for_guarantee(sidecar, "degraded")
