@@ -140,12 +140,20 @@ async def _debugging_port(profile: Path) -> int:
     file = profile / "DevToolsActivePort"
     async with asyncio.timeout(PATIENCE_S):
         while True:
-            with contextlib.suppress(FileNotFoundError, ValueError):
-                return int(file.read_text().splitlines()[0])
+            # Chromium creates the file before it writes to it, so only a whole line counts.
+            with contextlib.suppress(FileNotFoundError):
+                port, line_end, _ = file.read_text().partition("\n")
+                if line_end:
+                    return int(port)
             await asyncio.sleep(POLL_S)
 
 
 async def _page_url(session: aiohttp.ClientSession, port: int) -> str:
-    async with session.get(f"http://127.0.0.1:{port}/json") as response:
-        targets = await response.json()
-    return next(str(target["webSocketDebuggerUrl"]) for target in targets if target["type"] == "page")
+    """Returns the address of the first page, which Chromium may open after it listens."""
+    async with asyncio.timeout(PATIENCE_S):
+        while True:
+            async with session.get(f"http://127.0.0.1:{port}/json") as response:
+                for target in await response.json():
+                    if target["type"] == "page":
+                        return str(target["webSocketDebuggerUrl"])
+            await asyncio.sleep(POLL_S)
