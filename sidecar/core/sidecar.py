@@ -76,6 +76,9 @@ FORGET_INTERVAL_MS: Final = 10_000
 SUSPECT_MS: Final = 250
 """A broker that takes longer for a routed read is probed, so that the read is rerouted if it hangs."""
 
+BATCH_BROKERS_MIN: Final = 8
+"""If requests wait for so many brokers, their responses are judged together: that costs more with their number."""
+
 _QUIET: Final = (RequestReceived, ResponseReceived, UpstreamOpened, UpstreamClosed, ClientClosed)
 """After these events nothing is due before `Turn.wakeup_ms`, unless they change the view or the wanted probes."""
 
@@ -181,6 +184,11 @@ class Sidecar:
             gate.reset_bounds()
         if cluster.head_tracker.became_unavailable():
             gate.purgatory.wake_all()
+        if len(self._wanted_probes[0]) >= BATCH_BROKERS_MIN and isinstance(event, (PositionReceived, BrokerAnswered)):
+            # The tick comes after all responses that have arrived by now.
+            turn.wake_by(now_ms)
+            turn.next_seq()
+            return turn.actions
         gate.run(is_tick=isinstance(event, Tick))
         self._want_probes()
         # Probes are numbered after the event, so that they resolve the promises that it made.

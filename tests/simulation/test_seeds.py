@@ -100,3 +100,16 @@ def test_checking_for_due_probes_after_every_event_changes_nothing(seed: int, mo
     monkeypatch.setattr("tidegate.sidecar.core.sidecar._QUIET", ())
     full.run()
     assert str(short.trace) == str(full.trace)
+
+
+@pytest.mark.no_cover
+@pytest.mark.slow
+def test_no_seed_breaks_an_invariant_if_responses_are_judged_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    """That is what happens in clusters with more brokers than the simulation has."""
+    monkeypatch.setattr("tidegate.sidecar.core.sidecar.BATCH_BROKERS_MIN", 1)
+    counts: Counter[str] = Counter()
+    for seed in range(CHUNK * max(1, CHUNKS // 10) // 2):
+        world = World(seed)
+        world.run()
+        counts += world.counts
+    assert counts["writes checked"] >= 50

@@ -14,6 +14,7 @@ from tests.unit.sidecar.core.routing.test_write_barrier import (
     serves_topic,
     shows_topic,
     writes,
+    written,
 )
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.write_barrier import ASKING_MAX
@@ -74,3 +75,28 @@ def test_requests_count_as_memory() -> None:
     at_rest(talk, 1)
     talk.request(talk.client(1), CREATE, payload=bytes(1000))
     assert talk.respond(talk.last[-1]) == ["CreateTopics gives up 1: stalled", *GIVEN_UP]
+
+
+def steps_for_a_write(brokers: int) -> int:
+    """Counts the work from the first broker that shows a topic to the response; each round arrives at once."""
+    talk = conversation(Barrier.EFFECTIVE, brokers=brokers)
+    written(talk)
+    node_ids = range(1, brokers + 1)
+    talk.wait(500)
+    lines = []
+
+    def all_respond() -> None:
+        for node_id in node_ids:
+            talk.probed(node_id, 11)
+        talk.settle()
+        for node_id in node_ids:
+            shows_topic(talk, node_id)
+        lines.extend(talk.settle() + serves_topic(talk) + talk.settle())
+
+    steps = steps_of(all_respond)
+    assert lines == PROVEN
+    return steps
+
+
+def test_a_write_costs_no_more_for_each_broker_if_there_are_many() -> None:
+    assert steps_for_a_write(160) <= 8 * steps_for_a_write(20)
