@@ -28,6 +28,9 @@ def software_of(payload: bytes) -> Software:
     _, api_version, _ = peek_request(payload)
     if api_version < _FIRST_VERSION_WITH_NAME:
         return Software.UNNAMED
+    if Software.FRANZ_GO.value.encode() not in payload:
+        # Every connection begins with this request, and decoding takes longer.
+        return Software.OTHER
     try:
         body = decode_request(ApiKey.API_VERSIONS, api_version, payload, request_body_offset(payload))
     except CodecError:

@@ -5,13 +5,14 @@ other clients' reads, which a malformed request would close for all. A write tha
 """
 
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any, Final
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
 from tidegate.codec.headers import client_id_of, peek_request, request_body_offset, request_state
-from tidegate.codec.pausing import Pausing
+from tidegate.codec.pausing import Pausing, finish
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table
 from tidegate.sidecar.core.exchanges.exchange import Request
@@ -25,6 +26,9 @@ MANAGED_RESOURCES: Final = frozenset({16, 32})
 CLIENT_ID_CHARS_MAX: Final = 100
 """How much of a client id is kept for reports."""
 
+_SHARED_BYTES_MAX: Final = 512
+_SHARED_MAX: Final = 256
+"""So many different short reads are parsed only once: the clients of an application all send the same."""
 _FIRST_METADATA_WITH_FLAG: Final = 4
 """Below this version a Metadata request has no ``allow_auto_topic_creation`` and always creates topics."""
 _ALTER_CONFIGS: Final = frozenset({ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS})
@@ -36,6 +40,17 @@ def read_request(payload: bytes) -> Pausing[Request]:
     Raises:
         codec.CodecError: the request is malformed.
     """
+    if len(payload) <= _SHARED_BYTES_MAX and TRAITS[peek_request(payload)[0]].kind is Kind.READ:
+        return _shared_read(payload[:4] + bytes(4) + payload[8:])
+    return (yield from _read_request(payload))
+
+
+@lru_cache(_SHARED_MAX)
+def _shared_read(payload: bytes) -> Request:
+    return finish(_read_request(payload))
+
+
+def _read_request(payload: bytes) -> Pausing[Request]:
     api_key, api_version, _ = peek_request(payload)
     traits = TRAITS[api_key]
     request = Request(

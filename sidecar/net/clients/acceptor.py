@@ -118,23 +118,29 @@ class Acceptor:
             task.cancel()
 
     def _accept(self, bound: socket.socket, factory: Factory) -> None:
-        # Not the loop's sock_accept: if cancelled too late, it leaks the accepted connection.
-        loop = asyncio.get_running_loop()
-        if self._is_busy(bound, loop.time()):
+        room = self._room(bound, asyncio.get_running_loop().time())
+        if not room:
             self._pause(bound, factory, _RETRY_S)
             return
         if bound in self._must_wait and self._must_wait[bound]():
             self._pause(bound, factory, _RETRY_S / 2)
             return
-        try:
-            connection, address = bound.accept()
-        except (BlockingIOError, ConnectionAbortedError):
-            return
-        except OSError as error:
-            text = f"cannot accept connections: {error.strerror or error}; retrying"
-            self._log_throttle.log(log, logging.WARNING, text)
-            self._pause(bound, factory, _PAUSE_S)
-            return
+        # Clients that are accepted together take each step together: they share probes, and the processor's cache.
+        for _ in range(room):
+            try:
+                # Not the loop's sock_accept: if cancelled too late, it leaks the accepted connection.
+                connection, address = bound.accept()
+            except (BlockingIOError, ConnectionAbortedError):
+                return
+            except OSError as error:
+                text = f"cannot accept connections: {error.strerror or error}; retrying"
+                self._log_throttle.log(log, logging.WARNING, text)
+                self._pause(bound, factory, _PAUSE_S)
+                return
+            self._admit(bound, factory, connection, address)
+
+    def _admit(self, bound: socket.socket, factory: Factory, connection: socket.socket, address: Any) -> None:
+        loop = asyncio.get_running_loop()
         connection.setblocking(False)
         factory = partial(self._make_protocol, bound, factory)
         if self.context is None:
@@ -154,11 +160,14 @@ class Acceptor:
         new.append((arrival, asyncio.get_running_loop().time()))
         return arrival
 
-    def _is_busy(self, bound: socket.socket, now_s: float) -> bool:
+    def _room(self, bound: socket.socket, now_s: float) -> int:
+        """Returns how many connections a port may accept now."""
         new = self._new.get(bound)
         while new and not new[0][0].awaits_first_response():
             new.popleft()
-        return new is not None and len(new) == FIRST_RESPONSES_MAX and now_s < new[-1][1] + WAIT_S_MAX
+        if not new:
+            return FIRST_RESPONSES_MAX
+        return max(FIRST_RESPONSES_MAX - len(new), now_s >= new[-1][1] + WAIT_S_MAX)
 
     def _pause(self, bound: socket.socket, factory: Factory, pause_s: float) -> None:
         loop = asyncio.get_running_loop()
