@@ -71,7 +71,6 @@ from tidegate.sidecar.net.audit.audit_log import AuditLog
 from tidegate.sidecar.net.backoff import Backoff
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS, Identities
-from tidegate.sidecar.net.disconnects import Disconnects
 from tidegate.sidecar.net.interfaces import (
     BrokerLinks,
     BrokerReachability,
@@ -81,6 +80,7 @@ from tidegate.sidecar.net.interfaces import (
     ResponseHandler,
     UpstreamOwner,
 )
+from tidegate.sidecar.net.iteration_limit import IterationLimit
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks
 from tidegate.sidecar.net.relay import Burst
 
@@ -104,7 +104,7 @@ class Driver:
     Attributes:
         counters, timings: the data of the metrics.
         piecewise_tasks: tasks too long for one iteration of the event loop; their owners are client connections.
-        disconnects: handles closed connections.
+        disconnects, slow_reads: spread closed connections, and reads that the fast path declines, over iterations.
         identities: the identities of clients that have authenticated.
         backoff: delays closes caused by a broker, by node id; None if no broker was available.
         log_throttle: limits repeated log lines.
@@ -129,7 +129,8 @@ class Driver:
         self.counters = Counters()
         self.timings = Timings(self.counters)
         self.piecewise_tasks = PiecewiseTasks()
-        self.disconnects = Disconnects()
+        self.disconnects = IterationLimit()
+        self.slow_reads = IterationLimit()
         self.backoff = Backoff()
         self.listeners: list[ClientListener] = []
         self.own_addresses: set[tuple[str, int]] = set()

@@ -8,6 +8,7 @@ the connection. `sidecar.net.relay` owns the bytes, `sidecar.net.clients.connect
 import struct
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from tidegate.codec import CodecError, Truncated
@@ -145,7 +146,11 @@ class Dispatcher:
         fast_path = driver.core.fast_path
         route = fast_path.route_of_request(connection, request, now_ms) if request.kind is _READ else None
         if route is None:
-            driver.handle(RequestReceived(connection, request, correlation_id))
+            if self._may_be_deferred(request) and not driver.slow_reads.admits():
+                self._relay.suspended = True
+                driver.slow_reads.handle(partial(self._deferred_read, request, correlation_id))
+            else:
+                driver.handle(RequestReceived(connection, request, correlation_id))
             return False
         if received is None or request.topics_end:
             received = frame(payload_to_send(request, correlation_id, read_only=request.topics_end > 0))
@@ -153,6 +158,16 @@ class Dispatcher:
         fast_path.sent(route, request, correlation_id, now_ms)
         driver.counters.requests[request.api_key, "forward"] += 1
         return True
+
+    def _may_be_deferred(self, request: Request) -> bool:
+        """Returns whether a request may wait for a later iteration, together with all that its client sends next."""
+        return request.kind is _READ and not (self._connection.is_running or self._relay.suspended)
+
+    def _deferred_read(self, request: Request, correlation_id: int) -> None:
+        if not self._client.closing():
+            self.gated(request, correlation_id, None, self._driver.now_ms())
+        self._relay.suspended = False
+        self._driver.schedule_reading(self._client)
 
     def requests_relayed(self) -> None:
         """Reading from the client may have to pause, or its last request has arrived."""
@@ -320,9 +335,9 @@ class Dispatcher:
         client, relay, responses = self._client, self._relay, self._driver.responses
         exchange = self._exchange_of(correlation_id)
         request = exchange.request
-        if relay.looks_for_state and can_carry(request.api_key, request.api_version):
-            self._look_for_state(request, payload)
-        elif responses.deliver_fast(exchange, payload, client.listener.ports, now_ms, relay):
+        may_have_state = relay.looks_for_state and can_carry(request.api_key, request.api_version)
+        has_state = may_have_state and self._look_for_state(request, payload) is not None
+        if not has_state and responses.deliver_fast(exchange, payload, client.listener.ports, now_ms, relay):
             if self._connection.waiting_bytes:
                 client.deliver()
             return
