@@ -112,7 +112,7 @@ class Sidecar:
         self._promised_nothing = False
         self._last_id = 0
         self._forget_ms = float("-inf")
-        self._connected_to: set[NodeId] = set()
+        self._to_check: set[NodeId] = set()
 
     def reconfigure(self, settings: GateSettings, *, sessions_max: int, session_idle_ms: int) -> None:
         """Changes the settings; held reads are not rerouted because of it."""
@@ -132,7 +132,7 @@ class Sidecar:
         if not cluster.pace.can_idle:
             return False
         probed = [node_id for node_id in cluster.logged_in if cluster.view.brokers[node_id].responds]
-        self._connected_to.update(nsmallest(PROBE_FANOUT, probed, key=self._clients_of.__getitem__))
+        self._to_check.update(nsmallest(PROBE_FANOUT, probed, key=self._clients_of.__getitem__))
         return bool(probed) and not any(map(cluster.was_just_probed, probed))
 
     def open_client(self, node_id: NodeId | None, identity: Identity | None = OWN) -> ClientConnection | None:
@@ -155,7 +155,7 @@ class Sidecar:
             node_id = min(self.cluster.live, key=rank, default=None)
         if node_id is None or node_id not in self.cluster.addresses:
             return None
-        self._connected_to.add(node_id)
+        self._to_check.add(node_id)
         self._last_id += 1
         self._clients_of[node_id] += 1
         connection = self.connections[self._last_id] = ClientConnection(self._last_id, node_id, identity)
@@ -460,12 +460,12 @@ class Sidecar:
         """Orders the probes that no request waits for, but that should not wait for the idle interval."""
         cluster, promised = self.cluster, self.sessions.promised
         if self.gate.channels.silent_since_ms <= (since_ms := self.turn.now_ms - SUSPECT_MS):
-            self._connected_to.update(channel.node_id for channel in self.gate.channels.silent(since_ms))
-        for node_id in self._connected_to:
+            self._to_check.update(channel.node_id for channel in self.gate.channels.silent(since_ms))
+        for node_id in self._to_check:
             cluster.check(node_id)
         for node_id in promised:
             cluster.advance_probe(node_id)
-        self._connected_to.clear()
+        self._to_check.clear()
         promised.clear()
         cluster.keep_up(self.gate.late.given_up)
 

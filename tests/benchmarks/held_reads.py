@@ -11,7 +11,6 @@ import argparse
 import asyncio
 import gc
 import multiprocessing
-import resource
 import selectors
 import socket
 import sys
@@ -20,6 +19,7 @@ from collections.abc import Sequence
 
 import uvloop
 
+from tests.benchmarks.processes import clients_max
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar import SidecarProcess
 from tests.unit.sidecar.net.messages import request
@@ -125,9 +125,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Prints the table."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.held_reads", description=main.__doc__)
     parser.add_argument("--reads", type=int, default=10_000, help="fewer if the limit of open files is too low")
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    count = min(parser.parse_args(arguments).reads, (files_max - 100) // 2)
+    count = min(parser.parse_args(arguments).reads, clients_max())
     times, failed, released_s = measure(count)
     sys.stdout.write(f"| {count} reads | produces | median ms | p99 | longest |\n|---|---|---|---|---|\n")
     for phase, ms in times.items():

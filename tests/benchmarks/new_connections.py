@@ -10,7 +10,6 @@ import argparse
 import asyncio
 import gc
 import multiprocessing
-import resource
 import sys
 import time
 from collections.abc import Sequence
@@ -18,7 +17,7 @@ from collections.abc import Sequence
 import uvloop
 
 from tests.benchmarks.held_reads import producer
-from tests.benchmarks.processes import cpu_s
+from tests.benchmarks.processes import clients_max, cpu_s
 from tests.benchmarks.report import verdict
 from tests.benchmarks.stub_cluster import stub_cluster
 from tests.support.sidecar import SidecarProcess
@@ -79,9 +78,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Prints the table."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.new_connections", description=main.__doc__)
     parser.add_argument("--connections", type=int, default=5000, help="fewer if the limit of open files is too low")
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    count = min(parser.parse_args(arguments).connections, (files_max - 100) // 2)
+    count = min(parser.parse_args(arguments).connections, clients_max())
     sys.stdout.write(f"| {count} connections | ms of CPU each | target | s for all | failed ")
     sys.stdout.write("| the producer's median ms | p99 | longest |\n|---|---|---|---|---|---|---|---|\n")
     # The clients must not add pauses of their own.

@@ -1,6 +1,7 @@
 """Starts and stops the processes of a benchmark, places them on cores, and reads their CPU time and memory."""
 
 import os
+import resource
 import socket
 import subprocess
 import time
@@ -65,3 +66,10 @@ def resident_mb(pid: int) -> float:
     """Returns the resident memory of a process in MB."""
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     return pages * os.sysconf("SC_PAGE_SIZE") / 1e6
+
+
+def clients_max() -> int:
+    """Raises the limit of open files; returns how many clients that allows a sidecar, at two sockets each."""
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    return (files_max - 100) // 2

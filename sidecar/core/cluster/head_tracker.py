@@ -224,25 +224,25 @@ class HeadTracker:
 
     def _due_ms(self, live: Collection[NodeId]) -> float:
         """Returns when the next request is due; never if no broker is left to try."""
-        pace = self._pace
-        interval: float
+        return max(self._last_sent_ms + self._interval_ms(live), self._not_before_ms, self._first_free_ms(live))
+
+    def _interval_ms(self, live: Collection[NodeId]) -> float:
+        """Returns the time from the last request to the next."""
+        pace, is_unanswered = self._pace, self._unanswered_ms is not None
         if self._last_was_refused and any(n not in self._refused and n not in self._in_flight for n in live):
             # Probably all refuse, and reads wait until that is known.
-            interval = RETRY_MS
-        elif self._in_flight:
-            interval = HEDGE_MS if self._wanted else pace.timeout_ms
-        elif self._wanted:
+            return RETRY_MS
+        if self._in_flight:
+            return HEDGE_MS if self._wanted else pace.timeout_ms
+        if self._wanted:
             is_blocked = self._is_in_doubt and (self.needs_lease or self.tentative.is_blocked(live))
-            interval = max(RETRY_MS if is_blocked else 0, pace.min_interval_ms)
-        elif not self._pauses or self.is_active or (self._unanswered_ms is not None and not self._last_was_refused):
-            # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
-            interval = pace.active_interval_ms
-            interval = max(interval - max(0.0, self._round_trip_ms - HEDGE_MS), interval / 2)
-            if self._pauses and self._unanswered_ms is not None and self.problem is None:
-                interval = HEDGE_MS
-        else:
-            interval = self._idle_interval_ms
-        return max(self._last_sent_ms + interval, self._not_before_ms, self._first_free_ms(live))
+            return max(RETRY_MS if is_blocked else 0, pace.min_interval_ms)
+        if self._pauses and not self.is_active and (self._last_was_refused or not is_unanswered):
+            return self._idle_interval_ms
+        if self._pauses and is_unanswered and self.problem is None:
+            return HEDGE_MS
+        # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
+        return max(pace.active_interval_ms - max(0.0, self._round_trip_ms - HEDGE_MS), pace.active_interval_ms / 2)
 
     def _first_free_ms(self, live: Collection[NodeId]) -> float:
         """Returns when one of these brokers may be asked."""

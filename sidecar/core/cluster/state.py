@@ -146,7 +146,7 @@ class Cluster:
             known = self.addresses.get(address.node_id)
             if known == address:
                 continue
-            if known is not None and (known.host, known.port) != (address.host, address.port):
+            if self.has_moved(address):
                 self._forget([address.node_id])
                 known = None
             self.addresses[address.node_id] = address
