@@ -5,7 +5,7 @@
 The event loop's own TLS gives each connection a read buffer of 256 KiB, and two buffers of OpenSSL that grow to the
 largest read and write, and never shrink. Here those two hold one record at a time. Whatever arrives is decrypted and
 delivered at once, and whatever is written is encrypted at once. So the flow control is that of the plain transport,
-and no input waits here that the end of the connection could discard.
+and no complete record waits here that the end of the connection could discard.
 
 It knows nothing of Kafka.
 """
@@ -22,7 +22,9 @@ _UNSENT_BYTES_MAX: Final = 524_288
 """The protocol is asked to pause writing above this: two of the largest reads from another socket."""
 _PLAINTEXT_BYTES_MAX: Final = 16_384
 """What one record can hold."""
-_RECORD_BYTES_MAX: Final = 5 + _PLAINTEXT_BYTES_MAX + 256
+_HEADER_BYTES: Final = 5
+"""Of a record: its type, the version, and two bytes with the length of the rest."""
+_RECORD_BYTES_MAX: Final = _HEADER_BYTES + _PLAINTEXT_BYTES_MAX + 256
 """With its header, and encrypted (RFC 8446, 5.2). A longer one of TLS 1.2 is read in two steps."""
 _RELEASED: Final = object()
 """The ``ssl_object`` of a connection that has ended; None would say that it had no TLS."""
@@ -90,6 +92,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._peer_has_closed = False
         self._error: Exception | None = None
         self._early_input: bytes | None = None
+        self._partial_bytes, self._partial_header = 0, b""
         self._unencrypted = b""
         self._shutdown: asyncio.TimerHandle | None = None
 
@@ -111,6 +114,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
                 self._error = None
 
     def _shake_hands(self, data: bytes) -> None:
+        self._note_partial_record(data[:_RECORD_BYTES_MAX])
         self._incoming.write(data[:_RECORD_BYTES_MAX])
         try:
             self._tls.do_handshake()
@@ -162,7 +166,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         if not self._is_established:
             if not self._is_closing:
                 self._shake_hands(data)
-        elif len(data) > _RECORD_BYTES_MAX or self._is_closing or self._unencrypted:
+        elif len(data) > _RECORD_BYTES_MAX or self._partial_bytes or self._is_closing or self._unencrypted:
             self._deliver(self._decrypt(data))
         else:
             # Most reads are one record, and the loop of `_decrypt` would add a twentieth to a small request.
@@ -170,6 +174,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             try:
                 plaintext = self._read(_PLAINTEXT_BYTES_MAX)
             except ssl.SSLError as error:
+                self._note_partial_record(data)
                 self._note_failed_read(error)
                 self._deliver(b"")
                 return
@@ -177,6 +182,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
                 self._peer_has_closed = True
                 self._deliver(b"")
             elif self._incoming.pending or self._outgoing.pending:
+                self._note_partial_record(data)
                 self._deliver(plaintext + self._decrypt(b""))
             else:
                 self._protocol.data_received(plaintext)
@@ -212,6 +218,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def _decrypt(self, data: bytes) -> bytes:
         """Returns the plaintext up to the peer's close or an error, and notes those."""
+        self._note_partial_record(data)
         incoming, length = self._incoming, len(data)
         source = data if length <= _RECORD_BYTES_MAX else memoryview(data)
         position, pieces = 0, []
@@ -230,6 +237,14 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
                 break
             pieces.append(piece)
         return b"".join(pieces)
+
+    def _note_partial_record(self, data: bytes) -> None:
+        """Follows the records' lengths, because `ssl` does not tell whether OpenSSL holds the beginning of one."""
+        start, header, length = -self._partial_bytes, self._partial_header, len(data)
+        header += data[: _HEADER_BYTES - len(header)]
+        while len(header) == _HEADER_BYTES and (end := start + _HEADER_BYTES + (header[3] << 8 | header[4])) <= length:
+            start, header = end, data[end : end + _HEADER_BYTES]
+        self._partial_bytes, self._partial_header = length - start, header
 
     def _note_failed_read(self, error: ssl.SSLError) -> None:
         if isinstance(error, ssl.SSLZeroReturnError):
@@ -278,8 +293,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self._deliver(early_input)
 
     def get_read_buffer_size(self) -> int:
-        """Returns how many bytes have come along with the handshake, and wait for `resume_reading`."""
-        return len(self._early_input or b"")
+        """Returns how many bytes wait: for the rest of their record, or since the handshake for `resume_reading`."""
+        return self._partial_bytes + len(self._early_input or b"")
 
     # Output
 

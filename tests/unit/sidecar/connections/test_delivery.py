@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import itertools
+import os
+import select
 import socket
 import ssl
 import threading
@@ -199,6 +201,34 @@ async def test_records_ahead_of_a_tls_alert_are_delivered(tmp_path, monkeypatch)
             client.sendall(produce(1, 10))
             assert has_ended(client)
         await at.expect(2)
+
+
+async def test_a_producer_is_not_reset_within_a_tls_record(tmp_path, monkeypatch):
+    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", 0)
+    monkeypatch.setattr(f"{NET}.clients.parting.SILENT_S", PATIENCE_S)
+    async with scene(tmp_path, "listener") as at:
+        with await asyncio.to_thread(at.connect) as client, socket.socket(fileno=os.dup(client.fileno())) as plain:
+            client.sendall(produce(0, 10))
+            await until(lambda: at.received)
+            (inside,) = at.sidecar.app.driver.clients
+            record = next_record(client, produce(1, 1000))
+            plain.sendall(record[:500])
+            await until(lambda: not select.select([inside._transport.get_extra_info("socket")], [], [], 0)[0])
+            inside.close("drained")
+            await until(lambda: has_left(SimpleNamespace(get_extra_info=lambda _: client)))
+            assert not inside.closing()
+            plain.sendall(record[500:])
+            await at.expect(2)
+
+
+def next_record(client, data):
+    """Returns what a TLS socket would send for the data."""
+    ours, theirs = socket.socketpair()
+    with ours, theirs, socket.socket(fileno=os.dup(client.fileno())) as original:
+        os.dup2(ours.fileno(), client.fileno())
+        client.sendall(data)
+        os.dup2(original.fileno(), client.fileno())
+        return theirs.recv(1 << 16)
 
 
 async def test_a_read_that_fails_with_a_close_takes_no_records_with_it(tmp_path, monkeypatch):

@@ -203,6 +203,29 @@ async def test_input_that_comes_with_the_handshake_waits_while_reading_is_paused
     assert pair.ours.received == DATA
 
 
+@pytest.mark.parametrize("serves", [True, False])
+@pytest.mark.parametrize("step", [1, 3, 100, 20_000])
+async def test_a_record_that_has_arrived_in_part_counts_as_unread(contexts, serves, step):
+    pair = await Pair(contexts, serves=serves).open()
+    pair.arrives()
+    wire, ends = b"", [0]
+    for size in [10, 300, 1] if step < 100 else [10, 16_384, 300, 16_384, 16_384, 1]:
+        pair.peer.write(DATA[:size])
+        wire += pair.from_peer.read()
+        ends.append(len(wire))
+    for start in range(0, len(wire), step):
+        pair.wire.protocol.data_received(wire[start : start + step])
+        arrived = min(start + step, len(wire))
+        assert pair.ours.transport.get_read_buffer_size() == arrived - max(end for end in ends if end <= arrived)
+
+
+async def test_session_tickets_do_not_count_as_unread(contexts):
+    pair = await Pair(contexts, serves=False).open()
+    pair.peer_reads()
+    pair.arrives()
+    assert pair.ours.transport.get_read_buffer_size() == 0
+
+
 async def test_a_close_discards_input_until_the_peer_closes_too(contexts):
     pair = await Pair(contexts).open()
     pair.ours.transport.pause_reading()
