@@ -24,6 +24,7 @@ _PLAINTEXT_BYTES_MAX: Final = 16_384
 """What one record can hold."""
 _HEADER_BYTES: Final = 5
 """Of a record: its type, the version, and two bytes with the length of the rest."""
+_HANDSHAKE_TYPE: Final = 22
 _RECORD_BYTES_MAX: Final = _HEADER_BYTES + _PLAINTEXT_BYTES_MAX + 256
 """With its header, and encrypted (RFC 8446, 5.2). A longer one of TLS 1.2 is read in two steps."""
 _RELEASED: Final = object()
@@ -90,6 +91,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._handshake_ended = handshake_ended
         self._is_established = self._is_closing = self._is_lost = self._is_paused = False
         self._peer_has_closed = False
+        self._peer_speaks_tls: bool | None = None
         self._error: Exception | None = None
         self._early_input: bytes | None = None
         self._partial_bytes, self._partial_header = 0, b""
@@ -114,6 +116,8 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
                 self._error = None
 
     def _shake_hands(self, data: bytes) -> None:
+        if data and self._peer_speaks_tls is None:
+            self._peer_speaks_tls = data[0] == _HANDSHAKE_TYPE
         self._note_partial_record(data[:_RECORD_BYTES_MAX])
         self._incoming.write(data[:_RECORD_BYTES_MAX])
         try:
@@ -125,6 +129,9 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             return
         except ssl.SSLError as error:
             self._error = error.with_traceback(None)
+            # The alert says why. A peer without TLS would take it for the length of a huge message.
+            if self._peer_speaks_tls:
+                self._send_outgoing()
             self.abort()
             return
         if self._tls.server_side:

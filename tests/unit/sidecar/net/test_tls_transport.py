@@ -226,6 +226,30 @@ async def test_session_tickets_do_not_count_as_unread(contexts):
     assert pair.ours.transport.get_read_buffer_size() == 0
 
 
+async def test_a_peer_is_told_why_its_handshake_has_failed(contexts):
+    contexts[0].verify_mode = ssl.CERT_REQUIRED
+    pair = Pair(contexts)
+    opening = await pair.begin()
+    for _ in range(2):
+        with contextlib.suppress(ssl.SSLWantReadError):
+            pair.peer.do_handshake()
+        pair.arrives()
+    with pytest.raises(ssl.SSLError, match="PEER_DID_NOT_RETURN_A_CERTIFICATE"):
+        await opening
+    with pytest.raises(ssl.SSLError, match=r"ALERT_(CERTIFICATE_REQUIRED|HANDSHAKE_FAILURE)"):
+        pair.peer.read(RECORD_BYTES)
+
+
+async def test_a_peer_without_tls_gets_no_alert(contexts):
+    pair, written = Pair(contexts), []
+    pair.wire.write = written.append
+    opening = await pair.begin()
+    pair.wire.protocol.data_received((30).to_bytes(4) + bytes(30))
+    with pytest.raises(ssl.SSLError):
+        await opening
+    assert not any(written)
+
+
 async def test_a_close_discards_input_until_the_peer_closes_too(contexts):
     pair = await Pair(contexts).open()
     pair.ours.transport.pause_reading()
