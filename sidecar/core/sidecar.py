@@ -43,6 +43,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import (
     BrokerAnswered,
+    ChannelCongested,
     ChannelThrottled,
     ClientClosed,
     ClientClosing,
@@ -248,6 +249,8 @@ class Sidecar:
             case ChannelThrottled(channel):
                 # The broker mutes the connection, which other clients' reads share.
                 gate.drop_channel(channel)
+            case ChannelCongested(channel):
+                gate.channels.congested(channel)
             case ChannelOpened():
                 gate.channels.opened(event)
                 gate.purgatory.wake_all()

@@ -129,6 +129,13 @@ class ChannelThrottled:
 
 
 @dataclass(frozen=True, slots=True)
+class ChannelCongested:
+    """A large response has begun on a channel for routed reads; the driver may leave it there for lack of memory."""
+
+    channel: Channel
+
+
+@dataclass(frozen=True, slots=True)
 class ResponseBuilt:
     """The driver built the response that `actions.Refuse` requested."""
 
@@ -194,6 +201,7 @@ Event = (
     | StateRequested
     | ResponseBlocked
     | ChannelThrottled
+    | ChannelCongested
     | ClusterEvent
     | Tick
 )

@@ -32,6 +32,7 @@ class Request:
         mixed: part of the response shows what is effective, another part what the image has.
         topics_end: of a Metadata request that creates the topics it does not find: where in ``payload`` the topics end;
             0: it creates none.
+        lists_all_topics: a Metadata request that names none, and gets all.
         response_is_opaque: the response is delivered as it comes; nothing in it is read.
         is_data: sent by producers and consumers only (`sidecar.core.sessions.apis.DATA`).
         payload: the frame without its size, with any correlation id; empty for a plain request but FindCoordinator.
@@ -49,6 +50,7 @@ class Request:
     effective: bool = False
     mixed: bool = False
     topics_end: int = 0
+    lists_all_topics: bool = False
     response_is_opaque: bool = False
     is_data: bool = False
     payload: bytes = b""

@@ -11,6 +11,7 @@ from typing import Any, Final
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
+from tidegate.codec.fields import fields_of
 from tidegate.codec.headers import client_id_of, peek_request, request_body_offset, request_state
 from tidegate.codec.pausing import Pausing, finish
 from tidegate.codec.piecewise import read_piecewise
@@ -96,6 +97,9 @@ def _read_body(request: Request) -> Pausing[None]:
     body, _ = yield from read_piecewise(payload, start, request_table(api_key), api_version, see)
     if names_topics and body.get("allow_auto_topic_creation", True):
         request.topics_end = body["topics"]
+    if api_key == ApiKey.METADATA:
+        count, _ = fields_of(request_table(api_key), api_version)["topics"].read_count(payload, start)
+        request.lists_all_topics = count < 0 or count == api_version == 0
     if api_key == ApiKey.LIST_CONFIG_RESOURCES and not shows_effective:
         # Version 0 lists client metrics; later versions list all types.
         shows_effective = {True} if api_version == 0 else {True, False}

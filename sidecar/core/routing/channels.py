@@ -26,6 +26,7 @@ REOPEN_MS: Final = 50
 class _InFlight:
     silent_since_ms: float
     reads: dict[Exchange, None] = field(default_factory=dict)
+    is_congested: bool = False
 
 
 class Channels:
@@ -112,10 +113,28 @@ class Channels:
             own = upstream.node_id if upstream is not None else None
             known = self._cluster.channels
             channels = [channel for (n, who), channel in known.items() if who == identity and n != own]
+            if self._in_flight and self._own_broker_will_do(exchange, bound):
+                channels = [channel for channel in channels if not self._is_congested(channel)]
             openable = [n for n in self._cluster.loads if (n, identity) not in known and n != own]
         return Candidates(
             request=exchange.request, bound=bound, upstream=upstream, channels=channels, openable=openable
         )
+
+    def _own_broker_will_do(self, exchange: Exchange, bound: Bound) -> bool:
+        """Returns whether the client's own broker is not known to be behind: then a probe is all that it lacks."""
+        request, broker = exchange.request, self._cluster.view.brokers.get(exchange.connection.node_id)
+        if broker is None or not broker.responds or broker.lists_no_brokers or exchange.connection.end_cause:
+            return False
+        has_offset = broker.visible >= max(bound.visible, bound.effective)
+        return has_offset and broker.supports(request.api_key, request.api_version)
+
+    def congested(self, channel: Channel) -> None:
+        """Keeps further reads off a channel if they can go elsewhere, until it has none in flight."""
+        if (in_flight := self._in_flight.get(channel)) is not None:
+            in_flight.is_congested = True
+
+    def _is_congested(self, channel: Channel) -> bool:
+        return channel in self._in_flight and self._in_flight[channel].is_congested
 
     def add_read(self, exchange: Exchange, channel: Channel) -> None:
         """Adds a read that was sent."""

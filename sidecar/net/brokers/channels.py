@@ -8,6 +8,7 @@ from typing import Final
 
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, broker_name
+from tidegate.sidecar.core.exchanges.events import ChannelCongested
 from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -128,8 +129,12 @@ class Channels:
             is_silent = known in core.gate.channels.silent(now_ms() - core.gate.settings.wait_timeout_ms / 4)
             if is_silent and len(reads) <= channel.in_flight:
                 return False
-            return all(has_only_reads(read.connection) for read in reads)
+            # Other clients' reads of another kind probably have short responses, which need no room.
+            kinds = {(read.request.api_key, read.request.lists_all_topics) for read in reads}
+            return len(kinds) <= 1 and all(has_only_reads(read.connection) for read in reads)
 
+        if (congested := core.cluster.channels.get((self._node_id, identity))) is not None:
+            self._driver.handle(ChannelCongested(congested))
         if not self._driver.responses.budget.admits(channel, Claim(size, is_over, may_wait, channel.resume_reading)):
             channel.pause_reading()
 

@@ -21,6 +21,7 @@ NAME = "n" * 30_000
 TOPICS = 300
 """Nine megabytes: more than the kernel buffers for a client that does not read."""
 ALL_TOPICS = request(ApiKey.METADATA, 12, 1, {"topics": None, "allow_auto_topic_creation": False})
+NO_TOPICS = request(ApiKey.METADATA, 12, 3, {"topics": []})
 PRODUCE = request(ApiKey.PRODUCE, 9, 2, {"acks": 1})
 
 
@@ -85,7 +86,7 @@ class Scene:
         self.cluster, self.sidecar, self.writers = cluster, sidecar, []
         self.budget = sidecar.app.driver.responses.budget
 
-    async def asks(self, node_id=1):
+    async def asks(self, node_id=1, read=ALL_TOPICS):
         raw = socket.socket()
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
         raw.connect(self.sidecar.nodes[node_id])
@@ -94,7 +95,7 @@ class Scene:
         # Until its upstream connection is open, a read would go to another broker.
         writer.write(request(ApiKey.API_VERSIONS, 0, 0, {}))
         await response_of(reader)
-        writer.write(ALL_TOPICS)
+        writer.write(read)
         return reader, writer
 
     async def waits(self, *, is_routed):
@@ -177,6 +178,27 @@ async def test_a_produce_without_acks_behind_it_does_not_wait_either(monkeypatch
         reader, writer = await at.waits(is_routed=False)
         writer.write(request(ApiKey.PRODUCE, 9, 2, {"acks": 0}))
         await expect_all_topics(reader)
+
+
+async def test_a_short_read_behind_it_on_a_channel_does_not_wait_for_the_budget(monkeypatch):
+    async with scene(monkeypatch, is_routed=True) as at:
+        await at.waits(is_routed=True)
+        reader, _ = await at.asks(2, NO_TOPICS)
+        assert peek_correlation_id(await response_of(reader)) == 3
+
+
+async def test_a_short_read_that_can_go_elsewhere_leaves_the_channel_paused(monkeypatch):
+    async with scene(monkeypatch, is_routed=True) as at:
+        await at.waits(is_routed=True)
+        driver = at.sidecar.app.driver
+        at.cluster.brokers[2].position = at.cluster.offset
+        await until(lambda: driver.core.cluster.view.brokers[2].visible == at.cluster.offset)
+        reader, writer = await asyncio.open_connection(*at.sidecar.nodes[2])
+        at.writers.append(writer)
+        writer.write(NO_TOPICS)
+        assert peek_correlation_id(await response_of(reader)) == 3
+        (channel,) = at.budget._waiting
+        assert channel.in_flight == 1
 
 
 async def test_a_channel_is_read_before_it_would_count_as_hanging(monkeypatch):

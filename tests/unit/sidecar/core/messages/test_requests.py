@@ -61,3 +61,13 @@ def test_the_consistency_state_of_the_client_is_read() -> None:
 def test_large_requests_are_read_like_small_ones() -> None:
     payload = metadata("o" * 2 * PAUSE_BYTES)
     assert read(payload).topics_end > PAUSE_BYTES
+
+
+@pytest.mark.parametrize(
+    ("version", "topics", "lists_all"),
+    [(0, [], True), (0, [{"name": "a"}], False), (1, None, True), (1, [], False), (12, None, True), (12, [], False)],
+)
+def test_a_request_for_all_topics_is_recognised(version: int, topics: list | None, lists_all: bool) -> None:
+    header = RequestHeader(api_key=ApiKey.METADATA, api_version=version, correlation_id=1, client_id="")
+    payload = encode_request_header(header) + encode_request(ApiKey.METADATA, version, {"topics": topics})
+    assert read(payload).lists_all_topics is lists_all
