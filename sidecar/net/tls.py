@@ -90,7 +90,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._protocol = protocol
         self._handshake_ended = handshake_ended
         self._is_established = self._is_closing = self._is_lost = self._is_paused = False
-        self._peer_has_closed = False
+        self._peer_has_closed = self._plain_is_full = self._writing_is_paused = False
         self._peer_speaks_tls: bool | None = None
         self._error: Exception | None = None
         self._early_input: bytes | None = None
@@ -213,13 +213,22 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Tells the protocol."""
-        if self._is_established and not self._is_closing:
-            self._protocol.pause_writing()
+        self._plain_is_full = True
+        self._update_writing()
 
     def resume_writing(self) -> None:
-        """Tells the protocol."""
-        if self._is_established and not self._is_closing:
-            self._protocol.resume_writing()
+        """Tells the protocol, unless too much still waits to be encrypted."""
+        self._plain_is_full = False
+        self._update_writing()
+
+    def _update_writing(self) -> None:
+        is_full = self._plain_is_full or len(self._unencrypted) > _UNSENT_BYTES_MAX
+        if is_full != self._writing_is_paused and self._is_established and not self._is_closing:
+            self._writing_is_paused = is_full
+            if is_full:
+                self._protocol.pause_writing()
+            else:
+                self._protocol.resume_writing()
 
     # Input
 
@@ -263,6 +272,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         if self._unencrypted:
             unencrypted, self._unencrypted = self._unencrypted, b""
             self._plain.writelines(self._encrypt(unencrypted))
+            self._update_writing()
         if self._outgoing.pending and self._error is None:
             self._send_outgoing()
         if plaintext and not self._is_closing:
@@ -327,6 +337,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
     def _encrypt(self, data: bytes | bytearray | memoryview) -> list[bytes]:
         if self._unencrypted:
             self._unencrypted += data
+            self._update_writing()
             return []
         source, position, records = memoryview(data), 0, []
         try:
@@ -336,6 +347,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         except ssl.SSLWantReadError:
             # The peer is in the middle of a later handshake message, such as a session ticket.
             self._unencrypted = bytes(source[position:])
+            self._update_writing()
             records.append(self._outgoing.read())
         except ssl.SSLError as error:
             self._error = self._error or error.with_traceback(None)

@@ -290,6 +290,24 @@ async def test_output_keeps_its_order_while_openssl_has_to_read_first(contexts):
     assert pair.peer_reads() == b"first second"
 
 
+async def test_writing_pauses_while_much_output_waits_for_openssl(contexts):
+    pair, told = await Pair(contexts).open(), []
+    pair.ours.pause_writing, pair.ours.resume_writing = lambda: told.append("pause"), lambda: told.append("resume")
+    transport, write = pair.ours.transport, pair.ours.transport._write
+
+    def refuses(data):
+        raise ssl.SSLWantReadError
+
+    transport._write = refuses
+    for _ in range(3):
+        transport.write(bytes(400_000))
+    assert told == ["pause"]
+    transport._write = write
+    pair.peer.write(b"anything")
+    pair.arrives()
+    assert told == ["pause", "resume"]
+
+
 async def test_a_failed_handshake_is_freed_without_the_garbage_collector(contexts):
     pair = Pair(contexts)
     gc.disable()
