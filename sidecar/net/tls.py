@@ -20,6 +20,8 @@ SHUTDOWN_TIMEOUT_S: Final = 2.0
 """How long `TlsTransport.close` waits for the peer to read the rest, and to close too."""
 _UNSENT_BYTES_MAX: Final = 524_288
 """The protocol is asked to pause writing above this: two of the largest reads from another socket."""
+_UNENCRYPTED_BYTES_MAX: Final = 8 << 20
+"""What may wait for the rest of a later handshake message. A pause could stop the reading that brings that rest."""
 _PLAINTEXT_BYTES_MAX: Final = 16_384
 """What one record can hold."""
 _HEADER_BYTES: Final = 5
@@ -90,7 +92,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         self._protocol = protocol
         self._handshake_ended = handshake_ended
         self._is_established = self._is_closing = self._is_lost = self._is_paused = False
-        self._peer_has_closed = self._plain_is_full = self._writing_is_paused = False
+        self._peer_has_closed = False
         self._peer_speaks_tls: bool | None = None
         self._error: Exception | None = None
         self._early_input: bytes | None = None
@@ -213,22 +215,13 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Tells the protocol."""
-        self._plain_is_full = True
-        self._update_writing()
+        if self._is_established and not self._is_closing:
+            self._protocol.pause_writing()
 
     def resume_writing(self) -> None:
-        """Tells the protocol, unless too much still waits to be encrypted."""
-        self._plain_is_full = False
-        self._update_writing()
-
-    def _update_writing(self) -> None:
-        is_full = self._plain_is_full or len(self._unencrypted) > _UNSENT_BYTES_MAX
-        if is_full != self._writing_is_paused and self._is_established and not self._is_closing:
-            self._writing_is_paused = is_full
-            if is_full:
-                self._protocol.pause_writing()
-            else:
-                self._protocol.resume_writing()
+        """Tells the protocol."""
+        if self._is_established and not self._is_closing:
+            self._protocol.resume_writing()
 
     # Input
 
@@ -272,7 +265,6 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         if self._unencrypted:
             unencrypted, self._unencrypted = self._unencrypted, b""
             self._plain.writelines(self._encrypt(unencrypted))
-            self._update_writing()
         if self._outgoing.pending and self._error is None:
             self._send_outgoing()
         if plaintext and not self._is_closing:
@@ -335,9 +327,12 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self._plain.writelines([record for data in list_of_data for record in self._encrypt(data)])
 
     def _encrypt(self, data: bytes | bytearray | memoryview) -> list[bytes]:
+        if len(self._unencrypted) > _UNENCRYPTED_BYTES_MAX:
+            self._error = self._error or ConnectionAbortedError("the peer has stopped within a TLS handshake message")
+            self.abort()
+            return []
         if self._unencrypted:
             self._unencrypted += data
-            self._update_writing()
             return []
         source, position, records = memoryview(data), 0, []
         try:
@@ -347,7 +342,6 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         except ssl.SSLWantReadError:
             # The peer is in the middle of a later handshake message, such as a session ticket.
             self._unencrypted = bytes(source[position:])
-            self._update_writing()
             records.append(self._outgoing.read())
         except ssl.SSLError as error:
             self._error = self._error or error.with_traceback(None)

@@ -20,6 +20,8 @@ from tidegate.sidecar.core.sessions.bounds import GONE, Bound
 
 REOPEN_MS: Final = 50
 """Delay before a channel that could not be opened is tried again."""
+AVOID_MS: Final = 250
+"""How long a read waits for its own broker rather than take a congested channel; a probe takes far less."""
 
 
 @dataclass(eq=False, slots=True)
@@ -113,7 +115,7 @@ class Channels:
             own = upstream.node_id if upstream is not None else None
             known = self._cluster.channels
             channels = [channel for (n, who), channel in known.items() if who == identity and n != own]
-            if self._in_flight and self._own_broker_will_do(exchange, bound):
+            if self.avoids_congestion_until_ms(exchange) is not None and self._own_broker_will_do(exchange, bound):
                 channels = [channel for channel in channels if not self._is_congested(channel)]
             openable = [n for n in self._cluster.loads if (n, identity) not in known and n != own]
         return Candidates(
@@ -121,12 +123,17 @@ class Channels:
         )
 
     def _own_broker_will_do(self, exchange: Exchange, bound: Bound) -> bool:
-        """Returns whether the client's own broker is not known to be behind: then a probe is all that it lacks."""
-        request, broker = exchange.request, self._cluster.view.brokers.get(exchange.connection.node_id)
-        if broker is None or not broker.responds or broker.lists_no_brokers or exchange.connection.end_cause:
+        """Returns whether the client's own broker is not known to be behind, and probably lacks only a probe."""
+        broker = self._cluster.view.brokers.get(exchange.connection.node_id)
+        if broker is None or not broker.responds or exchange.connection.end_cause:
             return False
-        has_offset = broker.visible >= max(bound.visible, bound.effective)
-        return has_offset and broker.supports(request.api_key, request.api_version)
+        return broker.visible >= max(bound.visible, bound.effective)
+
+    def avoids_congestion_until_ms(self, exchange: Exchange) -> float | None:
+        """Returns when a read will take congested channels too; None if it does now, or there are none."""
+        until_ms = exchange.eligible_ms + AVOID_MS
+        is_avoiding = self._turn.now_ms < until_ms and any(each.is_congested for each in self._in_flight.values())
+        return until_ms if is_avoiding else None
 
     def congested(self, channel: Channel) -> None:
         """Keeps further reads off a channel if they can go elsewhere, until it has none in flight."""

@@ -44,7 +44,7 @@ from tidegate.sidecar.core.routing.leader_waits import HeldMetadata, LeaderWaits
 from tidegate.sidecar.core.routing.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.position_waits import hold_for_position
 from tidegate.sidecar.core.routing.prevented_reads import PreventedReads
-from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation, Purgatory
 from tidegate.sidecar.core.routing.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.stalls import Stalls
@@ -525,7 +525,8 @@ class Gate:
         if held is not None:
             held.bound, held.follows, held.is_visible = bound, follows, decision.is_visible
             self._expire_early(held)
-            self.purgatory.watch(held, held.awaited(self._cluster.view, candidates, decision.open_channel))
+            awaited = held.awaited(self._cluster.view, candidates, decision.open_channel)
+            self.purgatory.watch(held, awaited, self.channels.avoids_congestion_until_ms(exchange) or NEVER_MS)
             self._check_stall(held)
 
     def _begin_hold(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> HeldRead | None:

@@ -167,7 +167,8 @@ class Dispatcher:
         if not self._client.closing():
             self.gated(request, correlation_id, None, self._driver.now_ms())
         self._relay.suspended = False
-        self._driver.schedule_reading(self._client)
+        # The client may have left meanwhile.
+        self._client.responses_sent()
 
     def requests_relayed(self) -> None:
         """Reading from the client may have to pause, or its last request has arrived."""

@@ -290,22 +290,19 @@ async def test_output_keeps_its_order_while_openssl_has_to_read_first(contexts):
     assert pair.peer_reads() == b"first second"
 
 
-async def test_writing_pauses_while_much_output_waits_for_openssl(contexts):
-    pair, told = await Pair(contexts).open(), []
-    pair.ours.pause_writing, pair.ours.resume_writing = lambda: told.append("pause"), lambda: told.append("resume")
-    transport, write = pair.ours.transport, pair.ours.transport._write
+async def test_output_does_not_pile_up_for_a_peer_that_stops_within_a_handshake_message(contexts):
+    pair = await Pair(contexts).open()
+    transport = pair.ours.transport
 
     def refuses(data):
         raise ssl.SSLWantReadError
 
     transport._write = refuses
-    for _ in range(3):
-        transport.write(bytes(400_000))
-    assert told == ["pause"]
-    transport._write = write
-    pair.peer.write(b"anything")
-    pair.arrives()
-    assert told == ["pause", "resume"]
+    transport.write(bytes(9 << 20))
+    assert not transport.is_closing()
+    transport.write(b"more")
+    await until(lambda: pair.ours.ends)
+    assert "stopped within a TLS handshake message" in str(pair.ours.ends[0])
 
 
 async def test_a_failed_handshake_is_freed_without_the_garbage_collector(contexts):

@@ -5,6 +5,7 @@ import pytest
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.events import ChannelCongested
+from tidegate.sidecar.core.routing.channels import AVOID_MS
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 
@@ -73,8 +74,8 @@ def test_a_read_is_routed_to_a_current_broker() -> None:
     assert talk.channel(2, position=11) == ["release Metadata: proven (own write)", "send Metadata to broker 2"]
 
 
-@pytest.mark.parametrize("is_congested", [False, True])
-def test_a_read_avoids_a_congested_channel_unless_its_own_broker_is_behind(is_congested: bool) -> None:
+@pytest.mark.parametrize("case", ["not congested", "the probe is answered", "it is not"])
+def test_a_read_avoids_a_congested_channel_for_a_moment_unless_its_own_broker_is_behind(case: str) -> None:
     talk = Conversation()
     at_rest(talk, 1, 2)
     writer = talk.client(1)
@@ -84,16 +85,16 @@ def test_a_read_avoids_a_congested_channel_unless_its_own_broker_is_behind(is_co
     talk.head(quorum(11))
     talk.shows(2, 11)
     talk.channel(2, position=11)
-    if is_congested:
+    if case != "not congested":
         talk(ChannelCongested(talk.last[-1].channel))
     assert talk.request(talk.client(1), METADATA) == ["send Metadata to broker 2"]
     talk.shows(1, 11)
     lines = talk.request(talk.client(1), METADATA)
-    if is_congested:
-        assert "send Metadata to broker 2" not in lines
+    assert ("send Metadata to broker 2" in lines) == (case == "not congested")
+    if case == "the probe is answered":
         assert talk.shows(1, 11)[-1] == "send Metadata upstream"
-    else:
-        assert "send Metadata to broker 2" in lines
+    elif case == "it is not":
+        assert talk.wait(AVOID_MS)[-1] == "send Metadata to broker 2"
 
 
 def test_without_an_identity_reads_stay_with_their_own_broker() -> None:
