@@ -18,6 +18,7 @@ import pytest
 from tests.support.histories.clients import Group
 from tests.support.histories.faults import FAULTS
 from tests.support.histories.judge import Guarantee, Operation, stale_reads
+from tests.support.histories.registers import KINDS
 from tests.support.histories.run import Report, run_history
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import NO_BARRIER, SidecarProcess
@@ -26,7 +27,8 @@ from tests.support.steady_work import GO, build_others
 pytestmark = pytest.mark.kafka
 
 QUICK_FAULTS: Final = ["broker late by a second", "active controller killed"]
-DIRECT, SESSION, LINEARIZABLE = "direct", "level session", "level linearizable"
+DIRECT, SESSION, LINEARIZABLE = "direct", "session", "linearizable"
+"""They are a part of the names of topics."""
 PROMISED: Final = {
     (SESSION, Guarantee.READ_YOUR_WRITES),
     (SESSION, Guarantee.MONOTONIC_READS),
@@ -58,7 +60,10 @@ def groups(kafka: KafkaCluster) -> Iterator[list[Group]]:
 def test_only_direct_reads_are_stale_under_faults(kafka: KafkaCluster, groups: list[Group], pause_s: float) -> None:
     report = Report()
     for seed in count():
-        run_history(kafka, groups, list(FAULTS), seed, report, pause_s)
+        history = run_history(kafka, groups, list(FAULTS), seed, report, pause_s)
+        acknowledged = [each for each in history if each.is_write and each.returned_s < math.inf]
+        written = {(each.session, each.register.rsplit("-", 2)[1]) for each in acknowledged}
+        assert written == {(group.name, kind.kind) for group in groups for kind in KINDS}
         print(report.table(), flush=True)  # noqa: T201 -- the result of the nightly run
         reads = report.reads[SESSION] + report.reads[LINEARIZABLE]
         if (seed + 1 == HISTORIES_WITH_PAUSES) if pause_s else (reads >= READS):
