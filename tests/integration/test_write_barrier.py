@@ -52,7 +52,8 @@ async def test_readers_past_the_sidecar_see_every_write(
     assert not held.write_errors, held.table()
     for kind in kinds:
         total = held.total(kind.name)
-        assert (total.reads, total.stale, total.errors.total()) == (ROUNDS * len(kafka.brokers), 0, 0), held.table()
+        found = total.reads, total.stale, total.errors.total()
+        assert found == (ROUNDS * len(kafka.brokers), 0, 0), f"{held.table()}\n{sidecar.log_tail()}"
         assert unheld.total(kind.name, kafka.lagging_broker).stale, unheld.table()
 
 
