@@ -31,7 +31,9 @@ TOPICS: Final = 5
 @pytest.fixture
 def sidecar(kafka: KafkaCluster, tmp_path: Path, depth: Depth) -> Iterator[SidecarProcess]:
     """A sidecar with a barrier."""
-    settings = {**login_settings(ALICE, tmp_path), "consistency": {"write_barrier": depth.value}}
+    # On a slow machine, brokers fall more than 20 s behind this burst of writes. The clients wait for 30 s.
+    consistency = {"write_barrier": depth.value, "wait_timeout_ms": 28_000}
+    settings = {**login_settings(ALICE, tmp_path), "consistency": consistency}
     with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
         yield sidecar
 
