@@ -42,7 +42,7 @@ def route(cluster, mode):
     user, consistency = SIDECARS[mode]
     with TemporaryDirectory() as folder:
         settings = {**login_settings(PlainLogin.of(user), Path(folder)), "consistency": consistency}
-        with SidecarProcess(cluster.sasl_bootstrap, settings=settings, patient=False) as sidecar:
+        with SidecarProcess(cluster.sasl_bootstrap, settings=settings) as sidecar:
             if mode == REFUSED:
                 sidecar.wait_for_line("DescribeQuorum")
             yield str(sidecar.bootstrap)

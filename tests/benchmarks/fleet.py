@@ -92,7 +92,7 @@ def serve_steadily(sidecar, seconds):
 async def record(kafka, seconds):
     """Returns the second, the broker and the payload of each request of a sidecar, from its start on."""
     async with Gateway(kafka.brokers) as gateway:
-        with await asyncio.to_thread(SidecarProcess, gateway.bootstrap, patient=False) as sidecar:
+        with await asyncio.to_thread(SidecarProcess, gateway.bootstrap) as sidecar:
             await asyncio.to_thread(serve_steadily, sidecar, seconds)
     started_s = gateway.own_log[0][0]
     return [(at_s - started_s, *rest) for at_s, *rest in gateway.own_log if at_s - started_s < seconds]
@@ -220,7 +220,7 @@ def after_pauses(kafka, rounds):
             took_ms = {}
             for interval_ms in (None, 1000):
                 settings = {"consistency": consistency, "cluster": {"probe": {"idle_interval_ms": interval_ms}}}
-                took_ms[stack.enter_context(SidecarProcess(kafka.bootstrap, patient=False, settings=settings))] = []
+                took_ms[stack.enter_context(SidecarProcess(kafka.bootstrap, settings=settings))] = []
             for _ in range(rounds):
                 for sidecar, times_ms in took_ms.items():
                     time.sleep(QUIET_S / 2 + random.uniform(0, 0.25))

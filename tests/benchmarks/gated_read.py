@@ -46,7 +46,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("--reads", type=int, default=READS, help=f"for each kind and route ({READS})")
     parser.add_argument("--version", choices=VERSIONS, default=VERSIONS[0], help="of Kafka")
     args = parser.parse_args(arguments)
-    with KafkaCluster(version=args.version) as cluster, SidecarProcess(cluster.bootstrap, patient=False) as sidecar:
+    with KafkaCluster(version=args.version) as cluster, SidecarProcess(cluster.bootstrap) as sidecar:
         admin = SidecarAdmin(sidecar.admin)
         result = asyncio.run(measure(cluster.brokers[NODE], sidecar.nodes[NODE], args.reads))
         held = admin.metric("tidegate_requests_total", decision="hold")

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 from unittest.mock import AsyncMock, patch
 
+from tests.support.sidecar import NO_BARRIER
 from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
 from tidegate.backend.cluster import Backend
@@ -33,7 +34,7 @@ async def measure(seconds: float, *, writes: bool) -> tuple[int, int]:
     reads = 0
     async with Backend(embedded()) as cluster:
         cluster.broker(3).replay_delay_ms = LATE_MS
-        async with serving(cluster.bootstrap_servers) as side:
+        async with serving(cluster.bootstrap_servers, consistency=NO_BARRIER) as side:
             places = [address for address in side.nodes.values() for _ in range(CLIENTS_PER_NODE)]
             clients = [await StateClient.open(address) for address in places]
             end_s = loop.time() + seconds

@@ -21,7 +21,7 @@ import uvloop
 
 from tests.benchmarks.processes import clients_max
 from tests.support.fake_broker import FakeCluster
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec.api_keys import ApiKey
 
@@ -77,7 +77,8 @@ def measure(count):
         cluster.send((records, behind))
         cluster.recv()
 
-    settings = {"consistency": {"wait_timeout_ms": WAIT_TIMEOUT_MS}, "limits": {"connections": 2 * count + 10}}
+    consistency = {**NO_BARRIER, "wait_timeout_ms": WAIT_TIMEOUT_MS}
+    settings = {"consistency": consistency, "limits": {"connections": 2 * count + 10}}
     with SidecarProcess(cluster.recv(), settings=settings) as sidecar, selectors.DefaultSelector() as unanswered:
         readers = []
         for number in range(count):

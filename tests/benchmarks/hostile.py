@@ -45,7 +45,7 @@ def latencies(kind: str, rounds: int) -> tuple[Rounds, str]:
     ports = (honest.port, hostile.port) if kind == "broker" else (honest.port,)
     with (
         peers.stub(honest.port, exchanges.stub_responses(*ports), quiet=True),
-        SidecarProcess(str(honest), patient=False) as sidecar,
+        SidecarProcess(str(honest)) as sidecar,
     ):
         node = sidecar.nodes[1]
         at = {"client": [node], "http_client": [sidecar.admin], "broker": [hostile, honest]}[kind]

@@ -74,7 +74,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     sys.stdout.write("|---|---|---|---|---|---|\n")
     with stub_cluster(args.partitions) as bootstrap:
         for row, (node_ids, late_s) in ROWS.items():
-            with SidecarProcess(bootstrap, patient=False) as sidecar:
+            with SidecarProcess(bootstrap) as sidecar:
                 addresses = [sidecar.nodes[node_ids[n % len(node_ids)]] for n in range(args.clients)]
                 before_s = cpu_s(sidecar.pid)
                 size, longest_s = uvloop.run(clients(addresses, late_s))

@@ -118,7 +118,7 @@ def measure(count, idle_s, writes):
     settings = {"consistency": {"write_barrier": "effective"}}
     listener = {"node_ports": f"{ports[0]}-{ports[-1]}"}
     with (
-        SidecarProcess(cluster.recv(), settings=settings, listener=listener, patient=False) as sidecar,
+        SidecarProcess(cluster.recv(), settings=settings, listener=listener) as sidecar,
         socket.create_connection(sidecar.nodes[1]) as client,
     ):
         time.sleep(idle_s / 2)

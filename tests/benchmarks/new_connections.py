@@ -60,7 +60,7 @@ async def clients(addresses, pid):
 
 def measure(bootstrap, count, *, on_bootstrap_port):
     """Returns the cells of a row."""
-    with SidecarProcess(bootstrap, patient=False) as sidecar:
+    with SidecarProcess(bootstrap) as sidecar:
         ports = [sidecar.bootstrap] if on_bootstrap_port else list(sidecar.nodes.values())
         results, theirs = multiprocessing.Pipe()
         multiprocessing.Process(target=producer, args=(sidecar.nodes[1], theirs), daemon=True).start()

@@ -64,7 +64,7 @@ def routes(broker_port: int, baseline: Path | None, haproxy_threads: int = 2) ->
 def sidecar(broker_port: int, ca_file: Path | None = None) -> Iterator[Route]:
     """Runs the sidecar with default settings for one broker, which has TLS if there is a ``ca_file``."""
     tls = ca_file and {"cluster": {"security": {"protocol": "SSL", "ssl": {"ca_file": str(ca_file)}}}}
-    with SidecarProcess(f"{HOST}:{broker_port}", settings=tls, patient=False) as process:
+    with SidecarProcess(f"{HOST}:{broker_port}", settings=tls) as process:
         (node,) = process.nodes.values()
         yield Route(port=node.port, pid=process.pid)
 

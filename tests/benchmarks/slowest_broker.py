@@ -16,7 +16,7 @@ from typing import Final
 
 from tests.support.address import Address
 from tests.support.kafka import KafkaCluster
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, PATIENT, SidecarProcess
 from tests.support.state_client import StateClient
 from tidegate.codec.api_keys import ApiKey
 
@@ -69,8 +69,8 @@ def row(controllers: int, brokers: int, rounds: int) -> str:
     """Returns the medians for a new cluster of this size."""
     with (
         KafkaCluster(controllers=controllers, brokers=brokers) as cluster,
-        SidecarProcess(cluster.bootstrap) as none,
-        SidecarProcess(cluster.bootstrap, settings={"consistency": {"write_barrier": "visible"}}) as visible,
+        SidecarProcess(cluster.bootstrap, settings={"consistency": {**PATIENT, **NO_BARRIER}}) as none,
+        SidecarProcess(cluster.bootstrap, settings={"consistency": {**PATIENT, "write_barrier": "visible"}}) as visible,
     ):
         ports = dict(zip(BARRIERS, (none.nodes[1], visible.nodes[1]), strict=True))
         latencies = asyncio.run(measure(list(cluster.brokers.values()), ports, rounds))

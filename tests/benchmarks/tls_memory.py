@@ -59,7 +59,6 @@ def measure(authority: Authority, connections: int, *, to_brokers: bool, to_clie
             f"{HOST}:{port}",
             settings=settings if to_brokers else None,
             listener=listener if to_clients else None,
-            patient=False,
         ) as sidecar,
         ExitStack() as stack,
         ThreadPoolExecutor(AT_ONCE) as clients,

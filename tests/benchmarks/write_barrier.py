@@ -92,7 +92,7 @@ def main(arguments=None):
     args = parser.parse_args(arguments)
     with KafkaCluster(version=args.version) as cluster, TemporaryDirectory() as folder:
         login = login_settings(ALICE, Path(folder))
-        with SidecarProcess(cluster.sasl_bootstrap, settings=login | EFFECTIVE, patient=False) as sidecar:
+        with SidecarProcess(cluster.sasl_bootstrap, settings=login | EFFECTIVE) as sidecar:
             asyncio.run(run((cluster.sasl_brokers[1], sidecar.nodes[1]), args.kinds, args.rounds, args.seconds))
             given_up = SidecarAdmin(sidecar.admin).metric("tidegate_holds_total", outcome="given_up")
     say(f"\nKafka {args.version}; {given_up:.0f} responses left without proof.")

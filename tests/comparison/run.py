@@ -39,7 +39,7 @@ def compare(kafka: KafkaCluster, case: Case, *, half_s: float = HALF_S) -> dict[
         if case.mechanism == SCRAM:
             _let_alice_use_scram(kafka)
         brokers = kafka.bootstrap if case.mechanism is None else kafka.sasl_bootstrap
-        sidecar = stack.enter_context(SidecarProcess(brokers, settings=settings, patient=False))
+        sidecar = stack.enter_context(SidecarProcess(brokers, settings=settings))
         bootstraps = {DIRECT: brokers, SIDECAR: str(sidecar.bootstrap)}
         topics = {route: f"{route}-{token_hex(4)}" for route in bootstraps}
         replicas = sorted(kafka.brokers, reverse=True)[: case.replicas]

@@ -55,8 +55,8 @@ def kafka_39() -> KafkaCluster:
 @pytest.fixture(scope="module")
 def sidecar(kafka: KafkaCluster) -> Iterator[SidecarProcess]:
     """A sidecar for `kafka`, one for each module; it must exit with code 0 and log no error."""
-    # The drain is short because a failed test may leave clients open. Brokers on a busy machine may lag.
-    settings = {"limits": {"drain_timeout_ms": 3000}, "cluster": {"probe": {"timeout_ms": 10_000}}}
+    # The drain is short because a failed test may leave clients open.
+    settings = {"limits": {"drain_timeout_ms": 3000}}
     with SidecarProcess(kafka.bootstrap, settings=settings) as process:
         yield process
         process.terminate()

@@ -58,7 +58,7 @@ def warnings(sidecar):
 
 def test_a_wrong_password(kafka, topic, tmp_path):
     settings = login_settings(PlainLogin(username="alice", password="wrong"), tmp_path)
-    with SidecarProcess(kafka.sasl_bootstrap, settings=settings, patient=False) as sidecar:
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
         assert new_producer_delivers(kafka.sasl_bootstrap, topic)
         assert new_producer_delivers(sidecar.bootstrap, topic)
         sidecar.wait_for_line(f"{CANNOT_LOG_IN}: SASL PLAIN login as 'alice' failed")
@@ -70,7 +70,7 @@ def test_a_wrong_password(kafka, topic, tmp_path):
 
 
 def test_no_password(kafka, topic):
-    with SidecarProcess(kafka.sasl_bootstrap, patient=False) as sidecar:
+    with SidecarProcess(kafka.sasl_bootstrap) as sidecar:
         assert new_producer_delivers(kafka.sasl_bootstrap, topic)
         assert new_producer_delivers(sidecar.bootstrap, topic)
         sidecar.wait_for_line(f"{CANNOT_LOG_IN}: .* requires SASL")
@@ -83,7 +83,7 @@ def test_a_token_that_expires(kafka, topic, tmp_path):
     sasl = {"mechanism": "OAUTHBEARER", "token_file": str(file)}
     settings = {"cluster": {"security": {"protocol": "SASL_SSL", "sasl": sasl, "ssl": {"ca_file": ca_file}}}}
     issue(file, 6)
-    with SidecarProcess(kafka.sasl_tls_bootstrap, settings=settings, patient=False) as sidecar:
+    with SidecarProcess(kafka.sasl_tls_bootstrap, settings=settings) as sidecar:
         wait_for_guarantee(sidecar, "none")
         tls = {"security.protocol": "SASL_SSL", "ssl.ca.location": ca_file}
         assert new_producer_delivers(kafka.sasl_tls_bootstrap, topic, tls)
@@ -118,7 +118,7 @@ async def test_a_quota_shared_with_the_clients(kafka, topic, tmp_path):
             await client.ask(write.request, write.response_type)
             return [read.judge(await client.ask(read.request, read.response_type)) for _ in range(4)]
 
-    with SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(BOB, tmp_path), patient=False) as sidecar:
+    with SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(BOB, tmp_path)) as sidecar:
         # The looks make it probe often enough to exceed the quota.
         admin = SidecarAdmin(sidecar.admin)
         admin.wait_until(

@@ -23,7 +23,7 @@ from tests.support.change_then_use import (
 from tests.support.complaints import scripts
 from tests.support.matrix import every_kafka_nightly
 from tests.support.raw_client import PlainLogin
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import PATIENT, SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.steady_work import GO
 from tests.support.workload.spread import login_settings
@@ -46,7 +46,7 @@ DIRECTLY = {
 @pytest.fixture(scope="module")
 def sidecar(kafka, tmp_path_factory):
     login = login_settings(PlainLogin.of("alice"), tmp_path_factory.mktemp("login"))
-    with SidecarProcess(kafka.sasl_bootstrap, settings=login, patient=False) as process:
+    with SidecarProcess(kafka.sasl_bootstrap, settings=login) as process:
         yield process
 
 
@@ -87,7 +87,8 @@ def test_change_can_be_used_at_the_end_of_a_series(kafka, in_java, mode, tmp_pat
 
 
 def test_writes_wait_only_for_a_change_and_within_their_timeout(kafka, tmp_path, topic_name):
-    settings = {**login_settings(PlainLogin.of("alice"), tmp_path), "consistency": {"write_barrier": "effective"}}
+    consistency = {"write_barrier": "effective", **PATIENT}
+    settings = {**login_settings(PlainLogin.of("alice"), tmp_path), "consistency": consistency}
     with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as patient:
         at, metrics = Access(patient.nodes, kafka.lagging_broker), SidecarAdmin(patient.admin)
         admin, topic = at.admin(), [at.topic(topic_name)]
@@ -108,7 +109,7 @@ def test_writes_wait_only_for_a_change_and_within_their_timeout(kafka, tmp_path,
 @pytest.mark.nightly
 def test_calls_that_java_has_queued_do_not_expire(kafka, in_java, tmp_path, topic_name):
     settings = {**login_settings(PlainLogin.of("alice"), tmp_path), "consistency": {"write_barrier": "effective"}}
-    with SidecarProcess(kafka.sasl_bootstrap, settings=settings, patient=False) as sidecar:
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
         kafka.lag(LAG_MS)
         in_java("queue_topics")(Access(sidecar.nodes, kafka.lagging_broker), topic_name)
         assert SidecarAdmin(sidecar.admin).metric("tidegate_write_barrier_given_up_total", cause="timeout") > 0
@@ -130,6 +131,6 @@ def test_one_client_object_administers_while_it_produces(kafka, client, topic_na
         return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
     assert "large" in run(kafka.brokers[1], direct).stderr.lower()
-    with SidecarProcess(kafka.bootstrap, patient=False) as by_default:
+    with SidecarProcess(kafka.bootstrap) as by_default:
         result = run(by_default.bootstrap, through)
         assert result.returncode == 0, result.stderr + by_default.log_tail()

@@ -17,7 +17,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin, RawClientError, RawConnection
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.workload.exchange import Verdict
 from tests.support.workload.spread import login_settings
@@ -140,7 +140,8 @@ async def test_pipelined_held_reads_time_out_together(kafka: KafkaCluster, tmp_p
 async def test_disconnecting_client_releases_its_held_read(
     kafka: KafkaCluster, tmp_path: Path, topic_name: str, rest: bytes
 ) -> None:
-    patient = settings(tmp_path, wait_timeout_ms=FOREVER_MS)
+    # A barrier would hold the write for as long as the read.
+    patient = settings(tmp_path, wait_timeout_ms=FOREVER_MS, **NO_BARRIER)
     with SidecarProcess(kafka.sasl_bootstrap, settings=patient) as sidecar:
         admin = SidecarAdmin(sidecar.admin)
         async with behind(kafka, sidecar, topic_name) as connection:

@@ -44,8 +44,8 @@ def groups(kafka: KafkaCluster) -> Iterator[list[Group]]:
     """Two clients past the sidecar, and three through a sidecar of each level, otherwise with its defaults."""
     levels = {"consistency": {**NO_BARRIER, "level": "linearizable"}}
     with (
-        SidecarProcess(kafka.bootstrap, patient=False, settings={"consistency": NO_BARRIER}) as session,
-        SidecarProcess(kafka.bootstrap, patient=False, settings=levels) as linearizable,
+        SidecarProcess(kafka.bootstrap, settings={"consistency": NO_BARRIER}) as session,
+        SidecarProcess(kafka.bootstrap, settings=levels) as linearizable,
     ):
         yield [
             Group(name=DIRECT, servers=kafka.bootstrap, clients=2),

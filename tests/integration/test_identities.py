@@ -24,7 +24,7 @@ from kio.static.primitive import i8
 from tests.support.address import Address
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin, RawConnection
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.workload.acls import ALLOW, READ, TOPIC, erase_acls
 from tests.support.workload.spread import login_settings
@@ -94,7 +94,8 @@ async def open_all(stack: AsyncExitStack, at: Address) -> list[RawConnection]:
 async def test_reads_sent_to_other_brokers_keep_their_principal(
     kafka: KafkaCluster, tmp_path: Path, topic_name: str
 ) -> None:
-    with SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(ALICE, tmp_path)) as sidecar:
+    settings = login_settings(ALICE, tmp_path) | {"consistency": NO_BARRIER}
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
         admin = SidecarAdmin(sidecar.admin)
 
         async def routed() -> float:

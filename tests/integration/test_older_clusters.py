@@ -20,7 +20,7 @@ from tests.support.kafka import KafkaCluster
 from tests.support.kafka.slot import SLOT
 from tests.support.kafka.zookeeper import ZooKeeperCluster
 from tests.support.raw_client import PlainLogin
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.workload import KINDS
 from tests.support.workload.spread import login_settings, run_spread
@@ -49,7 +49,7 @@ def test_change_then_use_and_wait_with_zookeeper(tmp_path):
 
     with (
         ZooKeeperCluster() as kafka,
-        SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(ALICE, tmp_path), patient=False) as sidecar,
+        SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(ALICE, tmp_path)) as sidecar,
     ):
         run = partial(compare, kafka, sidecar, prefix="zookeeper", settle=create_and_wait)
         # After a change of ACLs or users a broker reads all recent notifications, one by one. With more delay or more
@@ -67,11 +67,11 @@ def test_older_kraft_has_the_full_guarantee(version, has_credentials, tmp_path):
     kinds = [kind for kind in KINDS if not any(word in kind.name for word in lacking)]
     cases = [case for case in CASES if has_credentials or case is not add_user_then_log_in]
     with KafkaCluster(version=version, controllers=1, brokers=2) as kafka:
-        with SidecarProcess(kafka.sasl_bootstrap, settings=login, patient=False) as sidecar:
+        with SidecarProcess(kafka.sasl_bootstrap, settings=login) as sidecar:
             settle = partial(kafka.wait_caught_up, effective=True)
             compare(kafka, sidecar, cases, "kraft", settle=settle, lag=partial(kafka.lag, LAG_MS))
             assert SidecarAdmin(sidecar.admin).get("/readyz")[1]["guarantee"] == "full"
-        with SidecarProcess(kafka.sasl_bootstrap, settings=login) as without_barrier:
+        with SidecarProcess(kafka.sasl_bootstrap, settings=login | {"consistency": NO_BARRIER}) as without_barrier:
             direct, through = (
                 asyncio.run(run_spread(nodes, rounds=5, copies=5, kinds=kinds, login=ALICE))
                 for nodes in (kafka.sasl_brokers, without_barrier.nodes)

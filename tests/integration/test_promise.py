@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, PATIENT, SidecarProcess
 from tests.support.workload import KINDS, Kind, Result, run
 from tests.support.workload.spread import login_settings, run_spread
 
@@ -27,6 +27,8 @@ HELD_ROUNDS = 70
 ROUTED_ROUNDS = 40
 ROUNDS = 20
 COPIES = 10
+READS_ONLY = {"consistency": {**NO_BARRIER, **PATIENT}}
+"""Only routing and holding keep reads fresh. Hundreds of unheld writes can leave brokers many seconds behind."""
 
 ACCESS = ("create_acl", "delete_acl", "alter_scram_credential", "create_delegation_token")
 """After these writes, reads wait until they are effective, so they have a test of their own."""
@@ -55,12 +57,12 @@ class Promise:
 
     @pytest.fixture
     def sidecar(self, cluster: KafkaCluster) -> Iterator[SidecarProcess]:
-        with SidecarProcess(cluster.bootstrap) as sidecar:
+        with SidecarProcess(cluster.bootstrap, settings=READS_ONLY) as sidecar:
             yield sidecar
 
     @pytest.fixture
     def sasl_sidecar(self, cluster: KafkaCluster, tmp_path: Path) -> Iterator[SidecarProcess]:
-        with SidecarProcess(cluster.sasl_bootstrap, settings=login_settings(ALICE, tmp_path)) as sidecar:
+        with SidecarProcess(cluster.sasl_bootstrap, settings=login_settings(ALICE, tmp_path) | READS_ONLY) as sidecar:
             yield sidecar
 
     async def test_no_stale_reads_with_a_lagging_broker(self, cluster: KafkaCluster, sidecar: SidecarProcess) -> None:

@@ -8,7 +8,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin, RawClientError, RawConnection
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.workload.acls import erase_acls, read_acl, write_acls
 from tests.support.workload.exchange import FRESH
@@ -25,7 +25,8 @@ async def test_connection_closed_by_its_broker_delays_no_other_reads(
     kafka: KafkaCluster, tmp_path: Path, topic_name: str
 ) -> None:
     write, read, erase = write_acls([topic_name]), read_acl(topic_name, present=True), erase_acls([topic_name])
-    with SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(ALICE, tmp_path)) as sidecar:
+    settings = login_settings(ALICE, tmp_path) | {"consistency": NO_BARRIER}
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
         admin = SidecarAdmin(sidecar.admin)
         node = sidecar.nodes[kafka.lagging_broker]
         async with await RawConnection.open(node, login=ALICE) as reader:

@@ -16,7 +16,7 @@ import pytest
 from tests.support.address import Address
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin, RawConnection
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, PATIENT, SidecarProcess
 from tests.support.workload import KINDS, Result, Tally
 from tests.support.workload.exchange import Verdict
 from tests.support.workload.kinds import CreateTopic
@@ -35,7 +35,8 @@ KINDS_HERE = [kind for kind in KINDS if kind.name in SEEN_AT_ONCE]
 
 
 def sidecar_for(cluster: KafkaCluster, folder: Path, **consistency: Any) -> SidecarProcess:
-    settings = login_settings(ALICE, folder) | {"consistency": consistency}
+    """Without a barrier, which would hide the level; its bursts of writes can leave a broker many seconds behind."""
+    settings = login_settings(ALICE, folder) | {"consistency": {**NO_BARRIER, **PATIENT, **consistency}}
     return SidecarProcess(cluster.sasl_bootstrap, settings=settings)
 
 

@@ -5,6 +5,7 @@ all records of the test at once.
 """
 
 import asyncio
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import RawConnection
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, PATIENT, SidecarProcess
 from tests.support.workload.exchange import FRESH, Write
 from tests.support.workload.kinds import Kind
 from tests.support.workload.managed import AlterTopicAndBrokers, ListClientMetrics, ListGroup
@@ -23,6 +24,13 @@ pytestmark = pytest.mark.kafka
 LATE_MS = 300_000.0
 """Longer than the test: it ends the lag itself."""
 TOPICS = 300
+
+
+@pytest.fixture(scope="module")
+def sidecar(kafka: KafkaCluster) -> Iterator[SidecarProcess]:
+    """Writes return while no broker has them, and the read waits until one has made all those partitions."""
+    with SidecarProcess(kafka.bootstrap, settings={"consistency": {**NO_BARRIER, **PATIENT}}) as process:
+        yield process
 
 
 async def must(connection: RawConnection, write: Write[Any]) -> None:

@@ -1,6 +1,7 @@
 """Old clients, whose Metadata requests (v0 to v3) always allow topic creation, get the same guarantee."""
 
 import asyncio
+from collections.abc import Iterator
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -8,9 +9,16 @@ from kio.schema.errors import ErrorCode
 from tests.support import raw_topics
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import RawConnection
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 
 pytestmark = pytest.mark.kafka
+
+
+@pytest.fixture(scope="module")
+def sidecar(kafka: KafkaCluster) -> Iterator[SidecarProcess]:
+    """Without a barrier, which would only wait in vain for the paused broker."""
+    with SidecarProcess(kafka.bootstrap, settings={"consistency": NO_BARRIER}) as process:
+        yield process
 
 
 @pytest.mark.parametrize("version", range(4))

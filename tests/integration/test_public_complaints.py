@@ -18,7 +18,7 @@ from tests.support.complaints.table import AFTER_RESTART, COMPLAINTS, Complaint,
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.leftovers import KAFKA_PYTHON
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import BrokerNode, embedded
 
@@ -45,7 +45,7 @@ def sidecars(kafka: KafkaCluster) -> Iterator[Sidecars]:
 
 @pytest.fixture(scope="module")
 def by_default(kafka):
-    with SidecarProcess(kafka.bootstrap, patient=False) as sidecar:
+    with SidecarProcess(kafka.bootstrap) as sidecar:
         yield str(sidecar.bootstrap)
 
 
@@ -71,9 +71,9 @@ def test_complaint(
     assert complaint.script(replace(direct, writer=writer, reader=reader), least) is None
 
 
-@pytest.mark.parametrize("patient", [False, True], ids=["default settings", "no barrier"])
+@pytest.mark.parametrize("consistency", [{}, NO_BARRIER], ids=["default settings", "no barrier"])
 @pytest.mark.slow
-def test_complaint_after_a_restart(tmp_path: Path, topic_name: str, patient: bool) -> None:
+def test_complaint_after_a_restart(tmp_path: Path, topic_name: str, consistency: Mapping[str, str]) -> None:
     """On the embedded cluster, which restarts within a second."""
     nodes = tuple(BrokerNode(node_id=node_id, port=port) for node_id, port in enumerate(free_ports(3), 1))
     settings = replace(embedded(controllers=1), brokers=nodes, data_dir=tmp_path)
@@ -84,7 +84,7 @@ def test_complaint_after_a_restart(tmp_path: Path, topic_name: str, patient: boo
 
     with ExitStack() as stack:
         with BackendThread(settings) as cluster:
-            sidecar = stack.enter_context(SidecarProcess(cluster.bootstrap, patient=patient))
+            sidecar = stack.enter_context(SidecarProcess(cluster.bootstrap, settings={"consistency": consistency}))
             create(str(sidecar.bootstrap), topic_name)
         cluster = stack.enter_context(BackendThread(settings))
         cluster.run(lambda backend: pause(backend, paused=True))

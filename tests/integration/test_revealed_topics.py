@@ -56,7 +56,7 @@ def cluster():
 
 @pytest.fixture(scope="module")
 def sidecar(cluster):
-    with SidecarProcess(cluster.bootstrap, patient=False) as process:
+    with SidecarProcess(cluster.bootstrap) as process:
         yield process
 
 

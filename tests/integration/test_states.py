@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.backend import steady
 from tests.support.fake_broker import FakeCluster, FakeRequest
+from tests.support.sidecar import NO_BARRIER
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.state_client import State, StateClient
 from tests.support.waiting import until
@@ -94,7 +95,7 @@ async def test_legacy_client_has_no_stale_reads(cluster: Backend, flexible: bool
     )
     cluster.broker(2).replay_delay_ms = (0, LAG_MS)
     cluster.broker(3).replay_delay_ms = LAG_MS
-    async with serving(cluster.bootstrap_servers, **PROBED) as sidecar:
+    async with serving(cluster.bootstrap_servers, **PROBED, consistency=NO_BARRIER) as sidecar:
         await carrying(sidecar)
         assert await stale_reads(dict(sidecar.nodes), flexible=flexible, reads=READS, prefix="sidecar") == 0
 

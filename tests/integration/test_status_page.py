@@ -9,6 +9,7 @@ from tests.support.browser import Browser
 from tests.support.fake_broker import FakeCluster
 from tests.support.programs import program
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.state_client import StateClient
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
@@ -101,7 +102,7 @@ async def test_a_broker_that_is_always_late_is_not_up_to_date(monkeypatch) -> No
 async def test_a_held_write_on_a_narrow_screen() -> None:
     async with FakeCluster(2, offset=123_456_487) as cluster, Browser.start() as browser:
         cluster.brokers[1].handlers[ApiKey.UPDATE_FEATURES] = lambda request: {}
-        config = settings(cluster.brokers[1].address, consistency={"write_barrier": "effective"})
+        config = settings(cluster.brokers[1].address, consistency={**PATIENT, "write_barrier": "effective"})
         async with running(config) as sidecar:
             await sidecar.ready()
             await browser.open(f"http://{config.admin.bind}/")

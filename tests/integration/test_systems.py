@@ -40,7 +40,7 @@ def shows_its_new_topic(bootstrap, name):
 def test_a_client_reads_its_write_only_through_the_sidecar(system, request):
     if system != "native":
         request.getfixturevalue(system)
-    with EmbeddedKafka() as cluster, SidecarProcess(cluster.bootstrap, patient=False) as sidecar:
+    with EmbeddedKafka() as cluster, SidecarProcess(cluster.bootstrap) as sidecar:
         cluster.lag(300)
         assert shows_its_new_topic(sidecar.bootstrap, "through")
         # A pause of the machine lets a direct client win the race.

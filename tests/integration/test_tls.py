@@ -123,7 +123,19 @@ def test_clients_without_credentials_use_a_cluster_with_mutual_tls(
     with sidecar(kafka.tls_bootstrap, security, to_clients(own, identity="sidecar")) as process:
         round_trip(str(process.bootstrap), trusts(own), topic_name)
         admin = SidecarAdmin(process.admin)
-        assert admin.metric("tidegate_requests_total", decision="route") > 0
+        # The barrier has left no broker behind. So that a read is routed, one stays behind what the session reads.
+        kafka.pause_feed()
+        routed = admin.metric("tidegate_requests_total", decision="route")
+
+        def is_routed() -> bool:
+            for node_id in (1, kafka.lagging_broker):
+                AdminClient(trusts(own) | {"bootstrap.servers": str(process.nodes[node_id])}).list_topics(
+                    timeout=TIMEOUT_S
+                )
+            return admin.metric("tidegate_requests_total", decision="route") > routed
+
+        admin.wait_until(is_routed, "no read goes to another broker")
+        kafka.lag(0)
         # CN=tidegate may describe the quorum.
         admin.wait_until(lambda: admin.get("/readyz")[1]["guarantee"] == "full", "the guarantee is not full")
 

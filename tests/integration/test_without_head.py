@@ -44,7 +44,7 @@ def test_change_can_be_used_at_once(kafka, tmp_path, topic_name):
         kafka.lag_everywhere(LAG_MS / 3)
         kafka.lag(LAG_MS)
 
-    with SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(BOB, tmp_path), patient=False) as sidecar:
+    with SidecarProcess(kafka.sasl_bootstrap, settings=login_settings(BOB, tmp_path)) as sidecar:
         compare(kafka, sidecar, CASES, topic_name, settle=partial(kafka.wait_caught_up, effective=True), lag=lag)
         assert SidecarAdmin(sidecar.admin).get("/readyz")[1]["guarantee"] == "degraded"
 

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from tests.support.backend import BackendThread
-from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar import NO_BARRIER, SidecarProcess
 from tests.support.workload import KINDS, run
 from tidegate.backend.cluster_settings import embedded
 
@@ -41,7 +41,7 @@ async def test_direct_reads_from_a_lagging_broker_are_stale(cluster: BackendThre
 @pytest.mark.parametrize("lag_ms", [0, LAG_MS])
 async def test_reads_through_the_sidecar_are_not_stale(cluster: BackendThread, lag_ms: int) -> None:
     cluster.lag(lag_ms, broker=LATE)
-    with SidecarProcess(cluster.bootstrap) as sidecar:
+    with SidecarProcess(cluster.bootstrap, settings={"consistency": NO_BARRIER}) as sidecar:
         result = await run(sidecar.nodes, rounds=ROUNDS, in_parallel=True)
     assert sorted(result.kinds) == EXPECTED_KINDS
     assert not result.write_errors

@@ -63,11 +63,11 @@ def main() -> int:
 def start_sidecar(kafka: KafkaCluster, *, tls: bool) -> SidecarProcess:
     """Returns a sidecar with its defaults; its certificate is of the same CA as the brokers'."""
     if not tls:
-        return SidecarProcess(kafka.bootstrap, patient=False)
+        return SidecarProcess(kafka.bootstrap)
     to_brokers = {"protocol": "SSL", "ssl": {"ca_file": str(kafka.authority.ca_file)}}
     to_clients = {"protocol": "SSL", "ssl": {"cert_file": str(kafka.authority.sign("sidecar").both_file)}}
     settings = {"cluster": {"security": to_brokers}}
-    return SidecarProcess(kafka.tls_bootstrap, settings=settings, listener={"security": to_clients}, patient=False)
+    return SidecarProcess(kafka.tls_bootstrap, settings=settings, listener={"security": to_clients})
 
 
 def soak(kafka: KafkaCluster, sidecar: SidecarProcess, seconds: float, seed: int, *, tls: bool) -> list[str]:

@@ -28,9 +28,9 @@ LOG_LINES: Final = 40
 NODE_PORTS: Final = 8
 """The number of node ports: more than any cluster of the tests has brokers."""
 PATIENT: Final[Mapping[str, Any]] = {"wait_timeout_ms": 20_000}
-"""Reads wait long, so that tests of other things do not fail on a busy machine."""
+"""For tests that keep a request held while they do something else, or whose fault outlasts the default."""
 NO_BARRIER: Final[Mapping[str, Any]] = {"write_barrier": "none"}
-"""Behind a write barrier every broker has the write, so a test of routing or holding could not fail."""
+"""For tests of routing or holding reads: behind a barrier every broker has the write, so they could not fail."""
 
 _READY: Final = re.compile(
     r"^tidegate ready: bootstrap (?P<bootstrap>\S+), nodes (?P<nodes>[^,]*), admin (?P<admin>\S+)$"
@@ -59,10 +59,9 @@ class SidecarProcess:
         settings: Mapping[str, Any] | None = None,
         listener: Mapping[str, Any] | None = None,
         wait: bool = True,
-        patient: bool = True,
         python_options: Sequence[str] = ("-P",),
     ) -> None:
-        """Starts a sidecar.
+        """Starts a sidecar, with the product's defaults for all that the arguments do not name.
 
         Args:
             bootstrap: `HOST:PORT,...` of the real brokers.
@@ -70,7 +69,6 @@ class SidecarProcess:
                 `{"consistency": {"level": "eventual"}}` changes one key, a list replaces the whole list.
             listener: keys of its only listener besides name and ports.
             wait: return only when it is ready.
-            patient: use `PATIENT` and `NO_BARRIER` where `settings` has no value; otherwise the product's defaults.
             python_options: of the interpreter.
 
         Raises:
@@ -90,7 +88,7 @@ class SidecarProcess:
                 }
             ],
             "admin": {"bind": str(self.admin)},
-            "consistency": {**PATIENT, **NO_BARRIER} if patient else {},
+            "consistency": {},
         }
         self._scratch = tempfile.TemporaryDirectory(prefix="tidegate-sidecar-")
         self.file = file = Path(self._scratch.name) / "sidecar.yaml"

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from tests.support.address import Address
 from tests.support.kafka.ports import free_ports
-from tests.support.sidecar import NO_BARRIER, PATIENT
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
 from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
@@ -75,7 +74,6 @@ async def serving(
         **sections,
     }
     tree["cluster"] = {"bootstrap_servers": bootstrap.split(","), "probe": SLOW, **sections.get("cluster", {})}
-    tree["consistency"] = {**PATIENT, **NO_BARRIER, **sections.get("consistency", {})}
     lines: asyncio.Queue[str] = asyncio.Queue()
     app = App(SidecarConfig.model_validate(tree), lines.put_nowait)
     task = asyncio.create_task(app.run())

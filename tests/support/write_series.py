@@ -12,7 +12,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from tests.support import raw_topics
 from tests.support.change_then_use import TIMEOUT_S, Access
 from tests.support.raw_client import PlainLogin
-from tests.support.sidecar import PATIENT, SidecarProcess
+from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.workload.spread import login_settings
 
@@ -30,10 +30,8 @@ def sidecar_with(mode, kafka, folder, topic):
     With `AUTO`, the admin clients of that access belong to a series whose writes are no longer held.
     """
     consistency = {"write_barrier": ON_USE} if mode == ON_USE else {}
-    if not os.environ.get("TIDEGATE_NIGHTLY"):
-        consistency |= PATIENT
     settings = {**login_settings(PlainLogin.of("alice"), folder), "consistency": consistency}
-    with SidecarProcess(kafka.sasl_bootstrap, settings=settings, patient=False) as sidecar:
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
         at = Access(sidecar.nodes, kafka.lagging_broker, writer=None if mode == ALONE else "bulk-job")
         kafka.lag(LAG_MS)
         if mode != ALONE:

@@ -156,7 +156,7 @@ def _sidecar(kafka: KafkaCluster, tls: str) -> SidecarProcess:
         settings = {"cluster": {"security": {"protocol": "SSL", "ssl": {"ca_file": str(kafka.authority.ca_file)}}}}
     if tls == TLS_LISTENER:
         listener = {"security": {"protocol": "SSL", "ssl": {"cert_file": str(kafka.authority.sign("own").both_file)}}}
-    return SidecarProcess(brokers, settings=settings, listener=listener, patient=False, wait=False)
+    return SidecarProcess(brokers, settings=settings, listener=listener, wait=False)
 
 
 def _route(kafka: KafkaCluster, sidecars: Mapping[str, SidecarProcess], cell: Cell) -> tuple[str, str | None]:

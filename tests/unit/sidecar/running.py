@@ -11,7 +11,6 @@ from kio.schema.metadata.v12 import MetadataRequest
 
 from tests.support.address import Address
 from tests.support.kafka.ports import free_ports
-from tests.support.sidecar import NO_BARRIER, PATIENT
 from tests.support.sidecar_app import FAST
 from tests.support.waiting import PATIENCE_S, until
 from tidegate.config.sidecar import SidecarConfig
@@ -31,7 +30,6 @@ def settings(*bootstrap: Address, **sections: Any) -> SidecarConfig:
         "limits": {"drain_timeout_ms": 0},
         **sections,
     }
-    tree["consistency"] = {**PATIENT, **NO_BARRIER, **sections.get("consistency", {})}
     return SidecarConfig.model_validate(tree)
 
 

@@ -93,7 +93,7 @@ async def test_brokers_that_refuse_describe_quorum_are_named() -> None:
 
 
 async def test_sessions_and_held_reads() -> None:
-    async with FakeCluster(2) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
+    async with FakeCluster(2) as cluster, running(settings(cluster.brokers[1].address, consistency=PATIENT)) as sidecar:
         await sidecar.ready()
         assert await sidecar.get("/sessions") == (200, [])
         assert await sidecar.get("/held") == (200, [])
@@ -247,7 +247,7 @@ async def test_unready_while_no_broker_responds(caplog: pytest.LogCaptureFixture
 
 @pytest.mark.row("3.7")
 async def test_the_time_in_line_is_measured() -> None:
-    async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
+    async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address, consistency=PATIENT)) as sidecar:
         await sidecar.ready()
         line = sidecar.app.driver.counters.head_of_line_seconds[ApiKey.API_VERSIONS]
         async with await RawConnection.open(sidecar.bootstrap) as client:

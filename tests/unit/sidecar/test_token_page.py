@@ -11,6 +11,7 @@ from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar import PATIENT
 from tests.unit.sidecar.running import ALL_TOPICS, Running, running, settings
 from tidegate import ConsistencyContext
 from tidegate.cli.group import tidegate
@@ -41,7 +42,7 @@ class Scene:
 
 @pytest.fixture
 async def scene() -> AsyncIterator[Scene]:
-    async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
+    async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address, consistency=PATIENT)) as sidecar:
         await sidecar.ready()
         yield Scene(cluster, sidecar)
 

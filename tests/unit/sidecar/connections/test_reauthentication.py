@@ -9,6 +9,7 @@ import pytest
 from tests.support.fake_broker import FakeCluster, HangUp
 from tests.support.fake_login import FakeSasl
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.test_wire import request
@@ -25,7 +26,9 @@ async def at(tmp_path, monkeypatch):
     section = {"security": {"protocol": "SASL_PLAINTEXT", "sasl": login}}
     async with (
         FakeCluster(1, sasl=FakeSasl(passwords={"tidegate": "secret"})) as cluster,
-        serving(str(cluster.brokers[1].address), listener={"identity": "sidecar"}, cluster=section) as sidecar,
+        serving(
+            str(cluster.brokers[1].address), consistency=PATIENT, listener={"identity": "sidecar"}, cluster=section
+        ) as sidecar,
     ):
         broker = cluster.brokers[1]
         broker.handlers[ApiKey.FETCH] = lambda ask: {}

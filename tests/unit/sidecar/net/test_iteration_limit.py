@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.messages import request
@@ -65,7 +66,7 @@ async def test_simultaneous_disconnects_do_not_block_the_loop(who: str) -> None:
 @asynccontextmanager
 async def waiting_crowd(cluster: FakeCluster):
     """Yields the sidecar and connected clients whose reads have to wait, because no broker shows the last record."""
-    async with serving(str(cluster.brokers[1].address)) as sidecar, AsyncExitStack() as stack:
+    async with serving(str(cluster.brokers[1].address), consistency=PATIENT) as sidecar, AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(await RawConnection.open(sidecar.nodes[2])) for _ in range(CLIENTS)]
         for client in clients:
             await client.api_versions()

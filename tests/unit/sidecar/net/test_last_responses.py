@@ -9,6 +9,7 @@ from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.test_wire import held_read, mine, request
@@ -27,7 +28,7 @@ async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[FakeCluster]:
 
 @pytest.fixture
 async def sidecar(cluster: FakeCluster) -> AsyncIterator[ServingSidecar]:
-    async with serving(str(cluster.brokers[1].address), cluster={"probe": FAST}) as found:
+    async with serving(str(cluster.brokers[1].address), consistency=PATIENT, cluster={"probe": FAST}) as found:
         yield found
 
 

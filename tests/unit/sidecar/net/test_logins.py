@@ -16,6 +16,7 @@ from kio.schema.sasl_handshake.v1 import SaslHandshakeRequest, SaslHandshakeResp
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.raw_client import API_VERSIONS, PlainLogin, RawClientError, RawConnection, encode_request
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import PATIENCE_S
 from tidegate.codec.api_keys import ApiKey
@@ -127,7 +128,7 @@ async def hold_a_read(sidecar: ServingSidecar, cluster: FakeCluster, client: Raw
 async def test_reauthentication_does_not_overtake_a_held_read(security: dict[str, object]) -> None:
     async with (
         cluster_with() as cluster,
-        serving(str(cluster.brokers[1].address), cluster=security | {"probe": FAST}) as sidecar,
+        serving(str(cluster.brokers[1].address), consistency=PATIENT, cluster=security | {"probe": FAST}) as sidecar,
         await RawConnection.open(sidecar.nodes[1], login=PlainLogin.of("alice")) as client,
     ):
         broker = cluster.brokers[1]

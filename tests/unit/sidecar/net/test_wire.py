@@ -16,6 +16,7 @@ from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
 from tests.support.kafka.ports import free_ports
 from tests.support.raw_client import API_VERSIONS, RawClientError, RawConnection, decode_response
 from tests.support.raw_client import encode_request as framed
+from tests.support.sidecar import NO_BARRIER, PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import until
 from tidegate.codec import decode_response as decode_body
@@ -56,7 +57,9 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 @pytest.fixture
 async def sidecar(cluster: FakeCluster) -> AsyncIterator[ServingSidecar]:
-    async with serving(str(cluster.brokers[1].address), cluster={"probe": FAST}) as found:
+    """Reads stay held for as long as a test needs. The brokers write no next record, which a barrier would await."""
+    consistency = {**PATIENT, **NO_BARRIER}
+    async with serving(str(cluster.brokers[1].address), consistency=consistency, cluster={"probe": FAST}) as found:
         yield found
 
 

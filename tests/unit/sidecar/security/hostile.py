@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar import NO_BARRIER, PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import until
 from tidegate.codec import encode_request
@@ -58,6 +59,7 @@ async def before(
 ) -> AsyncIterator[ServingSidecar]:
     """Runs a sidecar; at the end checks that it has released everything and counted every connection."""
     about = {"probe": FAST, "allowed_hosts": allowed_hosts}
+    sections = {"consistency": {**PATIENT, **NO_BARRIER}, **sections}
     async with serving(str(cluster.brokers[1].address), cluster=about, **sections) as sidecar:
         counters = sidecar.app.driver.counters
         # Then its own connections are open, one for positions and one for the head.

@@ -13,6 +13,7 @@ from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster, FakeRequest, HangUp
 from tests.support.fake_login import FakeSasl
 from tests.support.recipes import section
+from tests.support.sidecar import NO_BARRIER
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.support.state_client import StateClient
 from tests.support.waiting import until
@@ -37,6 +38,11 @@ def events(file: Path) -> list[dict[str, Any]]:
     assert {name for event in found for name in event} <= documented
     assert {event["event"] for event in found} <= documented
     return found
+
+
+def audited(path: Path) -> dict[str, Any]:
+    """Returns the sections for an audit log. The brokers write no next record, which a barrier would await."""
+    return {"logging": {"audit_file": str(path)}, "consistency": NO_BARRIER}
 
 
 def summary(file: Path, *names: str) -> list[tuple[Any, ...]]:
@@ -73,7 +79,7 @@ async def test_the_log_has_logins_writes_and_refused_reads(tmp_path: Path) -> No
     topic = {"name": "orders", "configs": [{"name": "x", "value": SECRET}]}
     credential = {"name": "bob", "mechanism": 2, "salt": b"hunter2", "salted_password": b"hunter2"}
     async with cluster_with_users() as cluster:
-        at = serving(str(cluster.brokers[1].address), cluster=sasl(tmp_path), logging={"audit_file": str(path)})
+        at = serving(str(cluster.brokers[1].address), cluster=sasl(tmp_path), **audited(path))
         async with at as sidecar:
             async with await StateClient.open(sidecar.nodes[1]) as client:
                 await log_in(client, b"\0alice\0hunter2-wrong")
@@ -160,7 +166,7 @@ async def test_logins_without_headers_and_refused_ones(
             str(cluster.brokers[1].address),
             listener={"identity": identity},
             cluster=sasl(tmp_path),
-            logging={"audit_file": str(path)},
+            **audited(path),
         )
         async with at as sidecar, await StateClient.open(sidecar.nodes[1]) as client:
             shook = await client.ask(ApiKey.SASL_HANDSHAKE, 0, {"mechanism": "PLAIN"})
@@ -184,9 +190,7 @@ async def test_refused_certificates_are_in_the_log(tmp_path: Path) -> None:
 
     async with FakeCluster(1) as cluster:
         cluster.brokers[1].handlers[ApiKey.CREATE_TOPICS] = lambda request: {"topics": [{"name": "orders"}]}
-        at = serving(
-            str(cluster.brokers[1].address), listener={"security": security}, logging={"audit_file": str(path)}
-        )
+        at = serving(str(cluster.brokers[1].address), listener={"security": security}, **audited(path))
         async with at as sidecar:
             await ask(sidecar, app.both_file)
             for stranger in (mallory.both_file, None):

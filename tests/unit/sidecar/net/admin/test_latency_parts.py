@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar import NO_BARRIER
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.test_wire import request
@@ -118,7 +119,7 @@ class Scene:
 @contextlib.asynccontextmanager
 async def scene(brokers: int = 1, **consistency: Any) -> AsyncIterator[Scene]:
     patient = Probe(idle_interval_ms=20, min_interval_ms=1, timeout_ms=60_000).model_dump()
-    settings = {"wait_timeout_ms": 300_000, **consistency}
+    settings = {**NO_BARRIER, "wait_timeout_ms": 300_000, **consistency}
     async with FakeCluster(brokers) as cluster:
         bootstrap = str(cluster.brokers[1].address)
         async with (

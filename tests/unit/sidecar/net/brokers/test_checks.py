@@ -7,6 +7,7 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.raw_client import PlainLogin
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import FAST, serving
 from tests.support.state_client import StateClient
 from tests.support.waiting import until
@@ -39,7 +40,9 @@ async def cluster(request, monkeypatch):
 @contextlib.asynccontextmanager
 async def alice_at_bobs_sidecar(cluster, folder, barrier):
     own = login_settings(PlainLogin.of("bob"), folder)["cluster"] | {"probe": FAST}
-    async with serving(str(cluster.brokers[1].address), cluster=own, consistency={"write_barrier": barrier}) as sidecar:
+    async with serving(
+        str(cluster.brokers[1].address), cluster=own, consistency={**PATIENT, "write_barrier": barrier}
+    ) as sidecar:
         await until(lambda: len(sidecar.app.driver.core.cluster.live) == 2)
         async with await StateClient.open(sidecar.nodes[1]) as alice:
             await alice.ask(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"})

@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from tests.support.fake_broker import FakeCluster
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
 from tests.support.waiting import until
@@ -40,7 +41,7 @@ async def clients_of(cluster, *node_ids, **consistency):
         sidecar = await stack.enter_async_context(
             serving(
                 str(cluster.brokers[1].address),
-                consistency={"write_barrier": "auto"} | consistency,
+                consistency={**PATIENT, **consistency},
                 cluster={"probe": {"timeout_ms": 60_000}},
             )
         )
@@ -88,7 +89,9 @@ async def test_a_first_record_without_acknowledgement_is_delivered_after_its_cli
 
 
 async def test_the_sidecar_ends_only_when_what_it_has_acknowledged_is_in_effect(cluster):
-    async with running(settings(cluster.brokers[1].address, consistency={"write_barrier": "on_use"})) as sidecar:
+    async with running(
+        settings(cluster.brokers[1].address, consistency={**PATIENT, "write_barrier": "on_use"})
+    ) as sidecar:
         await sidecar.ready()
         driver, late = sidecar.app.driver, cluster.brokers[2]
         await until(lambda: driver.core.cluster.live == [1, 2])

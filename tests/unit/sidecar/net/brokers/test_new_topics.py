@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.fake_broker import FakeCluster
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
 from tests.support.waiting import until
@@ -24,7 +25,7 @@ async def test_each_time_that_a_topic_appears_its_leader_is_asked_until_it_serve
         for broker in cluster.brokers.values():
             broker.handlers[ApiKey.METADATA] = lambda request: {**cluster.metadata(), "topics": shown}
         async with (
-            serving(str(leader.address), consistency={"write_barrier": barrier}) as sidecar,
+            serving(str(leader.address), consistency={**PATIENT, "write_barrier": barrier}) as sidecar,
             await StateClient.open(sidecar.nodes[1]) as client,
         ):
             await until(lambda: len(sidecar.app.driver.core.cluster.live) == 2)

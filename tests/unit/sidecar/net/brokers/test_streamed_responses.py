@@ -11,6 +11,7 @@ from kio.schema.metadata.v12 import MetadataRequest, MetadataResponse
 from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.support.waiting import PATIENCE_S
 from tidegate.codec import decode_response, encode_request, encode_response
@@ -213,7 +214,7 @@ async def test_a_large_response_behind_a_held_read_stays_unread(cluster: FakeClu
 
     cluster.brokers[1].handlers[ApiKey.FETCH] = response
     async with (
-        serving(str(cluster.brokers[1].address)) as sidecar,
+        serving(str(cluster.brokers[1].address), consistency=PATIENT) as sidecar,
         await RawConnection.open(sidecar.nodes[1]) as client,
     ):
         await client.ask(ALL_TOPICS, MetadataResponse)

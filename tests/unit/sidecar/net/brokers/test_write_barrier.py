@@ -18,6 +18,7 @@ from kio.static.primitive import i16, i32, i32Timedelta
 
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.waiting import until
 from tests.support.workload.acls import erase_acls, write_acls
 from tests.support.workload.exchange import Write
@@ -52,7 +53,7 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 
 def with_barrier(cluster: FakeCluster, level: str, **consistency: Any) -> Any:
-    return settings(cluster.brokers[1].address, consistency={"write_barrier": level, **consistency})
+    return settings(cluster.brokers[1].address, consistency={**PATIENT, "write_barrier": level, **consistency})
 
 
 async def sends_write(sidecar: Running, client: RawConnection) -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.fake_broker import FakeCluster
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.test_wire import request
@@ -26,7 +27,7 @@ async def ending(name: str) -> bytes:
     """Returns the data received after a read has timed out, until the connection is closed."""
     async with FakeCluster(1) as cluster:
         bootstrap = str(cluster.brokers[1].address)
-        async with serving(bootstrap) as sidecar:
+        async with serving(bootstrap, consistency=PATIENT) as sidecar:
             at = sidecar.nodes[1]
             reader, writer = await asyncio.open_connection(at.host, at.port)
             try:
