@@ -20,6 +20,7 @@ _RELOADABLE: Final[tuple[Pattern, ...]] = tuple(
         "cluster.bootstrap_servers",
         "cluster.command_config",
         "cluster.allowed_hosts",
+        "cluster.address_map",
         "cluster.security.ssl.*",
         "cluster.security.sasl.*",
         "listeners.*.security.ssl.*",

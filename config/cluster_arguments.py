@@ -12,24 +12,26 @@ from tidegate.config.files import Inline, file_error
 from tidegate.config.redaction import shown_key
 from tidegate.config.sidecar import Cluster
 from tidegate.config.validation import SECRETS, validate
-from tidegate.config.values import HostPort, parse_servers
+from tidegate.config.values import AddressMapping, HostPort, parse_servers
 
 
 def load_cluster(
     bootstrap: str | Iterable[str | HostPort] | None,
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
+    address_map: Iterable[str | AddressMapping] = (),
 ) -> Cluster:
-    """Return servers, allowed hosts and login.
+    """Return servers, allowed hosts, address map and login.
 
     Args:
         bootstrap: comes before the servers in the other two.
         command_config: a file as `load.read_command_config` reads it.
         security: instead, a client's properties, or the section `cluster.security` with secrets in the place of files.
+        address_map: `ADVERTISED=DIALLED` each; comes before that of `command_config`.
 
     Raises:
         ValueError: `bootstrap` is invalid or missing, or both others are given.
-        ConfigError: the file or `security` is invalid.
+        ConfigError: the file, `security` or `address_map` is invalid.
     """
     if command_config is None:
         keys = _keys_of(security or {})
@@ -49,6 +51,8 @@ def load_cluster(
         if command_config is None:
             raise ValueError("pass bootstrap, the brokers, or properties with bootstrap.servers")
         raise file_error(command_config, "has no bootstrap.servers; add them, or name the brokers (--bootstrap)")
+    if mappings := list(address_map):
+        keys["address_map"] = mappings
     cluster, violations = validate(Cluster, keys)
     if cluster is None:
         raise ConfigError(Fault(name=_name(at), reason=reason) for at, reason in violations)

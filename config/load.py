@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
@@ -19,6 +19,7 @@ from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import file_error, read_bytes, read_text, text_of
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Section, SidecarConfig
 from tidegate.config.validation import validate
+from tidegate.config.values import AddressMap
 
 if TYPE_CHECKING:
     # A sidecar does without it, and starts sooner.
@@ -31,6 +32,7 @@ Model = TypeVar("Model", bound=BaseModel)
 
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
+    ("cluster", "address_map"): "--map-address",
     ("listeners", 0, "bind"): "--listen",
     ("listeners", 0, "advertised_host"): "--listen",
     ("listeners", 0, "node_ports"): "--node-ports",
@@ -43,6 +45,7 @@ _OPTIONS: Final[Mapping[KeyPath, str]] = {
 
 class _CommandCluster(Section):
     allowed_hosts: AllowedHosts = ()
+    address_map: AddressMap = ()
     security: ClusterSecurity = ClusterSecurity()
 
 
@@ -130,7 +133,7 @@ def read_command_config(path: str | Path) -> dict[str, Any]:
     content = read_bytes(path)
     if (keys := _from_properties(path, content)) is None:
         cluster = _command_cluster(_document(text_of(path, content), str(path)))
-        keys = {key: value for key, value in cluster if key in ("bootstrap_servers", "allowed_hosts", "security")}
+        keys = {key: value for key, value in cluster if key in ("bootstrap_servers", *_CommandCluster.model_fields)}
     return {**keys, "command_config": Path(path)}
 
 
@@ -183,6 +186,7 @@ def from_arguments(
     level: str | None = None,
     write_barrier: str | None = None,
     identity: str | None = None,
+    address_map: Sequence[str] = (),
 ) -> SidecarConfig:
     """Return the configuration for the options of `tidegate run --bootstrap ...`; None selects the default.
 
@@ -195,6 +199,7 @@ def from_arguments(
         level: `consistency.level`.
         write_barrier: `consistency.write_barrier`.
         identity: that of the listener.
+        address_map: `ADVERTISED=DIALLED` each; by default those of `command_config`.
 
     Raises:
         ConfigError: with all faults; those of arguments have the name of their option, such as `--listen`.
@@ -207,6 +212,8 @@ def from_arguments(
     if identity is not None:
         listener["identity"] = identity
     cluster: dict[str, Any] = {} if bootstrap is None else {"bootstrap_servers": bootstrap}
+    if address_map:
+        cluster["address_map"] = list(address_map)
     faults: list[Fault] = []
     if command_config is not None:
         try:

@@ -26,6 +26,7 @@ from tidegate.config.values import (
     SERVERS_MAX,
     SPLIT_AT_COMMAS,
     Address,
+    AddressMap,
     Entries,
     Extension,
     File,
@@ -203,6 +204,8 @@ class Cluster(Section):
     """A client's properties file, instead of `security`, and of `bootstrap_servers` if it has `bootstrap.servers`."""
     allowed_hosts: AllowedHosts = ()
     """Hosts of brokers besides `bootstrap_servers`, such as `*.kafka.example`; empty: see docs/security.md."""
+    address_map: AddressMap = ()
+    """Addresses to dial instead of advertised or bootstrap ones, such as `kafka-1:9092=127.0.0.1:9092`."""
     security: ClusterSecurity = ClusterSecurity()
     probe: Probe = Probe()
 

@@ -80,8 +80,35 @@ class HostPort:
         """Whether the host is a loopback address."""
         return self.host == "localhost" or (_is_ip(self.host) and ipaddress.ip_address(self.host).is_loopback)
 
+    def normalized(self) -> HostPort:
+        """Return the address in lower case and without the dot that may end a name, for comparisons."""
+        return HostPort(self.host.lower().removesuffix("."), self.port)
+
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True, slots=True)
+class AddressMapping:
+    """An address that a broker is known by, and the one that is dialled instead."""
+
+    advertised: HostPort
+    dialled: HostPort
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Parse `HOST:PORT=HOST:PORT`.
+
+        Raises:
+            ValueError: with a message for users.
+        """
+        if text.count("=") != 1:
+            raise ValueError("must be ADVERTISED=DIALLED, for example kafka-1:9092=127.0.0.1:9092")
+        advertised, dialled = (HostPort.parse(side.strip()) for side in text.split("="))
+        return cls(advertised.normalized(), dialled)
+
+    def __str__(self) -> str:
+        return f"{self.advertised}={self.dialled}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +190,13 @@ def parse_reachable_host(text: str) -> str:
     if _is_wildcard(host):
         raise ValueError("must be a host that clients can connect to, not a wildcard address")
     return host
+
+
+def unambiguous(mappings: tuple[AddressMapping, ...]) -> tuple[AddressMapping, ...]:
+    """Return the mappings; raises ValueError if they contradict each other."""
+    if len({mapping.advertised for mapping in mappings}) < len(set(mappings)):
+        raise ValueError("must not map one advertised address to two others")
+    return mappings
 
 
 def may_collide(one: str, other: str) -> bool:
@@ -295,6 +329,10 @@ def _ports(value: object) -> PortRange:
     return value if isinstance(value, PortRange) else PortRange.parse(_trimmed(value))
 
 
+def _mapping(value: object) -> AddressMapping:
+    return value if isinstance(value, AddressMapping) else AddressMapping.parse(_trimmed(value))
+
+
 def _file(value: object) -> Path:
     return value if isinstance(value, Path) else Path(_text(value))
 
@@ -378,6 +416,10 @@ Address: TypeAlias = Annotated[
     PlainSerializer(str),
     WithJsonSchema({"type": "string", "pattern": r"^.+:.+$|\$\{"}),
 ]
+_Mapping: TypeAlias = Annotated[
+    AddressMapping, PlainValidator(_mapping), PlainSerializer(str), WithJsonSchema({"type": "string", "minLength": 1})
+]
+AddressMap: TypeAlias = Annotated[tuple[_Mapping, ...], Entries(0, 1000), SPLIT_AT_COMMAS, AfterValidator(unambiguous)]
 Ports: TypeAlias = Annotated[
     PortRange,
     PlainValidator(_ports),

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import AsyncIterator, Sequence
 
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.config.values import HostPort
+from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
@@ -32,13 +32,14 @@ async def surveying(
     security: ClusterSecurity,
     timeouts: Timeouts = TIMEOUTS,
     allowed_hosts: Sequence[str] = (),
+    address_map: Sequence[AddressMapping] = (),
 ) -> AsyncIterator[Surveyor]:
     """Provides a surveyor, and closes it on exit.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
     """
-    surveyor = Surveyor(bootstrap, security, timeouts, allowed_hosts)
+    surveyor = Surveyor(bootstrap, security, timeouts, allowed_hosts, address_map)
     try:
         yield surveyor
     finally:

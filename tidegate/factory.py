@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
 from tidegate import flushing
-from tidegate.arguments import check_security
+from tidegate.arguments import address_mappings, check_security
 from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library, Role, create_client
 from tidegate.sidecar_admin import SidecarAdmin
@@ -54,6 +54,7 @@ class Factory:
         level: `consistency.level` of a sidecar of the factory's own; by default `session`.
         write_barrier: its `consistency.write_barrier`; by default `auto`: when a call that changes metadata
             returns, the change can be used.
+        address_map: what it dials instead of advertised addresses, such as `["kafka-1:9092=127.0.0.1:9092"]`.
 
     Attributes:
         bootstrap: the address for clients that it does not make, such as a `SerializingProducer`: their
@@ -77,6 +78,7 @@ class Factory:
         identity: Literal["client", "sidecar"] = "client",
         level: Literal["session", "linearizable"] | None = None,
         write_barrier: Literal["none", "visible", "effective", "on_use", "auto"] | None = None,
+        address_map: Iterable[str] = (),
     ) -> None:
         check_security(security)
         names_brokers = bootstrap is not None or command_config is not None
@@ -84,9 +86,11 @@ class Factory:
             raise ValueError("pass either bootstrap, the brokers, or sidecar, the admin address of a sidecar")
         arguments: dict[str, str | None] = {"level": level, "write_barrier": write_barrier}
         consistency = {key: value for key, value in arguments.items() if value is not None}
-        if (consistency or identity != "client") and (sidecar is not None or not store.gates):
+        mappings = address_mappings(address_map)
+        if (consistency or mappings or identity != "client") and (sidecar is not None or not store.gates):
+            name = next(iter(consistency), "address_map" if mappings else "identity")
             raise ValueError(
-                f"{next(iter(consistency), 'identity')} is for a sidecar that the factory starts: "
+                f"{name} is for a sidecar that the factory starts: "
                 "a running one has its own configuration, and an empty store has no sidecar"
             )
         if consistency.get("level") == "eventual":
@@ -97,7 +101,14 @@ class Factory:
                 admin = SidecarAdmin(sidecar, sidecar_token)
                 self.bootstrap = _bootstrap_of(admin, store)
             elif store.gates:
-                child = ChildSidecar(servers, security, consistency, command_config=command_config, identity=identity)
+                child = ChildSidecar(
+                    servers,
+                    security,
+                    consistency,
+                    command_config=command_config,
+                    identity=identity,
+                    address_map=mappings,
+                )
                 resources.push(partial(_close_sidecar, child))
                 self.bootstrap, admin = child.bootstrap, SidecarAdmin(child.admin, sidecar_token)
             else:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from tidegate.arguments import check_security
+from tidegate.arguments import address_mappings, check_security
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,11 +23,13 @@ TOPIC_NAME: Final = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}")
 def wait(
     bootstrap: str | Iterable[str] | None = None,
     *,
+    brokers: int = 1,
     topics: Iterable[str] = (),
     effective: bool = False,
     timeout_s: float = 30.0,
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
+    address_map: Iterable[str] = (),
 ) -> CaughtUp:
     """Return when every live broker shows all metadata that was committed before the call.
 
@@ -37,12 +39,14 @@ def wait(
     Args:
         bootstrap: brokers for the initial connection, `HOST:PORT`, separated by commas or as a list; by default
             the `bootstrap.servers` of `command_config` or `security`.
+        brokers: also wait until at least so many are live: a cluster does not know those that have yet to register.
         topics: also wait until these topics exist and can be written and read.
         effective: also wait until brokers act upon ACLs, credentials and quotas: half a second on an idle cluster.
         timeout_s: how long to wait, in seconds, also for a cluster that is still starting.
         command_config: for TLS or SASL, a file with the properties of a Java or librdkafka client, or YAML with the
             section `cluster.security`.
         security: instead of a file, as for `Factory`.
+        address_map: as for `Factory`.
 
     Returns:
         The offset that all brokers have reached, their node ids, and in `unproven` what the principal's privileges did
@@ -51,8 +55,8 @@ def wait(
     Raises:
         TimeoutError: something was still missing; the message says what.
         ConnectionError: no broker responded; the message has the reason for each server.
-        ValueError: an address in `bootstrap` is invalid, or no topic can have one of the names.
-        tidegate.config.faults.ConfigError: `command_config` or `security` is invalid.
+        ValueError: an address in `bootstrap` is invalid, `brokers` is below 1, or no topic can have one of the names.
+        tidegate.config.faults.ConfigError: `command_config`, `security` or `address_map` is invalid.
         RuntimeError: an event loop runs in this thread; use `wait_async`.
     """
     import asyncio
@@ -60,11 +64,13 @@ def wait(
     return asyncio.run(
         wait_async(
             bootstrap,
+            brokers=brokers,
             topics=topics,
             effective=effective,
             timeout_s=timeout_s,
             command_config=command_config,
             security=security,
+            address_map=address_map,
         )
     )
 
@@ -72,16 +78,22 @@ def wait(
 async def wait_async(
     bootstrap: str | Iterable[str] | None = None,
     *,
+    brokers: int = 1,
     topics: Iterable[str] = (),
     effective: bool = False,
     timeout_s: float = 30.0,
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
+    address_map: Iterable[str] = (),
 ) -> CaughtUp:
     """The same as `wait`, for programs with an event loop."""
     from tidegate.config.cluster_arguments import load_cluster
     from tidegate.sidecar.survey import surveying, wait_caught_up
 
+    if not isinstance(brokers, int):
+        raise TypeError("brokers must be a number; their addresses belong into bootstrap")
+    if brokers < 1:
+        raise ValueError("brokers must be at least 1")
     if isinstance(topics, str):
         raise TypeError("topics must be a list of names, not one name")
     topics = list(topics)
@@ -89,6 +101,11 @@ async def wait_async(
         if not TOPIC_NAME.fullmatch(name):
             raise ValueError(f"{name!r} cannot be the name of a topic")
     check_security(security)
-    cluster = load_cluster(bootstrap, command_config, security)
-    async with surveying(cluster.bootstrap_servers, cluster.security, allowed_hosts=cluster.allowed_hosts) as surveyor:
-        return await wait_caught_up(surveyor, topics=topics, effective=effective, timeout_s=timeout_s)
+    cluster = load_cluster(bootstrap, command_config, security, address_mappings(address_map))
+    async with surveying(
+        cluster.bootstrap_servers,
+        cluster.security,
+        allowed_hosts=cluster.allowed_hosts,
+        address_map=cluster.address_map,
+    ) as surveyor:
+        return await wait_caught_up(surveyor, brokers=brokers, topics=topics, effective=effective, timeout_s=timeout_s)

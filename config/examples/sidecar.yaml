@@ -5,6 +5,7 @@ cluster:
   bootstrap_servers: ["127.0.0.1:9092"]   # required: brokers from which all others are discovered
   command_config: null                    # a client's properties file, instead of security
   allowed_hosts: []                       # hosts of other brokers ("*.kafka.example"); empty: see docs/security.md
+  address_map: []                         # what to dial instead of an advertised address: "kafka:9092=127.0.0.1:9092"
   security:                               # of the sidecar's own connections, not those of clients
     protocol: PLAINTEXT                   # PLAINTEXT | SSL | SASL_PLAINTEXT | SASL_SSL
     ssl:                                  # with SSL and SASL_SSL

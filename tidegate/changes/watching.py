@@ -15,7 +15,7 @@ from typing import Final, final
 from tidegate.changes.arrivals import Arrival, Arrivals
 from tidegate.changes.change import Change
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.config.values import HostPort
+from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.survey import ClusterUnreachable, Surveyor, Timeouts, surveying
 
 PROBE_PAUSE_S: Final = 0.01
@@ -31,6 +31,7 @@ async def watching(
     security: ClusterSecurity,
     report: Callable[[Arrival], None],
     allowed_hosts: Sequence[str] = (),
+    address_map: Sequence[AddressMapping] = (),
 ) -> AsyncIterator[Watch]:
     """Watches the brokers of a cluster; `report` receives the arrival of each change, in their order.
 
@@ -38,7 +39,7 @@ async def watching(
         ClusterUnreachable: No broker describes the cluster at the start.
         config.faults.ConfigError: A configured file cannot be used.
     """
-    async with surveying(bootstrap, security, TIMEOUTS, allowed_hosts) as surveyor:
+    async with surveying(bootstrap, security, TIMEOUTS, allowed_hosts, address_map) as surveyor:
         watch = Watch(surveyor, report)
         await watch.list_brokers()
         listing, probing = asyncio.create_task(watch.keep_listing()), asyncio.create_task(watch.keep_probing())

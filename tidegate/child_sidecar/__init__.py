@@ -9,7 +9,7 @@ import os
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, final
 
@@ -32,7 +32,7 @@ class ChildSidecar:
     session waits for all that was committed before it began.
 
     Args:
-        bootstrap, security, command_config: the brokers and the login, as `config.cluster_arguments` takes them.
+        bootstrap, security, command_config, address_map: as `config.cluster_arguments` takes them.
         identity: that of its listener.
         consistency: the section `consistency` of its configuration.
 
@@ -53,11 +53,12 @@ class ChildSidecar:
         *,
         command_config: str | os.PathLike[str] | None = None,
         identity: str = "client",
+        address_map: Sequence[str] = (),
     ) -> None:
         # A client's options may have callbacks and a logger, which cannot go through a pipe.
         login = {key: value for key, value in (security or {}).items() if not callable(value) and key != "logger"}
         file = None if command_config is None else os.path.abspath(command_config)
-        cluster = {"bootstrap": bootstrap, "security": login, "command_config": file}
+        cluster = {"bootstrap": bootstrap, "security": login, "command_config": file, "address_map": address_map}
         sections = {"listeners": [{"identity": identity}], "consistency": dict(consistency or {})}
         self._settings = {
             "parent": os.getpid(),

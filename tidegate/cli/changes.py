@@ -15,7 +15,7 @@ from tidegate.changes.following import OtherLog, follow
 from tidegate.changes.observer import ControllersUnreachable, Observer, OtherCluster
 from tidegate.changes.texts import time_text
 from tidegate.changes.watching import watching
-from tidegate.cli.cluster_options import BootstrapServers, Servers, command_config_option
+from tidegate.cli.cluster_options import BootstrapServers, Servers, command_config_option, map_address_option
 from tidegate.cli.exit_codes import NO, UNREACHABLE, USAGE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.codec.errors import CodecError
@@ -47,6 +47,7 @@ from tidegate.sidecar.survey import ClusterUnreachable
     help="Start at this offset of the metadata log instead of at its end.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
+@map_address_option
 @command_config_option
 @click.pass_context
 def changes(
@@ -55,6 +56,7 @@ def changes(
     brokers: Servers | None,
     since: int | None,
     as_json: bool,
+    address_map: tuple[str, ...],
     command_config: str | None,
 ) -> None:
     """Print metadata changes as they are committed.
@@ -70,7 +72,7 @@ def changes(
     Example:
       tidegate changes --controllers 127.0.0.1:9093 --since 0
     """
-    cluster = load_cluster(controllers, command_config)
+    cluster = load_cluster(controllers, command_config, address_map=address_map)
     try:
         with until_ctrl_c():
             asyncio.run(_run(controllers, brokers, cluster, since, as_json))
@@ -92,9 +94,10 @@ async def _run(
     def show(found: Change | Arrival) -> None:
         click.echo(json.dumps(_as_object(found)) if as_json else _as_line(found))
 
-    security, allowed_hosts = cluster.security, cluster.allowed_hosts
-    async with watching(brokers, security, show, allowed_hosts) if brokers else contextlib.nullcontext() as watch:
-        connector = Connector(security, bootstrap=controllers, allowed_hosts=allowed_hosts)
+    security, allowed_hosts, address_map = cluster.security, cluster.allowed_hosts, cluster.address_map
+    watched = watching(brokers, security, show, allowed_hosts, address_map) if brokers else contextlib.nullcontext()
+    async with watched as watch:
+        connector = Connector(security, bootstrap=controllers, allowed_hosts=allowed_hosts, address_map=address_map)
         observer = Observer(controllers, connector, _note, watch.cluster_id if watch else None)
         try:
             async for change in follow(observer, since, _note):

@@ -1,4 +1,4 @@
-"""The options of commands that connect to a cluster: bootstrap servers and credentials."""
+"""The options of commands that connect to a cluster: bootstrap servers, mapped addresses and credentials."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 import click
 from click.core import ParameterSource
 
-from tidegate.config.values import BROKER_PORT, HostPort, parse_servers
+from tidegate.config.values import BROKER_PORT, AddressMapping, HostPort, parse_servers, unambiguous
 
 Servers: TypeAlias = tuple[HostPort, ...]
 
@@ -36,6 +36,14 @@ def _required_without_file(ctx: click.Context, param: click.Parameter, servers: 
     return servers
 
 
+def _check_mappings(ctx: click.Context, param: click.Parameter, mappings: tuple[str, ...]) -> tuple[str, ...]:
+    try:
+        unambiguous(tuple(map(AddressMapping.parse, mappings)))
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+    return mappings
+
+
 bootstrap_option = click.option(
     "--bootstrap",
     "servers",
@@ -43,6 +51,14 @@ bootstrap_option = click.option(
     callback=_required_without_file,
     metavar="HOST:PORT[,...]",
     help="Brokers for the initial connection; by default those in --command-config.",
+)
+map_address_option = click.option(
+    "--map-address",
+    "address_map",
+    multiple=True,
+    callback=_check_mappings,
+    metavar="ADVERTISED=DIALLED",
+    help="Dial another HOST:PORT than a broker advertises, as behind a tunnel; may be repeated.",
 )
 command_config_option = click.option(
     "--command-config",

@@ -12,7 +12,7 @@ from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 
-from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option
+from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
 from tidegate.cli.exit_codes import DONE, UNREACHABLE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.cli.pages import create_console, refreshing
@@ -29,9 +29,17 @@ _UNREACHABLE: Final[dict[str, Any]] = {"head": None, "reason": "no broker respon
 @bootstrap_option
 @click.option("--watch", is_flag=True, help="Refresh every second until Ctrl-C.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object, with --watch one a line.")
+@map_address_option
 @command_config_option
 @click.pass_context
-def lag(ctx: click.Context, servers: Servers | None, watch: bool, as_json: bool, command_config: str | None) -> None:
+def lag(
+    ctx: click.Context,
+    servers: Servers | None,
+    watch: bool,
+    as_json: bool,
+    address_map: tuple[str, ...],
+    command_config: str | None,
+) -> None:
     """Show how far each broker's metadata is behind.
 
     Asks the cluster itself; no sidecar is needed. The lag is the number of committed metadata records
@@ -42,13 +50,18 @@ def lag(ctx: click.Context, servers: Servers | None, watch: bool, as_json: bool,
     Example:
       tidegate lag --bootstrap 127.0.0.1:9092 --watch
     """
-    cluster = load_cluster(servers, command_config)
+    cluster = load_cluster(servers, command_config, address_map=address_map)
     with until_ctrl_c() if watch else contextlib.nullcontext():
         ctx.exit(asyncio.run(_run(cluster, watch, as_json)))
 
 
 async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
-    async with surveying(cluster.bootstrap_servers, cluster.security, allowed_hosts=cluster.allowed_hosts) as surveyor:
+    async with surveying(
+        cluster.bootstrap_servers,
+        cluster.security,
+        allowed_hosts=cluster.allowed_hosts,
+        address_map=cluster.address_map,
+    ) as surveyor:
         try:
             if watch:
                 await (_print_lines(surveyor) if as_json else _refresh(surveyor))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from tidegate.cli.cluster_options import command_config_option
+from tidegate.cli.cluster_options import command_config_option, map_address_option
 from tidegate.cli.config_file import load_for_server
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
@@ -30,6 +30,7 @@ from tidegate.config.sidecar import SidecarConfig
     metavar="client|sidecar",
     help="Who logs in: each client, or the sidecar for all, who then have its permissions.  [default: client]",
 )
+@map_address_option
 @command_config_option
 @click.argument("command", nargs=-1, metavar="[-- COMMAND...]")
 @click.pass_context
@@ -43,6 +44,7 @@ def run(
     level: str | None,
     write_barrier: str | None,
     identity: str | None,
+    address_map: tuple[str, ...],
     command_config: str | None,
     command: tuple[str, ...],
 ) -> None:
@@ -72,6 +74,7 @@ def run(
         "--level": level,
         "--write-barrier": write_barrier,
         "--identity": identity,
+        "--map-address": address_map or None,
         "--command-config": command_config,
     }
     if config_file is not None:
@@ -86,6 +89,7 @@ def run(
         level=level,
         write_barrier=write_barrier,
         identity=identity,
+        address_map=address_map,
     )
 
     if command:

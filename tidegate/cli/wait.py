@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option
+from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
 from tidegate.cli.exit_codes import DONE, NO, UNREACHABLE
 from tidegate.sidecar.survey import CaughtUp, ClusterUnreachable, NotCaughtUp
 from tidegate.waiting import TOPIC_NAME
@@ -41,6 +41,9 @@ def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, 
 @click.command()
 @bootstrap_option
 @click.option(
+    "--brokers", type=click.IntRange(min=1), default=1, metavar="N", help="Also wait until at least N brokers are live."
+)
+@click.option(
     "--topic",
     "topics",
     multiple=True,
@@ -53,22 +56,25 @@ def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, 
     "--timeout", "timeout_s", type=_Duration(), default="30s", show_default=True, help="How long to wait at most."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+@map_address_option
 @command_config_option
 @click.pass_context
 def wait(
     ctx: click.Context,
     servers: Servers | None,
+    brokers: int,
     topics: tuple[str, ...],
     effective: bool,
     timeout_s: float,
     as_json: bool,
+    address_map: tuple[str, ...],
     command_config: str | None,
 ) -> None:
     """Wait until all brokers show the latest metadata.
 
     Run it after a change, instead of a sleep. It returns as soon as every live broker shows all metadata
-    that was committed before the call. It also waits for a cluster that is still starting, and needs no
-    sidecar.
+    that was committed before the call. It needs no sidecar. It also waits for a cluster that is still
+    starting; only --brokers can tell it of brokers that have not registered yet.
 
     The exit code is 1 if something is still missing after the timeout, and 3 if no broker responds.
 
@@ -79,10 +85,12 @@ def wait(
     try:
         caught_up = wait_caught_up(
             map(str, servers) if servers else None,
+            brokers=brokers,
             topics=topics,
             effective=effective,
             timeout_s=timeout_s,
             command_config=command_config,
+            address_map=address_map,
         )
     except (NotCaughtUp, ClusterUnreachable) as error:
         lines = str(error).splitlines()

@@ -2,7 +2,7 @@
 
 A single broker can name any host for the others. With verified TLS, the certificate proves that the host is a broker.
 Without it, brokers have to be in `cluster.allowed_hosts`; by default, no host with a public address is used while the
-bootstrap servers have private ones.
+bootstrap servers have private ones. What `cluster.address_map` leads to is always allowed: the operator has named it.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from ipaddress import ip_address
 from typing import Final
 
-from tidegate.config.values import HostPort
+from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.credentials.access import Access
 
@@ -38,25 +38,44 @@ class AdvertisedHosts:
 
     Args:
         allowed: `cluster.allowed_hosts`.
+        address_map: `cluster.address_map`.
     """
 
-    def __init__(self, access: Access, bootstrap: Iterable[HostPort], allowed: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        access: Access,
+        bootstrap: Iterable[HostPort],
+        allowed: Sequence[str] = (),
+        address_map: Iterable[AddressMapping] = (),
+    ) -> None:
         self._access = access
         self._bootstrap = list(bootstrap)
         self._allowed = allowed
+        self._dialled = {mapping.advertised: mapping.dialled for mapping in address_map}
+
+    def mapped(self, server: HostPort) -> HostPort | None:
+        """Returns the address that is dialled instead of this one, if any."""
+        return self._dialled.get(server.normalized())
+
+    def is_bootstrap(self, host: str) -> bool:
+        """Returns whether a bootstrap server has this host."""
+        return any(server.host == host for server in self._bootstrap)
 
     async def resolve(self, host: str, port: int) -> list[tuple[str, int]]:
-        """Returns the allowed addresses of a host, each with the port.
+        """Returns the allowed addresses of a host, each with the port to dial.
 
         Raises:
             OSError: it does not resolve.
             BrokerUnavailable: it is not allowed.
         """
+        if (dialled := self.mapped(HostPort(host, port))) is not None:
+            return await resolve(dialled.host, dialled.port)
         addresses = await resolve(host, port)
-        if any(server.host == host for server in self._bootstrap):
+        if self.is_bootstrap(host):
             return addresses
         if self._allowed:
-            if not any(fnmatchcase(host.lower(), pattern.lower()) for pattern in self._allowed):
+            names = (host.lower(), host.lower().removesuffix("."))
+            if not any(fnmatchcase(name, pattern.lower()) for name in names for pattern in self._allowed):
                 raise BrokerUnavailable("connect", f"{host} is not an allowed host; {_REMEDY}")
             return addresses
         private = [address for address in addresses if not _is_public(address[0])]
@@ -69,8 +88,9 @@ class AdvertisedHosts:
 
     async def _has_public_bootstrap(self) -> bool:
         for server in self._bootstrap:
+            dialled = self.mapped(server) or server
             try:
-                addresses = await resolve(server.host, server.port)
+                addresses = await resolve(dialled.host, dialled.port)
             except OSError:
                 continue
             if any(_is_public(address) for address, _ in addresses):

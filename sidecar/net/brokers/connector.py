@@ -5,6 +5,7 @@ connections, and what the sidecar uses up its clients lack.
 """
 
 import asyncio
+import contextlib
 import time
 from collections import deque
 from collections.abc import Hashable, Sequence
@@ -12,10 +13,10 @@ from enum import Enum
 from typing import Final, final
 
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.config.values import HostPort
+from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
-from tidegate.sidecar.net.brokers.broker_unavailable import connect_error
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, connect_error
 from tidegate.sidecar.net.brokers.staggered import first_success
 from tidegate.sidecar.net.credentials.access import Access
 
@@ -48,7 +49,7 @@ class Connector:
     """Opens connections to the nodes of one cluster.
 
     Args:
-        bootstrap, allowed_hosts: see `AdvertisedHosts`.
+        bootstrap, allowed_hosts, address_map: see `AdvertisedHosts`.
 
     Attributes:
         access: TLS and the login.
@@ -66,10 +67,11 @@ class Connector:
         *,
         bootstrap: Sequence[HostPort] = (),
         allowed_hosts: Sequence[str] = ("*",),
+        address_map: Sequence[AddressMapping] = (),
         frame_bytes_max: int = FRAME_BYTES_MAX,
     ) -> None:
         self.access = Access(security)
-        self.hosts = AdvertisedHosts(self.access, bootstrap, allowed_hosts)
+        self.hosts = AdvertisedHosts(self.access, bootstrap, allowed_hosts, address_map)
         self.timeout_ms = timeout_ms
         self.frame_bytes_max = frame_bytes_max
         self._begun: deque[tuple[float, Hashable]] = deque()
@@ -81,7 +83,7 @@ class Connector:
             BrokerUnavailable: with the cause.
         """
         connection = await self.open(server, await self.resolve(server))
-        await connection.log_in(self.access.login, self.timeout_ms)
+        await connection.log_in(self.access.login_at(server.host), self.timeout_ms)
         return connection
 
     async def resolve(self, server: HostPort) -> list[HostPort]:
@@ -94,7 +96,7 @@ class Connector:
             async with asyncio.timeout(self.timeout_ms / 1000):
                 return [HostPort(*address) for address in await self.hosts.resolve(server.host, server.port)]
         except OSError as error:
-            raise connect_error(error, server.host, None, self.timeout_ms) from error
+            raise self._explained(connect_error(error, server.host, None, self.timeout_ms), server) from error
 
     async def open(
         self, server: HostPort, addresses: Sequence[HostPort], priority: Priority = Priority.NORMAL
@@ -122,11 +124,24 @@ class Connector:
         if connection is None:
             try:
                 # An address that has responded tells more than one that has not.
-                raise min(failures.values(), key=lambda error: error.cause in ("connect", "timeout"))
+                raise self._explained(
+                    min(failures.values(), key=lambda error: error.cause in ("connect", "timeout")), server
+                )
             finally:
                 # Else the error and its traceback would be a reference cycle.
                 failures.clear()
         return connection
+
+    def _explained(self, error: BrokerUnavailable, server: HostPort) -> BrokerUnavailable:
+        """Adds the address that was dialled instead, or how to name one: callers show only the advertised address."""
+        if (dialled := self.hosts.mapped(server)) is not None:
+            return BrokerUnavailable(error.cause, f"mapped to {dialled}: {error}")
+        if error.cause == "resolve" and not self.hosts.is_bootstrap(server.host):
+            # A broker may advertise any text, and this one may be pasted into a shell.
+            with contextlib.suppress(ValueError):
+                option = f"--map-address {HostPort.parse(str(server))}=HOST:PORT (in YAML, cluster.address_map)"
+                return BrokerUnavailable(error.cause, f"{error}; behind a tunnel or a published port, add {option}")
+        return error
 
     async def _wait_for_turn(self, broker: Hashable, priority: Priority) -> None:
         if priority is Priority.CLIENT:

@@ -225,7 +225,7 @@ class Discovery:
         connector = self._watcher.connector
         connection = await connector.open(server, await connector.resolve(server))
         try:
-            await connection.log_in(connector.access.login, connector.timeout_ms)
+            await connection.log_in(connector.access.login_at(server.host), connector.timeout_ms)
             found = await self._describe(connection)
         except BaseException as error:
             connection.close()

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.config.values import HostPort
+from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.core.cluster.actions import ResetProbe
 from tidegate.sidecar.core.cluster.events import (
     Address,
@@ -65,7 +65,7 @@ class Surveyor:
     """Surveys one cluster repeatedly, on connections that `close` closes.
 
     Args:
-        allowed_hosts: `cluster.allowed_hosts`.
+        allowed_hosts, address_map: those of the section `cluster`.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
@@ -77,6 +77,7 @@ class Surveyor:
         security: ClusterSecurity,
         timeouts: Timeouts = TIMEOUTS,
         allowed_hosts: Sequence[str] = (),
+        address_map: Sequence[AddressMapping] = (),
     ) -> None:
         self.counters = Counters()
         self.own_addresses: set[tuple[str, int]] = set()
@@ -84,7 +85,9 @@ class Surveyor:
         self._timeouts = timeouts
         self._turn = Turn()
         self._cluster = Cluster(self._turn, Pace(timeout_ms=timeouts.response_ms))
-        connector = Connector(security, timeouts.connect_ms, bootstrap=bootstrap, allowed_hosts=allowed_hosts)
+        connector = Connector(
+            security, timeouts.connect_ms, bootstrap=bootstrap, allowed_hosts=allowed_hosts, address_map=address_map
+        )
         self._watcher = Watcher(self, self._cluster, connector)
         self._discovery = Discovery(self._watcher, bootstrap, timeouts.response_ms)
         self._listed: dict[NodeId, Address] = {}

@@ -21,6 +21,8 @@ PAUSE_S: Final = 0.01
 """Between two snapshots: a tenth of what a busy broker takes to apply a change."""
 RECONNECT_PAUSE_S: Final = 0.25
 """After no broker has described the cluster: each attempt is a connection, and perhaps a line in somebody's log."""
+STARTING_PAUSE_S: Final = 0.1
+"""While too few brokers are live, which may last for minutes."""
 _CLAUSES_MAX: Final = 10
 _OPTIONAL: Final[Mapping[int, str]] = {
     ApiKey.LIST_OFFSETS: "serves its partitions",
@@ -56,18 +58,21 @@ class NotCaughtUp(TimeoutError):
         super().__init__(f"not caught up within {timeout_s:g} s: {'; '.join(clauses)}")
 
 
-async def wait_caught_up(surveyor: Surveyor, *, topics: Sequence[str], effective: bool, timeout_s: float) -> CaughtUp:
+async def wait_caught_up(
+    surveyor: Surveyor, *, topics: Sequence[str], effective: bool, timeout_s: float, brokers: int = 1
+) -> CaughtUp:
     """Returns when all live brokers show all that was committed before the call.
 
     Args:
         topics: they must also be there, with leaders that serve all their partitions.
         effective: brokers must also act upon what they show.
+        brokers: at least so many must be live.
 
     Raises:
         ClusterUnreachable: no broker described the cluster until the end, or none ever will.
         NotCaughtUp: something else was missing at the end.
     """
-    waiter = _Waiter(surveyor, list(dict.fromkeys(topics)), effective=effective)
+    waiter = _Waiter(surveyor, list(dict.fromkeys(topics)), effective=effective, brokers=brokers)
     started_s = time.monotonic()
     try:
         async with asyncio.timeout(timeout_s):
@@ -92,7 +97,7 @@ class _Waiter:
         unproven: what could not be proven about the topics.
     """
 
-    def __init__(self, surveyor: Surveyor, topics: list[str], *, effective: bool) -> None:
+    def __init__(self, surveyor: Surveyor, topics: list[str], *, effective: bool, brokers: int = 1) -> None:
         self.rules = CatchingUp(effective=effective)
         self.fault: ClusterUnreachable | None = ClusterUnreachable("no broker has responded in time")
         self.missing = [f"no broker has said yet whether topic {topic} is served" for topic in topics]
@@ -100,6 +105,7 @@ class _Waiter:
         self.unproven: list[str] = []
         self._surveyor = surveyor
         self._topics = topics
+        self._brokers = brokers
 
     async def run(self) -> None:
         """Returns once nothing is missing."""
@@ -114,6 +120,12 @@ class _Waiter:
             else:
                 self.fault = None
                 self.node_ids = tuple(broker.node_id for broker in survey.brokers)
+                if len(self.node_ids) < self._brokers:
+                    # The rules see no snapshot yet, so their head has all registrations: each broker will know all.
+                    live = ", ".join(map(str, self.node_ids))
+                    self.missing = [f"only {len(self.node_ids)} of {self._brokers} brokers live (node ids: {live})"]
+                    await asyncio.sleep(STARTING_PAUSE_S)
+                    continue
                 self.missing = self.rules.missing(survey) or await self._missing_topics()
                 if not self.missing:
                     return

@@ -5,6 +5,7 @@ that a replaced one is used from then on. Tokens that the sidecar fetches itself
 """
 
 import asyncio
+import copy
 import logging
 import ssl
 from dataclasses import dataclass
@@ -104,6 +105,14 @@ def _warn_of_blanks(sasl: Sasl) -> None:
             log.warning("%s: blanks around the secret count as part of it; remove them unless they are", file)
 
 
+@dataclass(slots=True)
+class _InUse:
+    """What an `Access` shares with its copies for single hosts."""
+
+    prepared: LoadedSecurity
+    rejection: str = ""
+
+
 class Access:
     """Provides TLS and credentials to whatever opens a connection.
 
@@ -112,8 +121,12 @@ class Access:
     """
 
     def __init__(self, security: ClusterSecurity) -> None:
-        self._rejection = ""
-        self._prepared = self.prepare(security)
+        self._in_use = _InUse(self.prepare(security))
+        self._host = ""
+
+    @property
+    def _prepared(self) -> LoadedSecurity:
+        return self._in_use.prepared
 
     @staticmethod
     def prepare(security: ClusterSecurity) -> LoadedSecurity:
@@ -135,7 +148,7 @@ class Access:
             prepared.tokens = self._prepared.tokens  # Its issuer may be down just now.
         else:
             self.close()
-        self._prepared = prepared
+        self._in_use.prepared = prepared
 
     def close(self) -> None:
         """Ends the renewal of tokens."""
@@ -145,7 +158,8 @@ class Access:
     def tls(self, host: str) -> ClientTls | None:
         """Returns the TLS settings of a connection to this host; None without TLS."""
         context = self.context
-        return None if context is None else ClientTls(context=context, server_hostname=host)
+        # Neither SNI (RFC 6066) nor a certificate has the dot that may end a name in DNS.
+        return None if context is None else ClientTls(context=context, server_hostname=host.removesuffix("."))
 
     @property
     def context(self) -> TlsContext | None:
@@ -166,17 +180,23 @@ class Access:
         """The sidecar's own login; None without SASL."""
         return None if self._prepared.credentials is None else self
 
+    def login_at(self, host: str) -> Login | None:
+        """Returns the same for the broker with this advertised host, which a Kerberos ticket has to name."""
+        access = copy.copy(self)
+        access._host = host
+        return access.login
+
     def current(self) -> Credentials:
         """Returns the credentials currently in their file; the previous ones if it cannot be read."""
         prepared = self._prepared
         try:
             credentials = Credentials.of(prepared.security, prepared.tokens)
         except ConfigError as error:
-            if self._rejection != str(error):
-                self._rejection = str(error)
+            if self._in_use.rejection != str(error):
+                self._in_use.rejection = str(error)
                 log.warning("%s; the previous credentials remain in use", error)
         else:
-            self._rejection = ""
+            self._in_use.rejection = ""
             prepared.credentials = credentials
         assert prepared.credentials is not None, "called only if `login` is not None"
         return prepared.credentials

@@ -238,3 +238,34 @@ async def test_without_positions_every_broker_must_show_the_same_topic(cluster, 
     cluster.brokers[2].handlers[ApiKey.METADATA] = lambda request: shown | {"topics": [shown["topics"][0] | former]}
     result = await wait(cluster, "--topic", "orders", "--json")
     assert (result.exit_code, json.loads(result.stdout)["missing"]) == (1, [missing])
+
+
+async def test_a_fenced_broker_is_missing_from_the_number(cluster, pauses):
+    cluster.fenced = {2}
+    assert (await wait(cluster)).exit_code == 0
+    result = await wait(cluster, "--brokers", "2", "--json")
+    assert result.exit_code == 1
+    assert json.loads(result.stdout)["missing"] == ["only 1 of 2 brokers live (node ids: 1)"]
+
+
+async def test_all_brokers_must_know_the_last_one_that_registers(cluster):
+    first = cluster.brokers[1]
+    cluster.listed = {1: first.address}
+
+    def describe(request):
+        if len(first.asked_for(ApiKey.DESCRIBE_CLUSTER)) == 3:
+            cluster.listed = None
+            cluster.commit()
+        return cluster.description()
+
+    first.handlers[ApiKey.DESCRIBE_CLUSTER] = describe
+    caught_up = await library.wait_async(str(first.address), brokers=2, timeout_s=120)
+    assert (caught_up.brokers, caught_up.offset) == ((1, 2), 101)
+
+
+async def test_the_number_of_brokers_is_checked(cluster):
+    assert (await wait(cluster, "--brokers", "0")).exit_code == 2
+    with pytest.raises(ValueError, match="at least 1"):
+        await library.wait_async("127.0.0.1:9", brokers=0)
+    with pytest.raises(TypeError, match="their addresses belong into bootstrap"):
+        await library.wait_async(brokers=["127.0.0.1:9"])

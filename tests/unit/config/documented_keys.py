@@ -14,7 +14,7 @@ from tidegate.config.backend import BackendConfig
 from tidegate.config.files import Source
 from tidegate.config.keys import Key, Pattern, keys_of
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.config.values import HostPort, PortRange
+from tidegate.config.values import AddressMapping, HostPort, PortRange
 
 ROOT: Final = Path(__file__).parents[3]
 PAGES: Final = {"keys": ROOT / "docs/configuration.md", "backend keys": ROOT / "docs/backend.md"}
@@ -23,6 +23,7 @@ MODELS: Final[dict[str, type[BaseModel]]] = {"keys": SidecarConfig, "backend key
 _KINDS: Final = {
     bool: "`true`, `false`",
     HostPort: "`HOST:PORT`",
+    AddressMapping: "`HOST:PORT=HOST:PORT`",
     PortRange: "`FIRST-LAST`",
     Path: "file name",
     Source: "file name",

@@ -36,6 +36,7 @@ INTERFACE: Final[dict[str, Plain]] = {
     "cluster.bootstrap_servers": ["127.0.0.1:9092"],
     "cluster.command_config": None,
     "cluster.allowed_hosts": [],
+    "cluster.address_map": [],
     "cluster.security.protocol": "PLAINTEXT",
     **{f"cluster.security.ssl.{key}": value for key, value in _SSL.items()},
     "cluster.security.sasl.mechanism": None,
