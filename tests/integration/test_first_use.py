@@ -24,7 +24,7 @@ from tests.support.matrix import NEWEST, OLDER
 from tests.support.programs import program
 from tests.support.steady_work import BUILD_TIMEOUT_S, GO, start_program
 from tests.support.write_series import ALONE, AUTO, ON_USE, ROUNDS, sidecar_with
-from tidegate.sidecar.core.routing.coordinator_waits import NEW_MS
+from tidegate.sidecar.core.routing.writes.coordinator_waits import NEW_MS
 
 pytestmark = pytest.mark.kafka
 

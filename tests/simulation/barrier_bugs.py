@@ -8,12 +8,12 @@ from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.events import NoAnswer
-from tidegate.sidecar.core.routing import broker_checks
-from tidegate.sidecar.core.routing.broker_checks import BrokerCheck
+from tidegate.sidecar.core.routing.writes import broker_checks
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.purgatory import Awaited, Purgatory
-from tidegate.sidecar.core.routing.requirements import Requirements
-from tidegate.sidecar.core.routing.write_barrier import HeldWrite, WriteBarrier
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
+from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.core.sessions.session import Session
 
 EVERYWHERE = "live_brokers_have_the_write"

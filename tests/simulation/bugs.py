@@ -26,11 +26,11 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing import decide as routing
-from tidegate.sidecar.core.routing.channels import Channels
-from tidegate.sidecar.core.routing.decide import Candidates
+from tidegate.sidecar.core.routing.reads import decide as routing
+from tidegate.sidecar.core.routing.reads.channels import Channels
+from tidegate.sidecar.core.routing.reads.decide import Candidates
 from tidegate.sidecar.core.routing.gate import Gate
-from tidegate.sidecar.core.routing.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.sessions import apis, bounds
 from tidegate.sidecar.core.sessions.apis import Kind as RequestKind
 from tidegate.sidecar.core.sessions.bounds import Bound

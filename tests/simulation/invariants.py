@@ -27,9 +27,9 @@ from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.decide import Forward, decide
-from tidegate.sidecar.core.routing.position_waits import PositionWait
-from tidegate.sidecar.core.routing.topic_creation import HeldCreation
+from tidegate.sidecar.core.routing.reads.decide import Forward, decide
+from tidegate.sidecar.core.routing.reads.position_waits import PositionWait
+from tidegate.sidecar.core.routing.reads.topic_creation import HeldCreation
 from tidegate.sidecar.core.sessions.bounds import Bound, satisfies
 
 if TYPE_CHECKING:

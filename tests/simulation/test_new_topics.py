@@ -14,7 +14,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.known_topics import LedPartitions, NewTopics
 from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
-from tidegate.sidecar.core.routing.leader_waits import LeaderWait
+from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait
 
 pytestmark = [pytest.mark.no_cover, pytest.mark.slow]
 

@@ -3,8 +3,8 @@
 from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
 from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
-from tidegate.sidecar.core.routing.deleted_topics import DeletedTopics
-from tidegate.sidecar.core.routing.pending_writes import PendingWrites
+from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
+from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.bounds import Bound
 
 USE = "a_first_use_finds_all_writes_in_effect"

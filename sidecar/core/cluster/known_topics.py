@@ -1,7 +1,7 @@
 """The topics that clients have been told of, and what is new in a Metadata response.
 
 Whether a leader serves a topic is a fact of the cluster, so all sessions share one table. To forget a topic is safe:
-its leaders are asked again. `sidecar.core.routing.leader_waits` holds the responses that have new topics.
+its leaders are asked again. `sidecar.core.routing.writes.leader_waits` holds the responses that have new topics.
 """
 
 from collections import deque

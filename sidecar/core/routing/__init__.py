@@ -1,4 +1,4 @@
-"""Routes gated reads: chooses the broker for each, and holds it until there is one.
+"""Decides what waits for brokers, and where gated requests go.
 
-Knows sessions and the cluster, but not the format of messages.
+`gate` takes the requests and responses, and `purgatory` holds whatever waits. `reads` and `writes` have the rules.
 """

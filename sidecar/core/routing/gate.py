@@ -33,23 +33,23 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import write_outcome
-from tidegate.sidecar.core.routing.broker_checks import BrokerChecks
-from tidegate.sidecar.core.routing.channels import Channels
-from tidegate.sidecar.core.routing.coordinator_waits import CoordinatorWaits, HeldCoordinators
-from tidegate.sidecar.core.routing.decide import Candidates, Forward, Hold, decide
-from tidegate.sidecar.core.routing.fallback import STALLED, Fallback
-from tidegate.sidecar.core.routing.held_reads import HeldRead, explain, reason
-from tidegate.sidecar.core.routing.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.leader_waits import HeldMetadata, LeaderWaits
-from tidegate.sidecar.core.routing.pending_writes import PendingWrites
-from tidegate.sidecar.core.routing.position_waits import hold_for_position
-from tidegate.sidecar.core.routing.prevented_reads import PreventedReads
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks
+from tidegate.sidecar.core.routing.reads.channels import Channels
+from tidegate.sidecar.core.routing.writes.coordinator_waits import CoordinatorWaits, HeldCoordinators
+from tidegate.sidecar.core.routing.reads.decide import Candidates, Forward, Hold, decide
+from tidegate.sidecar.core.routing.reads.fallback import STALLED, Fallback
+from tidegate.sidecar.core.routing.reads.held_reads import HeldRead, explain, reason
+from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.leader_waits import HeldMetadata, LeaderWaits
+from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
+from tidegate.sidecar.core.routing.reads.position_waits import hold_for_position
+from tidegate.sidecar.core.routing.reads.prevented_reads import PreventedReads
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation, Purgatory
-from tidegate.sidecar.core.routing.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
-from tidegate.sidecar.core.routing.stalls import Stalls
-from tidegate.sidecar.core.routing.topic_creation import TopicCreation
-from tidegate.sidecar.core.routing.write_barrier import HeldWrite, WriteBarrier
+from tidegate.sidecar.core.routing.reads.stalls import Stalls
+from tidegate.sidecar.core.routing.reads.topic_creation import TopicCreation
+from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions

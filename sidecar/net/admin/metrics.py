@@ -27,7 +27,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.delays import BUCKETS_MS
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, is_bootstrap
 from tidegate.sidecar.core.cluster.state import Guarantee
-from tidegate.sidecar.core.routing.write_barrier import Cause
+from tidegate.sidecar.core.routing.writes.write_barrier import Cause
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 from tidegate.sidecar.core.sidecar import Sidecar

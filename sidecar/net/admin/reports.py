@@ -16,9 +16,9 @@ from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 from tidegate.sidecar.core.exchanges.recent_words import sentence, write_sentence
 from tidegate.sidecar.core.exchanges.recent_writes import RecentWrite
 from tidegate.sidecar.core.messages.addresses import NodePorts
-from tidegate.sidecar.core.routing.held_reads import HeldRead
+from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.purgatory import DelayedOperation
-from tidegate.sidecar.core.routing.token_requests import TokenRequest
+from tidegate.sidecar.core.routing.reads.token_requests import TokenRequest
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Session

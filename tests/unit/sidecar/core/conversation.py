@@ -70,7 +70,7 @@ from tidegate.sidecar.core.exchanges.events import (
     UseRequested,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.routing.channels import REOPEN_MS
+from tidegate.sidecar.core.routing.reads.channels import REOPEN_MS
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions import apis
 from tidegate.sidecar.core.sessions.levels import Level

@@ -13,7 +13,7 @@ from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import peek_correlation_id, response_body_offset
-from tidegate.sidecar.core.routing.channels import Channels
+from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.net import response_budget
 from tidegate.sidecar.net.response_budget import BYTES_MAX, Claim, ResponseBudget
 
@@ -188,7 +188,7 @@ async def test_a_short_read_behind_it_on_a_channel_does_not_wait_for_the_budget(
 
 
 async def test_a_short_read_that_can_go_elsewhere_leaves_the_channel_paused(monkeypatch):
-    monkeypatch.setattr("tidegate.sidecar.core.routing.channels.AVOID_MS", 1000 * PATIENCE_S)
+    monkeypatch.setattr("tidegate.sidecar.core.routing.reads.channels.AVOID_MS", 1000 * PATIENCE_S)
     async with scene(monkeypatch, is_routed=True) as at:
         await at.waits(is_routed=True)
         driver = at.sidecar.app.driver

@@ -210,7 +210,7 @@ def test_the_fast_path_equals_the_full_path() -> None:
             told = [(fast.tell(step), list(fast.state())) for step in steps]
         with patch("tidegate.sidecar.core.sidecar._QUIET", ()):
             full = Run(carries_state=carries_state, fast=False)
-            with patch("tidegate.sidecar.core.routing.decide.upstream_may_answer", lambda *_: False):
+            with patch("tidegate.sidecar.core.routing.reads.decide.upstream_may_answer", lambda *_: False):
                 for number, (step, (lines, state)) in enumerate(zip(steps, told, strict=True)):
                     assert full.tell(step) == lines, f"seed {seed}, step {number}: {step}"
                     assert list(full.state()) == state, f"seed {seed}, step {number}: {step}"

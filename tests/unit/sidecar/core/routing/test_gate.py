@@ -5,7 +5,7 @@ import pytest
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.events import ChannelCongested
-from tidegate.sidecar.core.routing.channels import AVOID_MS
+from tidegate.sidecar.core.routing.reads.channels import AVOID_MS
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 

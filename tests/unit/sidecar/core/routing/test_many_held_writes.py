@@ -17,7 +17,7 @@ from tests.unit.sidecar.core.routing.test_write_barrier import (
     written,
 )
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
-from tidegate.sidecar.core.routing.write_barrier import ASKING_MAX
+from tidegate.sidecar.core.routing.writes.write_barrier import ASKING_MAX
 
 
 def holding(count: int, *, connections: int) -> Conversation:

@@ -9,7 +9,7 @@ from tests.unit.sidecar.core.routing.test_write_barrier import CONFIGS, conversa
 from tests.unit.sidecar.core.routing.test_write_searches import cluster_at
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
-from tidegate.sidecar.core.routing.pending_writes import QUIET_MS
+from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
 from tidegate.sidecar.core.routing.settings import Barrier
 
 PRODUCE, COMMIT = ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT

@@ -6,8 +6,8 @@ from tests.unit.sidecar.core.routing.test_write_barrier import GIVEN_UP, PROVEN,
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseReceived
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
-from tidegate.sidecar.core.routing.write_barrier import ASKING_MAX
-from tidegate.sidecar.core.routing.write_searches import BLIND_WAIT_MS_MAX, WriteSearch
+from tidegate.sidecar.core.routing.writes.write_barrier import ASKING_MAX
+from tidegate.sidecar.core.routing.writes.write_searches import BLIND_WAIT_MS_MAX, WriteSearch
 
 SEARCH = ["ask 1: Metadata", "ask 2: Metadata"]
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tidegate.sidecar.core.routing.write_series import WriteSeries
+from tidegate.sidecar.core.routing.writes.write_series import WriteSeries
 
 
 def let_go(writes):

@@ -14,8 +14,8 @@ from tests.support.waiting import until
 from tests.support.workload.spread import login_settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.routing import write_searches
-from tidegate.sidecar.core.routing.broker_checks import CHECKS_MAX
+from tidegate.sidecar.core.routing.writes import write_searches
+from tidegate.sidecar.core.routing.writes.broker_checks import CHECKS_MAX
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
 from tidegate.sidecar.net.credentials.sasl import LoginFailed

@@ -15,7 +15,7 @@ from tests.unit.sidecar.core.routing.test_leader_waits import MISSING, topic
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.routing import coordinator_waits
+from tidegate.sidecar.core.routing.writes import coordinator_waits
 
 ORDERS = {"topics": [{"name": "orders"}]}
 

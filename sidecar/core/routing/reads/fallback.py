@@ -13,9 +13,9 @@ from tidegate.sidecar.core.cluster.ids import NEVER, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.channels import Channels
-from tidegate.sidecar.core.routing.held_reads import HeldRead
-from tidegate.sidecar.core.routing.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.channels import Channels
+from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
 from tidegate.sidecar.core.sessions.levels import Level

@@ -17,7 +17,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.position_waits import Responder
+from tidegate.sidecar.core.routing.reads.position_waits import Responder
 from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.sessions.bounds import WaitReason

@@ -9,7 +9,7 @@ from typing import Protocol
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.decide import Candidates
+from tidegate.sidecar.core.routing.reads.decide import Candidates
 from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Progress
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason, position_covers
 

@@ -27,8 +27,8 @@ from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.cluster.write_checks import Check, CheckResult, Describe
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.requests import request_body
-from tidegate.sidecar.core.routing.broker_checks import BrokerCheck, BrokerChecks
-from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
+from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation, awaited_at
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 

@@ -29,10 +29,10 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.recent_writes import NAMED_MAX, RecentWrites
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
-from tidegate.sidecar.core.routing.access_writes import ACCESS_WRITES_MAX, AccessWrite
-from tidegate.sidecar.core.routing.broker_checks import BrokerChecks, EffectChecks, WriteChecks
-from tidegate.sidecar.core.routing.deleted_topics import DeletedTopics
-from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.access_writes import ACCESS_WRITES_MAX, AccessWrite
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks, EffectChecks, WriteChecks
+from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
+from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.purgatory import (
     NEVER_MS,
     NOTHING,
@@ -43,10 +43,10 @@ from tidegate.sidecar.core.routing.purgatory import (
     Purgatory,
     awaited_at,
 )
-from tidegate.sidecar.core.routing.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import Barrier
-from tidegate.sidecar.core.routing.write_searches import WriteSearch
-from tidegate.sidecar.core.routing.write_series import BULK_MS, WriteSeries
+from tidegate.sidecar.core.routing.writes.write_searches import WriteSearch
+from tidegate.sidecar.core.routing.writes.write_series import BULK_MS, WriteSeries
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 

@@ -15,7 +15,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.pending_writes import PendingWrites
+from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
 from tidegate.sidecar.core.sessions.levels import Level, required

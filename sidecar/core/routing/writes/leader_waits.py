@@ -22,8 +22,8 @@ from tidegate.sidecar.core.cluster.known_topics import KnownTopics, LedPartition
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.broker_checks import BrokerCheck, BrokerChecks
-from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
+from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 

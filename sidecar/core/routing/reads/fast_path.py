@@ -16,8 +16,8 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request, process_behind
 from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.decide import has_less_loaded_broker, upstream_may_answer
-from tidegate.sidecar.core.routing.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.decide import has_less_loaded_broker, upstream_may_answer
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.bounds import Bound
 from tidegate.sidecar.core.sessions.levels import Level

@@ -20,7 +20,7 @@ from tidegate.sidecar.core.exchanges.actions import ResumeClient, WatchUses
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import plain_request
-from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Progress, Purgatory, awaited_at
 from tidegate.sidecar.core.sessions.apis import SessionEffect, is_use
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason

@@ -15,7 +15,7 @@ from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.decide import Candidates
+from tidegate.sidecar.core.routing.reads.decide import Candidates
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound
 
 REOPEN_MS: Final = 50

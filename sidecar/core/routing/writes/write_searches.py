@@ -14,8 +14,8 @@ from tidegate.sidecar.core.cluster.ids import NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.broker_checks import BrokerCheck, BrokerChecks, WriteChecks
-from tidegate.sidecar.core.routing.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks, WriteChecks
+from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker
