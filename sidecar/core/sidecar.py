@@ -64,11 +64,11 @@ from tidegate.sidecar.core.exchanges.events import (
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.reads.fast_path import FastPath
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.purgatory import PROBE_FANOUT
-from tidegate.sidecar.core.routing.settings import GateSettings
+from tidegate.sidecar.core.routing.reads.fast_path import FastPath
 from tidegate.sidecar.core.routing.reads.token_requests import TokenRequest
+from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sessions.session import Sessions
@@ -236,7 +236,7 @@ class Sidecar:
                 if not connection.closed:
                     gate.response_blocked(connection)
             case ClientClosing(connection):
-                gate.release_writes(connection)
+                gate.release_responses(connection)
             case ClientClosed(connection):
                 self._remove_client(connection)
                 if not connection.closed:

@@ -287,7 +287,7 @@ class Driver:
 
     def client_closing(self, client: ClientHandle) -> None:
         """Delivers the held responses to writes: one that succeeded must not end with a closed connection."""
-        if self.core.gate.barrier.holds(client.connection):
+        if self.core.gate.holds_responses(client.connection):
             self.handle(ClientClosing(client.connection))
 
     def client_closed(self, client: ClientHandle) -> None:

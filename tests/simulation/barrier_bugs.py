@@ -8,11 +8,11 @@ from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.events import NoAnswer
-from tidegate.sidecar.core.routing.writes import broker_checks
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.purgatory import Awaited, Purgatory
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
+from tidegate.sidecar.core.routing.writes import broker_checks
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck
 from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.core.sessions.session import Session
 
@@ -116,10 +116,10 @@ def _not_recorded_for_its_connection(patch):
 
 @bug("own", "a held write is never recorded in its session", Kind.LAG, "a_captured_bound_covers_what_was_seen")
 def _never_recorded(patch):
-    complete = HeldWrite._complete
+    complete = HeldWrite.on_complete
 
     def forget(self, outcome):
         self._barrier.requirements.unacknowledged.pop(self.exchange.connection, None)
         complete(self, outcome)
 
-    patch.setattr(HeldWrite, "_complete", forget)
+    patch.setattr(HeldWrite, "on_complete", forget)

@@ -27,6 +27,7 @@ from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.reads.decide import Forward, decide
 from tidegate.sidecar.core.routing.reads.position_waits import PositionWait
 from tidegate.sidecar.core.routing.reads.topic_creation import HeldCreation
@@ -175,7 +176,7 @@ def held_bytes_are_correct(driver: "Driver", _event: Event) -> None:
     """The counted bytes are those of the held requests."""
     gate = driver.core.gate
     truth = sum(len(exchange.request.payload) for exchange in (*gate.held, *gate.barrier.writes))
-    truth += sum(len(each._payload) for each in gate.purgatory.held if each.holds_response)
+    truth += sum(len(each.payload) for each in gate.purgatory.held if isinstance(each, HeldResponse))
     if gate.purgatory.bytes != truth:
         raise Violation("held_bytes_are_correct", f"{gate.purgatory.bytes}, should be {truth}")
     for connection in driver.clients:

@@ -1,7 +1,7 @@
 """Actions that the core returns to the driver, to be executed in order."""
 
 from dataclasses import dataclass
-from enum import Enum
+from enum import Enum, StrEnum
 
 from tidegate.sidecar.core.cluster.actions import ClusterAction
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Offset
@@ -49,17 +49,33 @@ class CloseClient:
     at: Exchange | None = None
 
 
+class Outcome(StrEnum):
+    """How a hold has ended; the values are those of the metrics."""
+
+    PROVEN = "proven"
+    """What it waited for has happened."""
+    GIVEN_UP = "given_up"
+    """A response or a use went on without that."""
+    STALLED = "stalled"
+    """It delayed produce or fetch, or its connection was about to be closed."""
+    CLIENT_LEFT = "client_left"
+    # The ends of a read that timed out, by the names in ``consistency.on_timeout``.
+    ERROR = "error"
+    FRESHEST = "freshest"
+    STALE = "stale"
+    CLOSE = "close"
+
+
 @dataclass(frozen=True, slots=True)
 class Released:
     """For metrics: a hold has ended.
 
-    ``outcome``: proven, client_left; of reads also stalled, freshest, stale, error, close; of writes given_up.
     ``late_ms``: of a write that a probe found missing at a broker, how long it was held until all showed it; else 0.
     """
 
     exchange: Exchange
     why: str
-    outcome: str
+    outcome: Outcome
     held_ms: float
     late_ms: float = 0.0
 

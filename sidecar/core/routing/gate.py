@@ -26,30 +26,31 @@ from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, 
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges import head_of_line
-from tidegate.sidecar.core.exchanges.actions import CloseClient, Decided, Deliver, Refuse, Send, Unanswered
+from tidegate.sidecar.core.exchanges.actions import CloseClient, Decided, Deliver, Outcome, Refuse, Send, Unanswered
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import write_outcome
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks
+from tidegate.sidecar.core.routing.held_responses import HeldResponse, held_responses
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Purgatory
 from tidegate.sidecar.core.routing.reads.channels import Channels
-from tidegate.sidecar.core.routing.writes.coordinator_waits import CoordinatorWaits, HeldCoordinators
 from tidegate.sidecar.core.routing.reads.decide import Candidates, Forward, Hold, decide
-from tidegate.sidecar.core.routing.reads.fallback import STALLED, Fallback
+from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead, explain, reason
+from tidegate.sidecar.core.routing.reads.position_waits import hold_for_position
+from tidegate.sidecar.core.routing.reads.prevented_reads import PreventedReads
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.stalls import Stalls
+from tidegate.sidecar.core.routing.reads.topic_creation import TopicCreation
+from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks
+from tidegate.sidecar.core.routing.writes.coordinator_waits import CoordinatorWaits
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.writes.leader_waits import HeldMetadata, LeaderWaits
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
-from tidegate.sidecar.core.routing.reads.position_waits import hold_for_position
-from tidegate.sidecar.core.routing.reads.prevented_reads import PreventedReads
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation, Purgatory
-from tidegate.sidecar.core.routing.reads.requirements import Requirements
-from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
-from tidegate.sidecar.core.routing.reads.stalls import Stalls
-from tidegate.sidecar.core.routing.reads.topic_creation import TopicCreation
-from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite, WriteBarrier
+from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
@@ -116,37 +117,41 @@ class Gate:
         elif self.creation.hold(exchange, payload, topic_errors):
             self.requirements.record(exchange, self._turn.seq, leader_changed=False)
             self.resume(exchange.connection)
-        elif hold_for_position(self.purgatory, self, exchange, payload):
+        elif hold_for_position(self.purgatory, self, exchange, payload) or self._accept(
+            exchange, payload, self._turn.seq, leader_changed=leader_changed
+        ):
             self.resume(exchange.connection)
         else:
-            self.accept(exchange, payload, self._turn.seq, leader_changed=leader_changed)
+            self.deliver(exchange, payload)
 
     def send_again(self, exchange: Exchange) -> None:
         """Drops the response to a read, and sends the read again."""
         self._put_back(exchange)
         self.resume(exchange.connection)
 
-    def accept(self, exchange: Exchange, payload: bytes, received: Seq, *, leader_changed: bool = False) -> None:
-        """Records a valid response, which arrived with the event ``received``, and delivers it or holds it back."""
+    def accept_held(self, held: HeldResponse) -> None:
+        """Accepts a response that has waited for that. Its connection goes on at the end of the turn."""
+        if self._accept(held.exchange, held.payload, held.received, leader_changed=False):
+            self.purgatory.resume(held.exchange.connection)
+        else:
+            self.purgatory.respond(held.exchange, held.payload)
+
+    def _accept(self, exchange: Exchange, payload: bytes, received: Seq, *, leader_changed: bool) -> bool:
+        """Records a valid response, which arrived with the event ``received``; returns whether it is held."""
         connection = exchange.connection
         self._settle(exchange)
         if exchange.kind is Kind.WRITE:
             connection.write_completed(self._turn.now_ms)
         # SASL authentication is ordered like a write, but is none.
         if exchange.kind is Kind.WRITE and exchange.request.session_effect is not SessionEffect.NONE:
-            is_held = self.barrier.hold(exchange, payload, write_outcome(exchange.request, payload))
-        else:
-            self.requirements.record(exchange, received, leader_changed=leader_changed)
-            # If the response has waited, a probe may already resolve the promise that it has left.
-            channel = exchange.channel if received < self._turn.seq else None
-            if channel is not None and (broker := self._cluster.view.brokers.get(channel.node_id)) is not None:
-                self._sessions.broker_changed(broker, broker)
-            finds_coordinator = exchange.request.api_key == ApiKey.FIND_COORDINATOR
-            is_held = (self.coordinator_waits if finds_coordinator else self.leader_waits).hold(exchange, payload)
-        if is_held:
-            self.resume(connection)
-        else:
-            self.deliver(exchange, payload)
+            return self.barrier.hold(exchange, payload, write_outcome(exchange.request, payload))
+        self.requirements.record(exchange, received, leader_changed=leader_changed)
+        # If the response has waited, a probe may already resolve the promise that it has left.
+        channel = exchange.channel if received < self._turn.seq else None
+        if channel is not None and (broker := self._cluster.view.brokers.get(channel.node_id)) is not None:
+            self._sessions.broker_changed(broker, broker)
+        finds_coordinator = exchange.request.api_key == ApiKey.FIND_COORDINATOR
+        return (self.coordinator_waits if finds_coordinator else self.leader_waits).hold(exchange, payload)
 
     def deliver(self, exchange: Exchange, payload: bytes) -> None:
         """Delivers a response to the client, once all earlier ones are delivered."""
@@ -179,22 +184,28 @@ class Gate:
         self._turn.wake_by(self.stalls.wakeup_ms())
         if blocking is not None and (held := self.held.get(blocking)) is not None:
             self._check_stall(held)
-        elif blocking is not None and blocking.missing and (creation := self.purgatory.of_exchange(blocking)):
-            creation.on_stall()
+        elif blocking is not None and blocking.missing:
+            self._stall_response(blocking)
 
-    def _responses_in_the_way(self, connection: ClientConnection) -> list[DelayedOperation]:
+    def _stall_response(self, exchange: Exchange) -> bool:
+        """Lets the response of an exchange go on; returns False if it is not held."""
+        if isinstance(held := self.purgatory.of_exchange(exchange), HeldResponse):
+            held.on_stall()
+        return isinstance(held, HeldResponse)
+
+    def _responses_in_the_way(self, connection: ClientConnection) -> list[HeldResponse]:
         """Returns the held responses that later ones of a producer or consumer wait for."""
         if not connection.carries_data or not self.purgatory.of_connection(connection):
             return []
         operations = map(self.purgatory.of_exchange, head_of_line.blocking_exchanges(connection))
-        return [operation for operation in operations if operation is not None and operation.holds_response]
+        return [operation for operation in operations if isinstance(operation, HeldResponse)]
 
     def client_closed(self, connection: ClientConnection) -> None:
         """Removes all state of a closed connection."""
         for exchange in connection.exchanges:
             self.channels.remove_read(exchange)
         for operation in list(self.purgatory.of_connection(connection)):
-            operation.on_client_closed(self.purgatory)
+            self.purgatory.complete(operation, Outcome.CLIENT_LEFT)
         self.purgatory.responded.pop(connection, None)
         self.stalls.end(connection)
         connection.close()
@@ -246,7 +257,7 @@ class Gate:
             self.channels.open(decision.open_channel, connection.identity)
         if not isinstance(decision, Forward):
             if (upstream := self._fallback.channel_if_offset_unknown(exchange, bound, follows)) is not None:
-                self._send_unproven(exchange, upstream, bound, OnTimeout.STALE.value)
+                self._send_unproven(exchange, upstream, bound, Outcome.STALE)
                 return True
             self._hold(exchange, bound, follows, candidates, decision)
             return False
@@ -254,7 +265,7 @@ class Gate:
             # A broker that keeps refusing the read, although it has caught up, must not delay it forever.
             self._hold(exchange, bound, follows)
             return False
-        held_why = self._release(exchange, "proven") if held is not None else None
+        held_why = self._release(exchange, Outcome.PROVEN) if held is not None else None
         channel = decision.channel
         exchange.stamp = self.requirements.stamp(exchange, bound, channel)
         self._send(exchange, channel, "forward" if channel is connection.upstream else "route", bound, held_why)
@@ -323,7 +334,7 @@ class Gate:
         self.late.forget(node_id)
         for connection in dict.fromkeys(exchange.connection for exchange in self.barrier.writes):
             if connection.node_id == node_id:
-                self.release_writes(connection)
+                self.release_responses(connection)
         self.purgatory.wake_all()
 
     def _give_up_promises(self, node_id: NodeId, incarnation: int, position: Offset) -> None:
@@ -378,11 +389,16 @@ class Gate:
                 self.resume(connection)
             purgatory.run()
 
-    def release_writes(self, connection: ClientConnection) -> None:
-        """Delivers the responses to the writes of a connection that is about to be closed, and those ahead of them."""
-        for operation in list(self.purgatory.of_connection(connection)):
-            if isinstance(operation, (HeldWrite, HeldMetadata, HeldCoordinators)):
-                operation.on_stall()
+    def holds_responses(self, connection: ClientConnection) -> bool:
+        """Returns whether a response to this connection has arrived, and is held."""
+        return bool(held_responses(self.purgatory, connection))
+
+    def release_responses(self, connection: ClientConnection) -> None:
+        """Delivers the held responses of a connection that is about to be closed, and those behind them."""
+        # One that is accepted only now may be held once more, for another reason.
+        while held := held_responses(self.purgatory, connection):
+            for response in held:
+                response.on_stall()
         if connection in self.purgatory.responded:
             del self.purgatory.responded[connection]
             self._turn.add(Deliver(connection))
@@ -423,7 +439,7 @@ class Gate:
                 return
             exchange.stalled = True
             if channel is not None:
-                self._send_unproven(exchange, channel, held.bound, STALLED)
+                self._send_unproven(exchange, channel, held.bound, Outcome.STALLED)
                 self._advance(connection)
             elif connection.end_cause:
                 self.give_up(held)
@@ -431,8 +447,7 @@ class Gate:
         if not is_over:
             return
         exchange.stalled = True
-        if (waiting := self.purgatory.of_exchange(exchange)) is not None:
-            waiting.on_stall()
+        if self._stall_response(exchange):
             return
         upstream = self._fallback.own(exchange)
         if self.channels.is_routed(exchange) and upstream is not None:
@@ -459,13 +474,13 @@ class Gate:
             return
         has_to_deliver = connection.end_cause or head_of_line.has_delayed_acknowledgements(connection)
         closes = self.settings.on_timeout is OnTimeout.CLOSE and not has_to_deliver
-        outcome = (OnTimeout.CLOSE if closes else OnTimeout.ERROR).value
+        outcome = Outcome.CLOSE if closes else Outcome.ERROR
         held_why = self._release(exchange, outcome)
         brokers, now_ms = self._cluster.view.brokers, self._turn.now_ms
         self.recent.decided(exchange, held.bound, brokers, now_ms, outcome, None, held_why)
         connection.drop_front(exchange)
         if closes:
-            self.release_writes(connection)
+            self.release_responses(connection)
             self._turn.add(CloseClient(connection, "wait_timeout", exchange))
         elif self._fallback.withholds_reads:
             _, reasons = self._cluster.guarantee()
@@ -503,7 +518,7 @@ class Gate:
         turn.add(Decided(exchange, decision))
         turn.add(Send(exchange, channel, exchange.is_read_only))
 
-    def _send_unproven(self, exchange: Exchange, channel: Channel, bound: Bound, outcome: str) -> None:
+    def _send_unproven(self, exchange: Exchange, channel: Channel, bound: Bound, outcome: Outcome) -> None:
         held_why = self._release(exchange, outcome) if exchange in self.held else None
         exchange.stamp = None
         self._send(exchange, channel, "unproven", bound, held_why)
@@ -545,7 +560,7 @@ class Gate:
                 connection.drop_front(exchange)
                 turn.add(Refuse(exchange, "limits.held_requests or limits.held_bytes is reached"))
             elif connection.upstream is not None or not self._fallback.has_produce_or_fetch_in_flight(exchange):
-                self.release_writes(connection)
+                self.release_responses(connection)
                 turn.add(CloseClient(connection, "too_many_held"))
             # Else the read is sent once that connection is open; if it fails to open, the client's is closed.
             return None
@@ -614,7 +629,7 @@ class Gate:
         self._turn.add(Unanswered(exchange, self._turn.now_ms - exchange.sent_ms))
         self._put_back(exchange)
 
-    def _release(self, exchange: Exchange, outcome: str) -> WaitReason:
+    def _release(self, exchange: Exchange, outcome: Outcome) -> WaitReason:
         """Ends a hold; returns what the read waited for in the end."""
         held = self.held[exchange]
         self.purgatory.complete(held, outcome)

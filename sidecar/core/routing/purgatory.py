@@ -8,10 +8,12 @@ that has happened, or at its deadline. The purgatory gives all operations one me
                ^  └─── its deadline passes ─────────────── `run` ──> try_complete, then on_expiration
                └────────────────────────── watch ──────────────────────┘
 
+Every wait of a client ends in `Purgatory.complete`, which counts it and calls its `on_complete`, exactly once.
+
 Thousands of operations may wait for the same thing. They form a group, which is woken in constant time, and `run`
 looks at a few of them in each turn, so that produce and fetch are served in between.
 
-Knows nothing of why an operation waits: each kind has its own module in this folder.
+Knows nothing of why an operation waits: each kind has its own module in `reads` or `writes`.
 """
 
 from abc import ABC, abstractmethod
@@ -19,12 +21,12 @@ from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Collection, Iterable
 from heapq import heapify, heappop, heappush
 from itertools import count
-from typing import Any, ClassVar, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, View
-from tidegate.sidecar.core.exchanges.actions import Released
+from tidegate.sidecar.core.exchanges.actions import Outcome, Released
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
@@ -107,11 +109,9 @@ class DelayedOperation(ABC):
         why: None for work of the sidecar's own, which is not counted: whoever adds it limits it.
         exchange: the client's request, if there is one.
         size: the bytes that it keeps in memory.
-        holds_response: the response has arrived, and later responses of the connection wait behind it.
     """
 
     __slots__ = ("_group", "_timer", "deadline_ms", "exchange", "since_ms", "size", "why")
-    holds_response: ClassVar[bool] = False
 
     def __init__(
         self,
@@ -141,16 +141,15 @@ class DelayedOperation(ABC):
     def on_expiration(self) -> None:
         """Ends it, because its deadline has passed."""
 
-    def on_stall(self) -> None:
-        """Ends one that `holds_response`, because produce or fetch have waited behind it for the stall limit."""
-        self.on_expiration()
+    def on_complete(self, outcome: Outcome) -> None:  # noqa: B027 - a held read is sent by whoever completes it
+        """Does what was delayed."""
 
     def on_reset(self) -> None:  # noqa: B027 - most have no offsets
         """Discards its offsets, which belong to another log."""
 
-    def on_client_closed(self, purgatory: "Purgatory") -> None:
-        """Ends it, because its client is gone."""
-        purgatory.complete(self, "client_left")
+    def lateness_ms(self) -> float:
+        """Returns `Released.late_ms`."""
+        return 0.0
 
     def progress(self) -> Progress:
         """Returns what `/held` shows of it."""
@@ -209,12 +208,14 @@ class Purgatory:
 
     # Adding and removing
 
-    def has_room(self, size: int) -> bool:
-        """Returns whether the limits allow another operation of a client."""
-        return len(self.held) < self.settings.held_requests_max and self.bytes + size <= self.settings.held_bytes_max
+    def add(self, operation: DelayedOperation, awaited: Awaited | None = None) -> bool:
+        """Adds an operation; without ``awaited``, it is tried in this turn.
 
-    def add(self, operation: DelayedOperation, awaited: Awaited | None = None) -> None:
-        """Adds an operation; without ``awaited``, it is tried in this turn."""
+        Returns:
+            False if it is a client's, and the limits allow no more. It may be completed all the same, to be counted.
+        """
+        if operation.why is not None and not self.has_room(operation.size):
+            return False
         self._by_kind[type(operation)][operation.exchange or operation] = operation
         if operation.why is not None:
             self.held[operation] = None
@@ -224,6 +225,11 @@ class Purgatory:
         self.watch(operation, awaited or NOTHING)
         if awaited is None:
             self.wake(operation)
+        return True
+
+    def has_room(self, size: int) -> bool:
+        """Returns whether the limits allow another operation of a client."""
+        return len(self.held) < self.settings.held_requests_max and self.bytes + size <= self.settings.held_bytes_max
 
     def remove(self, operation: DelayedOperation) -> None:
         """Removes an operation without counting it."""
@@ -239,17 +245,24 @@ class Purgatory:
         self._leave_group(operation)
         self._set_timer(operation, NEVER_MS)
 
-    def complete(self, operation: DelayedOperation, outcome: str, late_ms: float = 0.0) -> None:
-        """Removes an operation, and counts it; see `Released`."""
-        self.remove(operation)
+    def complete(self, operation: DelayedOperation, outcome: Outcome) -> None:
+        """Removes an operation, counts it, and has it do what was delayed."""
+        if operation.is_waiting:
+            self.remove(operation)
         if operation.exchange is not None and operation.why is not None:
             held_ms = self.turn.now_ms - operation.since_ms
-            self.turn.add(Released(operation.exchange, operation.why.value, outcome, held_ms, late_ms))
+            self.turn.add(Released(operation.exchange, operation.why.value, outcome, held_ms, operation.lateness_ms()))
+        operation.on_complete(outcome)
 
     def respond(self, exchange: Exchange, payload: bytes) -> None:
         """Lets a response leave that was held."""
         exchange.connection.add_response(exchange, payload)
-        self.responded[exchange.connection] = None
+        self.resume(exchange.connection)
+
+    def resume(self, connection: ClientConnection) -> None:
+        """Has the gate go on with a connection at the end of this turn."""
+        self.responded[connection] = None
+        self.turn.wake_by(self.turn.now_ms)
 
     def of_kind(self, kind: type[Operation]) -> dict[Any, Operation]:
         """Returns the operations of a class, the oldest first, by their exchange if they have one. It stays current."""

@@ -3,13 +3,14 @@
 from collections import Counter, defaultdict
 from typing import Final
 
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.net.relay import BUCKETS as BUCKETS
 from tidegate.sidecar.net.relay import Histogram as Histogram
 from tidegate.sidecar.net.relay import Traffic
 
 SIDES: Final = ("client", "broker")
 DECISIONS: Final = frozenset({"plain", "silent", "write", "forward", "route", "hold", "unproven", "local"})
-OUTCOMES: Final = frozenset({"proven", "freshest", "stale", "error", "close", "stalled", "given_up", "client_left"})
+OUTCOMES: Final = frozenset(outcome.value for outcome in Outcome)
 RELOADS: Final = frozenset({"done", "needs_restart", "refused"})
 """Outcomes of a reload: applied, applied except for keys that need a restart, rejected."""
 CAUSES: Final = frozenset(

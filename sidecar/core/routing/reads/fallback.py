@@ -6,12 +6,12 @@ sends the read.
 """
 
 from dataclasses import replace
-from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NEVER, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
@@ -19,9 +19,6 @@ from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
 from tidegate.sidecar.core.sessions.levels import Level
-
-STALLED: Final = "stalled"
-"""The outcome of a hold that delayed produce or fetch."""
 
 
 class Fallback:
@@ -123,22 +120,22 @@ class Fallback:
         """Returns whether any response to this read is better than closing, which would lose Produce responses."""
         return self.settings.stall_limit_ms is not None and exchange.connection.awaits_data
 
-    def after_timeout(self, held: HeldRead) -> tuple[Channel | None, str]:
+    def after_timeout(self, held: HeldRead) -> tuple[Channel | None, Outcome]:
         """Returns where to send a read that timed out (None: respond with an error or close), and the outcome."""
         exchange, on_timeout = held.exchange, self.settings.on_timeout
         upstream = exchange.connection.upstream
         if held.bound.unreachable and self._requirements.broker_checks_state(exchange) and upstream is not None:
-            return upstream, OnTimeout.ERROR.value
+            return upstream, Outcome.ERROR
         if (channel := self._channel_after_probe_failure(held)) is not None:
-            return channel, OnTimeout.STALE.value
+            return channel, Outcome.STALE
         if on_timeout is OnTimeout.STALE:
             channel = self.own(exchange)
         elif on_timeout is OnTimeout.FRESHEST:
             channel = self.freshest(exchange, held.bound, held.follows)
         if channel is None and self.has_produce_or_fetch_in_flight(exchange):
             # The client's own broker may respond out of order: this response is not guaranteed any more.
-            return self.freshest(exchange, held.bound, held.follows) or self.own(exchange), STALLED
-        return channel, on_timeout.value
+            return self.freshest(exchange, held.bound, held.follows) or self.own(exchange), Outcome.STALLED
+        return channel, Outcome(on_timeout.value)
 
     def _may_answer(self, exchange: Exchange, channel: Channel) -> bool:
         """Returns whether the broker supports the version, and lists at least one broker in Metadata responses."""

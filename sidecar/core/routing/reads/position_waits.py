@@ -8,10 +8,12 @@ has seen the response.
 
 from typing import Protocol
 
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import View
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Purgatory
+from tidegate.sidecar.core.routing.held_responses import HeldResponse
+from tidegate.sidecar.core.routing.purgatory import Awaited, Probes, Purgatory
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
@@ -19,8 +21,8 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 class Responder(Protocol):
     """The part of the gate that goes on with a response which it has not accepted yet."""
 
-    def accept(self, exchange: Exchange, payload: bytes, received: Seq) -> None:
-        """Records the response in its session, and delivers it."""
+    def accept_held(self, held: HeldResponse) -> None:
+        """Records the response in its session, and lets it go on."""
 
     def send_again(self, exchange: Exchange) -> None:
         """Drops the response, and sends the read again."""
@@ -32,51 +34,34 @@ def hold_for_position(purgatory: Purgatory, gate: Responder, exchange: Exchange,
     if exchange.kind is not Kind.READ or exchange.channel is None or exchange.token != UNKNOWN_OFFSET:
         return False
     broker = cluster.view.brokers.get(exchange.channel.node_id)
-    if broker is None or broker.throttled or not cluster.lacks_head or not purgatory.has_room(len(payload)):
+    if broker is None or broker.throttled or not cluster.lacks_head:
         return False
     if not (broker.up and broker.positions and broker.incarnation == exchange.incarnation):
         return False
     node_ids = frozenset({broker.node_id})
     wait = PositionWait(purgatory, gate, exchange, payload, broker.node_id)
-    purgatory.add(wait, Awaited(Probes(brokers=node_ids), next_probe=node_ids))
-    return True
+    return purgatory.add(wait, Awaited(Probes(brokers=node_ids), next_probe=node_ids))
 
 
-class PositionWait(DelayedOperation):
+class PositionWait(HeldResponse):
     """A response that waits for the next probe of its broker."""
 
-    holds_response = True
-    exchange: Exchange
-
     def __init__(self, purgatory: Purgatory, gate: Responder, exchange: Exchange, payload: bytes, node_id: NodeId):
-        now_ms = purgatory.turn.now_ms
-        deadline_ms = now_ms + purgatory.settings.wait_timeout_ms
-        super().__init__(now_ms, deadline_ms, WaitReason.BROKER_POSITION, exchange, len(payload))
-        self._purgatory = purgatory
+        super().__init__(purgatory, WaitReason.BROKER_POSITION, exchange, payload)
         self._gate = gate
-        self._payload = payload
         self._node_id = node_id
-        self._received = purgatory.turn.seq
 
     def try_complete(self, woken_by: View) -> None:
         """Accepts the response once the same process was probed after it, and drops it if that may be gone."""
         broker = self._purgatory.cluster.view.brokers.get(self._node_id)
         is_lost = broker is None or broker.incarnation != self.exchange.incarnation
-        if not is_lost and broker is not None and broker.probe_sent <= self._received:
+        if not is_lost and broker is not None and broker.probe_sent <= self.received:
             return
         if is_lost or self.exchange.overtaken:
             self._gate.send_again(self.exchange)
         else:
-            self._accept("proven")
+            self._purgatory.complete(self, Outcome.PROVEN)
 
-    def on_expiration(self) -> None:
-        """Accepts the response."""
-        self._accept("given_up")
-
-    def on_stall(self) -> None:
-        """Accepts the response."""
-        self._accept("stalled")
-
-    def _accept(self, outcome: str) -> None:
-        self._purgatory.complete(self, outcome)
-        self._gate.accept(self.exchange, self._payload, self._received)
+    def go_on(self, outcome: Outcome) -> None:
+        """Has the gate accept the response."""
+        self._gate.accept_held(self)

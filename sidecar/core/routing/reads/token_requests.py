@@ -8,7 +8,7 @@ on unchecked and binds no session.
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Offset
 from tidegate.sidecar.core.cluster.view import View
-from tidegate.sidecar.core.exchanges.actions import TokenAnswered, TokenRefusal
+from tidegate.sidecar.core.exchanges.actions import Outcome, TokenAnswered, TokenRefusal
 from tidegate.sidecar.core.exchanges.events import TokenRequested
 from tidegate.sidecar.core.routing.purgatory import NEXT_HEAD, DelayedOperation, Purgatory
 from tidegate.sidecar.core.sessions.bounds import WaitReason
@@ -25,14 +25,14 @@ class TokenRequest(DelayedOperation):
         self._purgatory = purgatory
         self._cluster = purgatory.cluster
         self._sessions = sessions
+        self._answered: Offset | TokenRefusal = TokenRefusal.UNCONFIRMED
         self.on_reset()
 
     def begin(self) -> None:
         """Responds at once if that is possible, or if no more may wait."""
-        has_room = self._purgatory.has_room(self.size)
-        self._purgatory.add(self, NEXT_HEAD)
-        self.try_complete(self._cluster.view)
-        if self.is_waiting and not has_room:
+        if (result := self._result()) is not None:
+            self._answer(result)
+        elif not self._purgatory.add(self, NEXT_HEAD):
             self.on_expiration()
 
     def on_reset(self) -> None:
@@ -46,27 +46,35 @@ class TokenRequest(DelayedOperation):
 
     def try_complete(self, woken_by: View) -> None:
         """Responds once the head has resolved all promises."""
+        if (result := self._result()) is not None:
+            self._answer(result)
+
+    def _result(self) -> Offset | TokenRefusal | None:
         bound, cluster, merged = self._bound, self._cluster, self.request.merged
         # Brokers that reject this sidecar may show positions to another, which would trust a token that is too low.
         if cluster.has_no_offsets and cluster.logged_in:
-            self._answer(max(bound.visible, merged, Offset(0)))
-            return
+            return max(bound.visible, merged, Offset(0))
         if cluster.view.head is not None:
             bound.resolve_head(cluster.view.head)
         if cluster.head_tracker.unavailable:
             bound.fall_back_to_highest_offset(cluster.highest_position)
         if bound.unreachable:
-            self._answer(TokenRefusal.UNREACHED)
-        elif not bound.head_promised:
-            # If the session was evicted, the next one of that name starts with the head, which includes this.
-            if (session := self._sessions.find(self.request.session_name)) is not None:
-                session.bound.at_least(merged)
-            self._answer(max(bound.visible, bound.effective))
+            return TokenRefusal.UNREACHED
+        if bound.head_promised:
+            return None
+        # If the session was evicted, the next one of that name starts with the head, which includes this.
+        if (session := self._sessions.find(self.request.session_name)) is not None:
+            session.bound.at_least(merged)
+        return max(bound.visible, bound.effective)
 
     def on_expiration(self) -> None:
         """Refuses the request."""
-        self._answer(TokenRefusal.UNCONFIRMED)
+        self._purgatory.complete(self, Outcome.GIVEN_UP)
+
+    def on_complete(self, outcome: Outcome) -> None:
+        """Responds."""
+        self._purgatory.turn.add(TokenAnswered(self.request, self._answered))
 
     def _answer(self, result: Offset | TokenRefusal) -> None:
-        self._purgatory.remove(self)
-        self._purgatory.turn.add(TokenAnswered(self.request, result))
+        self._answered = result
+        self._purgatory.complete(self, Outcome.PROVEN)

@@ -16,9 +16,11 @@ from typing import Final
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import View
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.held_responses import HeldResponse
+from tidegate.sidecar.core.routing.purgatory import Awaited, Probes, Purgatory
 from tidegate.sidecar.core.routing.reads.position_waits import Responder
-from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 from tidegate.sidecar.core.sessions.levels import Level
@@ -56,8 +58,7 @@ class TopicCreation:
         # Any other error says why a topic was not created, which a read with creation off would not.
         is_on_its_way = exchange.creates and codes and codes.issubset(_NOT_THERE_YET)
         may_wait = not (exchange.stalled or connection.awaits_data or connection.queued > QUEUED_MAX)
-        if is_on_its_way and may_wait and self.purgatory.has_room(len(payload)):
-            self.purgatory.add(HeldCreation(self, exchange, payload, channel.node_id))
+        if is_on_its_way and may_wait and self.purgatory.add(HeldCreation(self, exchange, payload, channel.node_id)):
             return True
         if not exchange.creates:
             self.was_in_vain(name for name in missing if name in errors)
@@ -78,46 +79,31 @@ class TopicCreation:
         return not (cluster.head_is_refused or cluster.head_tracker.unavailable or cluster.has_no_offsets)
 
 
-class HeldCreation(DelayedOperation):
+class HeldCreation(HeldResponse):
     """The response that says "unknown topic". It is delivered only if no head comes through its broker."""
 
-    holds_response = True
-    exchange: Exchange
-
     def __init__(self, creation: TopicCreation, exchange: Exchange, payload: bytes, node_id: NodeId) -> None:
-        purgatory = self._purgatory = creation.purgatory
-        now_ms = purgatory.turn.now_ms
-        super().__init__(
-            now_ms, now_ms + purgatory.settings.wait_timeout_ms, WaitReason.NEW_TOPIC, exchange, len(payload)
-        )
+        super().__init__(creation.purgatory, WaitReason.NEW_TOPIC, exchange, payload)
         self._creation = creation
-        self._payload = payload
         self._node_id = node_id
-        self._received = purgatory.turn.seq
 
     def try_complete(self, woken_by: View) -> None:
         """Has the read sent again once its broker has told the head."""
-        cluster, exchange, node_id = self._purgatory.cluster, self.exchange, self._node_id
+        cluster, node_id = self._purgatory.cluster, self._node_id
         tracker, head = cluster.head_tracker, cluster.view.head
-        if head is not None and tracker.was_confirmed_through(node_id, self._received):
-            self._purgatory.complete(self, "proven")
-            exchange.creates, exchange.created_by = False, head.offset
-            self._creation.gate.send_again(exchange)
+        if head is not None and tracker.was_confirmed_through(node_id, self.received):
+            self.exchange.creates, self.exchange.created_by = False, head.offset
+            self._purgatory.complete(self, Outcome.PROVEN)
         elif node_id not in cluster.logged_in or node_id in tracker.refusals or tracker.unavailable:
             self.on_expiration()
         else:
             self._purgatory.watch(self, Awaited(Probes(head=True, head_through=node_id), next_head=True))
 
-    def on_expiration(self) -> None:
-        """Delivers the response."""
-        self._accept("given_up")
-
-    def on_stall(self) -> None:
-        """Delivers the response."""
-        self._accept("stalled")
-
-    def _accept(self, outcome: str) -> None:
-        self._purgatory.complete(self, outcome)
+    def go_on(self, outcome: Outcome) -> None:
+        """Has the read sent again if its topics are in the head, else the response accepted."""
+        if outcome is Outcome.PROVEN:
+            self._creation.gate.send_again(self.exchange)
+            return
         self._creation.was_in_vain(self.exchange.missing)
         self.exchange.missing = ()
-        self._creation.gate.accept(self.exchange, self._payload, self._received)
+        self._creation.gate.accept_held(self)

@@ -25,11 +25,13 @@ from tidegate.codec.splice import replace_coordinators
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.cluster.write_checks import Check, CheckResult, Describe
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.requests import request_body
+from tidegate.sidecar.core.routing.held_responses import HeldResponse
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, awaited_at
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation, awaited_at
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 NEW_MS: Final = 30_000
@@ -94,7 +96,7 @@ class CoordinatorWaits:
             topic.was_missing |= found["error_code"] == ErrorCode.COORDINATOR_NOT_AVAILABLE
             if not found["error_code"]:
                 keys.setdefault(found["node_id"], []).append(found["key"])
-        if not keys or not purgatory.has_room(len(payload)):
+        if not keys:
             return False
         if topic.was_missing and topic.bound is None:
             topic.new_until_ms, topic.bound = purgatory.turn.now_ms + NEW_MS, Bound()
@@ -103,15 +105,11 @@ class CoordinatorWaits:
         if not may_ask and topic.bound is None:
             return False
         checks = {node_id: _check(key_type, its_keys) if may_ask else None for node_id, its_keys in keys.items()}
-        purgatory.add(HeldCoordinators(self, exchange, payload, topic, checks))
-        return True
+        return purgatory.add(HeldCoordinators(self, exchange, payload, topic, checks))
 
 
-class HeldCoordinators(DelayedOperation):
+class HeldCoordinators(HeldResponse):
     """A response that waits for the coordinators that it names."""
-
-    holds_response = True
-    exchange: Exchange
 
     def __init__(
         self,
@@ -121,13 +119,10 @@ class HeldCoordinators(DelayedOperation):
         topic: _InternalTopic,
         checks: Mapping[NodeId, Check],
     ) -> None:
-        purgatory = self._purgatory = waits.questions.purgatory
-        now_ms, why = purgatory.turn.now_ms, WaitReason.NEW_COORDINATOR
-        super().__init__(now_ms, now_ms + purgatory.settings.wait_timeout_ms, why, exchange, len(payload))
+        super().__init__(waits.questions.purgatory, WaitReason.NEW_COORDINATOR, exchange, payload)
         self._late = waits.late
-        self._payload = payload
         self._topic = topic
-        brokers = purgatory.cluster.view.brokers
+        brokers = self._purgatory.cluster.view.brokers
         self._asking = {
             node_id: BrokerCheck(waits.questions, self, brokers[node_id], [check], exchange.connection)
             for node_id, check in checks.items()
@@ -157,27 +152,18 @@ class HeldCoordinators(DelayedOperation):
             return
         if not self._topic.was_missing:
             self._topic.new_until_ms = self._purgatory.turn.now_ms
-        self._release("proven")
-
-    def on_expiration(self) -> None:
-        """Releases the response."""
-        self._release("given_up")
-
-    def on_stall(self) -> None:
-        """Releases the response."""
-        self._release("stalled")
+        self._purgatory.complete(self, Outcome.PROVEN)
 
     def on_reset(self) -> None:
         """It no longer waits for an offset."""
         self._topic = _InternalTopic()
 
-    def _release(self, outcome: str) -> None:
+    def go_on(self, outcome: Outcome) -> None:
         """A coordinator that has said that it is none is left out, so that the client asks again as it did before."""
-        payload, request = self._payload, self.exchange.request
+        payload, request = self.payload, self.exchange.request
         if denying := {node_id for node_id, check in self._asking.items() if check.was_late}:
             start = response_body_offset(payload, request.api_key, request.api_version)
             payload = finish(replace_coordinators(payload, request.api_version, start, partial(_without, denying)))
-        self._purgatory.complete(self, outcome)
         self._purgatory.respond(self.exchange, payload)
 
 

@@ -21,10 +21,12 @@ from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics, LedPartitions, NewTopics
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
+from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.held_responses import HeldResponse
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 WAITS_MAX: Final = 256
@@ -56,12 +58,14 @@ class LeaderWaits:
         if (new := exchange.new_topics) is None:
             return False
         purgatory, wait = self._purgatory, self.waits.get(new.checksum)
-        if exchange.stalled or (wait is None and len(self.waits) >= WAITS_MAX) or not purgatory.has_room(len(payload)):
+        if exchange.stalled or (wait is None and len(self.waits) >= WAITS_MAX):
             return False
-        if wait is None:
-            wait = self.waits[new.checksum] = LeaderWait(self, exchange, new)
+        wait = wait or LeaderWait(self, exchange, new)
+        if not purgatory.add(HeldMetadata(purgatory, exchange, payload, wait), Awaited(key=wait)):
+            return False
+        if not wait.is_waiting:
+            self.waits[new.checksum] = wait
             purgatory.add(wait)
-        purgatory.add(HeldMetadata(purgatory, exchange, payload, wait), Awaited(key=wait))
         return True
 
 
@@ -152,32 +156,15 @@ class LeaderWait(DelayedOperation):
         self._purgatory.wake_group(Awaited(key=self))
 
 
-class HeldMetadata(DelayedOperation):
+class HeldMetadata(HeldResponse):
     """A response that waits for the leaders of its new topics."""
 
-    holds_response = True
-    exchange: Exchange
-
     def __init__(self, purgatory: Purgatory, exchange: Exchange, payload: bytes, wait: LeaderWait) -> None:
-        deadline_ms = min(wait.deadline_ms, exchange.eligible_ms + purgatory.settings.wait_timeout_ms)
-        super().__init__(purgatory.turn.now_ms, deadline_ms, WaitReason.NEW_TOPIC, exchange, len(payload))
-        self._purgatory = purgatory
-        self._payload = payload
+        super().__init__(purgatory, WaitReason.NEW_TOPIC, exchange, payload)
+        self.deadline_ms = min(wait.deadline_ms, exchange.eligible_ms + purgatory.settings.wait_timeout_ms)
         self._wait = wait
 
     def try_complete(self, woken_by: View) -> None:
-        """Releases the response once its wait has ended."""
+        """Lets the response leave once its wait has ended."""
         if not self._wait.is_waiting:
-            self._release("given_up" if self._wait.leaders else "proven")
-
-    def on_expiration(self) -> None:
-        """Releases the response."""
-        self._release("given_up")
-
-    def on_stall(self) -> None:
-        """Releases the response."""
-        self._release("stalled")
-
-    def _release(self, outcome: str) -> None:
-        self._purgatory.complete(self, outcome)
-        self._purgatory.respond(self.exchange, self._payload)
+            self._purgatory.complete(self, Outcome.GIVEN_UP if self._wait.leaders else Outcome.PROVEN)

@@ -16,12 +16,12 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NEVER, Seq
 from tidegate.sidecar.core.cluster.view import Head, View
-from tidegate.sidecar.core.exchanges.actions import ResumeClient, WatchUses
+from tidegate.sidecar.core.exchanges.actions import Outcome, ResumeClient, WatchUses
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import plain_request
-from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Progress, Purgatory, awaited_at
+from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.sessions.apis import SessionEffect, is_use
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -125,10 +125,8 @@ class PendingWrites(DelayedOperation):
 
     def hold(self, connection: ClientConnection, api_key: int) -> None:
         """Holds a use, and all later requests of its connection, until `ResumeClient`."""
-        has_room = self._purgatory.has_room(0)
         use = HeldUse(self._purgatory, self, connection, api_key)
-        self._purgatory.add(use)
-        if not has_room:
+        if not self._purgatory.add(use):
             use.on_expiration()
 
 
@@ -154,15 +152,15 @@ class HeldUse(DelayedOperation):
             self.bound.resolve_confirmed_head(head)
         broker = view.brokers.get(self.exchange.connection.node_id)
         if broker is not None and self.bound.is_met_by(broker):
-            self._resume("proven")
+            self._purgatory.complete(self, Outcome.PROVEN)
         elif broker is None or not broker.responds or broker.node_id in writes.late or not writes.is_possible:
-            self._resume("given_up")
+            self._purgatory.complete(self, Outcome.GIVEN_UP)
         else:
             self._purgatory.watch(self, awaited_at(self.bound, [broker]))
 
     def on_expiration(self) -> None:
         """Lets the request go on, and gives up its broker if that has lagged for the whole timeout."""
-        self._resume("given_up")
+        self._purgatory.complete(self, Outcome.GIVEN_UP)
         broker = self._purgatory.cluster.view.brokers.get(self.exchange.connection.node_id)
         if broker is not None and self.deadline_ms <= self._purgatory.turn.now_ms:
             self._writes.late.give_up_lagging([broker], self.bound)
@@ -177,7 +175,8 @@ class HeldUse(DelayedOperation):
         broker = self._purgatory.cluster.view.brokers.get(self.exchange.connection.node_id)
         return Progress(self.bound.offset, broker is not None and self.bound.is_shown_by(broker))
 
-    def _resume(self, outcome: str) -> None:
-        self._purgatory.complete(self, outcome)
-        self.exchange.connection.used_after = self._latest
-        self._purgatory.turn.add(ResumeClient(self.exchange.connection))
+    def on_complete(self, outcome: Outcome) -> None:
+        """Lets the request go on, if its client is still there."""
+        if outcome is not Outcome.CLIENT_LEFT:
+            self.exchange.connection.used_after = self._latest
+            self._purgatory.turn.add(ResumeClient(self.exchange.connection))

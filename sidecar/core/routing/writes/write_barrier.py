@@ -24,34 +24,24 @@ from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
-from tidegate.sidecar.core.exchanges.actions import GaveUp
+from tidegate.sidecar.core.exchanges.actions import GaveUp, Outcome
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.recent_writes import NAMED_MAX, RecentWrites
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
+from tidegate.sidecar.core.routing.held_responses import HeldResponse
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Awaited, Probes, Progress, awaited_at
+from tidegate.sidecar.core.routing.reads.requirements import Requirements
+from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.access_writes import ACCESS_WRITES_MAX, AccessWrite
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks, EffectChecks, WriteChecks
 from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.purgatory import (
-    NEVER_MS,
-    NOTHING,
-    Awaited,
-    DelayedOperation,
-    Probes,
-    Progress,
-    Purgatory,
-    awaited_at,
-)
-from tidegate.sidecar.core.routing.reads.requirements import Requirements
-from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.write_searches import WriteSearch
 from tidegate.sidecar.core.routing.writes.write_series import BULK_MS, WriteSeries
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
-GIVEN_UP: Final = "given_up"
-"""The outcome of a hold that did not wait for all brokers."""
 ASKING_MAX: Final = 16
 """How many of the oldest writes may ask brokers at a time; as many searches again may outlast their holds.
 
@@ -127,9 +117,7 @@ class WriteBarrier:
         is_held = has_changed and not self._waits_on_use(exchange)
         if is_held:
             write = HeldWrite(self, exchange, payload)
-            has_room = purgatory.has_room(write.size)
-            purgatory.add(write)
-            if not has_room:
+            if not purgatory.add(write):
                 write.release(Cause.STALLED)
         else:
             self.requirements.acknowledge(exchange)
@@ -227,7 +215,7 @@ class WriteBarrier:
                 self.purgatory.wake(other)
 
 
-class HeldWrite(DelayedOperation):
+class HeldWrite(HeldResponse):
     """A write whose response is held.
 
     Attributes:
@@ -235,18 +223,12 @@ class HeldWrite(DelayedOperation):
         leave_ms: when the timeout in its request, or in one behind it, is about to expire.
     """
 
-    holds_response = True
-    exchange: Exchange
-
     def __init__(self, barrier: WriteBarrier, exchange: Exchange, payload: bytes) -> None:
-        purgatory = self._purgatory = barrier.purgatory
-        now_ms, size = purgatory.turn.now_ms, len(payload) + len(exchange.request.payload)
-        super().__init__(now_ms, now_ms + purgatory.settings.wait_timeout_ms, WaitReason.WRITE_BARRIER, exchange, size)
+        super().__init__(barrier.purgatory, WaitReason.WRITE_BARRIER, exchange, payload)
+        self.size += len(exchange.request.payload)
         self.leave_ms = NEVER_MS
         self._barrier = barrier
         self._late = barrier.late
-        self._payload = payload
-        self._received = purgatory.turn.seq
         self._checks = WriteChecks(exchange.request, payload)
         self._effect = EffectChecks(barrier.questions, exchange, self._checks)
         self._search: WriteSearch | None = None
@@ -255,7 +237,7 @@ class HeldWrite(DelayedOperation):
         self._late_ms: float | None = None
         self._lacking: dict[NodeId, Broker] = {}
         self._lacking_revision = 0
-        self._measured_revision = purgatory.cluster.revision
+        self._measured_revision = barrier.purgatory.cluster.revision
         self.on_reset()
 
     def on_reset(self) -> None:
@@ -285,7 +267,7 @@ class HeldWrite(DelayedOperation):
         is_everywhere = all(self._late.has_given_up(node_id, self.exchange.request.api_key) for node_id in missing)
         # Behind a response that waits, it would only start the stall clock of that one.
         if is_everywhere and self._barrier.first_of(connection) is self:
-            self.release(Cause.STALLED)
+            self.release()
         elif self.leave_ms <= purgatory.turn.now_ms < self.deadline_ms:
             for write in self._barrier.of(connection):
                 if write.exchange.arrived <= self.exchange.arrived:
@@ -305,9 +287,12 @@ class HeldWrite(DelayedOperation):
         """Releases the response."""
         self.release(Cause.STALLED)
 
-    def on_client_closed(self, purgatory: Purgatory) -> None:
-        """Drops the response."""
-        self._complete("client_left")
+    def lateness_ms(self) -> float:
+        """Returns how long it took until all brokers showed the write, if a probe has found one without it."""
+        self._measure_lateness(self._purgatory.cluster.view)
+        held_ms = self._purgatory.turn.now_ms - self.since_ms
+        late_ms = held_ms * self._was_missed if self._late_ms is None else self._late_ms
+        return max(late_ms, 0.0 if self._search is None else self._search.late_ms)
 
     def progress(self) -> Progress:
         """Returns the offset that all brokers have to reach."""
@@ -379,7 +364,7 @@ class HeldWrite(DelayedOperation):
         is_needed = (self._purgatory.cluster.lacks_head and self.bound.head_promised) or self._late.without_position
         if is_needed and self._search is None and self._barrier.may_ask(self):
             questions = self._barrier.questions
-            self._search = WriteSearch(self, self.exchange, self._received, self._checks, questions, self._late)
+            self._search = WriteSearch(self, self.exchange, self.received, self._checks, questions, self._late)
             self._search.offset = self.bound.offset
             self._purgatory.add(self._search)
 
@@ -399,17 +384,17 @@ class HeldWrite(DelayedOperation):
         news = self._late.without_late([broker for broker in changed if broker.positions])
         self._measured_revision = cluster.revision
         seen = chain(news, (woken_by.brokers.get(broker.node_id, broker) for broker in news))
-        self._was_missed = self._was_missed or any(broker.was_below(offset, self._received) for broker in seen)
+        self._was_missed = self._was_missed or any(broker.was_below(offset, self.received) for broker in seen)
         if all(broker.visible >= offset for broker in self._late.awaited):
             self._late_ms = (self._purgatory.turn.now_ms - self.since_ms) * self._was_missed
 
     # Releasing
 
-    def release(self, cause: Cause) -> None:
+    def release(self, cause: Cause | None = None) -> None:
         """Lets the response leave.
 
         Args:
-            cause: why it does not wait for the brokers that are behind, if there are any.
+            cause: why it does not wait for the brokers that are behind; None: all of them were given up before.
         """
         exchange, late, behind, found = self.exchange, self._late, self._behind(), self._found
         if cause is Cause.LATE:
@@ -419,19 +404,17 @@ class HeldWrite(DelayedOperation):
                 cause = Cause.UNPROVEN
         causes = {node_id: Cause.UNPROVEN for node_id, is_proven in found.items() if not is_proven}
         for node_id in (*(broker.node_id for broker in behind), *self._not_found()):
-            causes[node_id] = Cause.LATE if late.has_given_up(node_id, exchange.request.api_key) else cause
+            was_given_up = late.has_given_up(node_id, exchange.request.api_key)
+            causes[node_id] = Cause.LATE if cause is None or was_given_up else cause
         for why in Cause:
             if node_ids := tuple(node_id for node_id in sorted(causes) if causes[node_id] is why):
                 self._purgatory.turn.add(GaveUp(exchange, node_ids, why.value))
-        self._complete(GIVEN_UP if causes else "proven")
-        self._purgatory.respond(exchange, self._payload)
+        self._purgatory.complete(self, Outcome.GIVEN_UP if causes else Outcome.PROVEN)
 
-    def _complete(self, outcome: str) -> None:
+    def on_complete(self, outcome: Outcome) -> None:
+        """Records the write in its session; its uses wait for the brokers that may lack it."""
         self._barrier.requirements.acknowledge(self.exchange, self._head)
         purgatory, session = self._purgatory, self.exchange.connection.session
-        self._measure_lateness(purgatory.cluster.view)
-        late_ms = (purgatory.turn.now_ms - self.since_ms) * self._was_missed if self._late_ms is None else self._late_ms
-        purgatory.complete(self, outcome, max(late_ms, 0.0 if self._search is None else self._search.late_ms))
         self._barrier.recent.add(
             self.exchange,
             purgatory.cluster.view.brokers,
@@ -441,9 +424,9 @@ class HeldWrite(DelayedOperation):
             offset=self.bound.offset,
             waited_for=self._waited_for,
         )
-        if outcome != "proven":
+        if outcome is not Outcome.PROVEN:
             # Else clients that never wait for the whole timeout would wait for a dead broker every time.
-            self._late.give_up_overdue(b for b in self._late.awaited if not b.up or b.probe_sent > self._received)
+            self._late.give_up_overdue(b for b in self._late.awaited if not b.up or b.probe_sent > self.received)
         on_use = (
             purgatory.settings.write_barrier in (Barrier.ON_USE, Barrier.AUTO) and self._barrier.pending.is_possible
         )
@@ -452,10 +435,11 @@ class HeldWrite(DelayedOperation):
         if session is not None and self.exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE:
             brokers = self._late.with_position
             proven = [b for b in brokers if self._effect.has_passed(b) or (self._has(b) and self.bound.effective >= 0)]
-            if session.effect_proven(self._received, proven):
+            if session.effect_proven(self.received, proven):
                 purgatory.wake_all()
         if len(purgatory.of_kind(WriteSearch)) > 2 * ASKING_MAX:
             self._end_search()
         self._effect.clear()
         self._search = None
         self._barrier.removed(self)
+        super().on_complete(outcome)

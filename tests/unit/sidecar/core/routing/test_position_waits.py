@@ -1,8 +1,8 @@
 """Without DescribeQuorum, the response to a read waits for the next probe of its broker."""
 
 from tests.unit.sidecar.core.conversation import Conversation
-from tests.unit.sidecar.core.routing.test_gate import METADATA
-from tidegate.sidecar.core.exchanges.events import ResponseReceived
+from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA
+from tidegate.sidecar.core.exchanges.events import ClientClosing, ResponseReceived
 
 
 def responded():
@@ -33,3 +33,13 @@ def test_the_response_of_a_broker_that_may_have_restarted_is_dropped():
     talk.down(1)
     assert talk.delivered(client) == []
     assert client.front is talk.last[-1]
+
+
+def test_a_write_behind_such_a_response_has_its_own_delivered_before_the_sidecar_closes():
+    talk, client = responded()
+    talk.request(client, CREATE)
+    assert talk(ResponseReceived(client.upstream_responded(), b"response")) == ["deliver"]
+    assert talk.delivered(client) == []
+    assert talk.core.gate.holds_responses(client)
+    talk(ClientClosing(client))
+    assert talk.delivered(client) == ["Metadata", "CreateTopics"]
