@@ -95,6 +95,7 @@ class App:
             max(CONNECT_TIMEOUT_MS, config.cluster.probe.timeout_ms),
             bootstrap=config.cluster.bootstrap_servers,
             allowed_hosts=config.cluster.allowed_hosts,
+            address_map=config.cluster.address_map,
             frame_bytes_max=config.limits.frame_bytes,
         )
         self._access = connector.access
@@ -164,7 +165,7 @@ class App:
         self._access.replace(security.access)
         self.discovery.use(config.cluster.bootstrap_servers)
         self._connector.hosts = AdvertisedHosts(
-            self._access, config.cluster.bootstrap_servers, config.cluster.allowed_hosts
+            self._access, config.cluster.bootstrap_servers, config.cluster.allowed_hosts, config.cluster.address_map
         )
         self._connector.frame_bytes_max = limits.frame_bytes
         for listener, context, section in zip(self._listeners, security.contexts, config.listeners, strict=True):

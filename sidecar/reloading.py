@@ -179,7 +179,9 @@ def _load(config: SidecarConfig, source: Path | None) -> SidecarConfig:
 
     if source is not None:
         return load_sidecar(source)
-    found = load_cluster(config.cluster.bootstrap_servers, config.cluster.command_config)
+    found = load_cluster(
+        config.cluster.bootstrap_servers, config.cluster.command_config, address_map=config.cluster.address_map
+    )
     cluster = config.cluster.model_copy(update={key: getattr(found, key) for key in found.model_fields_set})
     return config.model_copy(update={"cluster": cluster})
 

@@ -14,7 +14,6 @@ from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
 from tidegate.sidecar.net.brokers.link import Link
-from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
 
@@ -28,10 +27,9 @@ _IDLE_CHECK_S_MIN: Final = 1.0
 class Channels:
     """The channels to the broker of a link, which closes them when it is reset or closed."""
 
-    def __init__(self, driver: Driver, link: Link, access: Access) -> None:
+    def __init__(self, driver: Driver, link: Link) -> None:
         self._driver = driver
         self._link = link
-        self._access = access
         self._node_id = link.node_id
         self._channels: dict[Identity, BrokerConnection] = {}
         self._last_used_s: dict[Identity, float] = {}
@@ -68,7 +66,7 @@ class Channels:
     async def open_channel(self, identity: Identity) -> None:
         """Opens the channel for an identity's routed reads; to be run as a task of the link."""
         driver, channel_id = self._driver, self._driver.next_channel_id()
-        login = self._access.login if identity == OWN else driver.identities.login(identity)
+        login = self._link.login if identity == OWN else driver.identities.login(identity)
         channel: BrokerConnection | None = None
         refusal = ""
 

@@ -138,6 +138,11 @@ class Link:
 
     # Connections
 
+    @property
+    def login(self) -> Login | None:
+        """The sidecar's own login at this broker; None without SASL."""
+        return self._connector.access.login_at(self._server.host)
+
     async def endpoint(self) -> Endpoint:
         """Returns the broker's endpoint; its resolved address changes only after the probe connection was lost.
 
@@ -152,7 +157,7 @@ class Link:
                 await self._was_tried.wait()
                 address = self._resolved or address
         access = self._connector.access
-        return Endpoint(address.host, address.port, access.tls(self._server.host), access.login)
+        return Endpoint(address.host, address.port, access.tls(self._server.host), self.login)
 
     def accepts_at(self, address: HostPort) -> None:
         """Sends clients to an address that accepts connections, until there is a probe connection again."""
@@ -267,7 +272,7 @@ class Link:
         self._was_tried.set()
         try:
             if spare is None:
-                await connection.log_in(self._connector.access.login, self._connector.timeout_ms)
+                await connection.log_in(self.login, self._connector.timeout_ms)
                 self._own(connection)
             self._carries_state = await self._detect_state(connection)
             connection.ensure_open()
@@ -377,6 +382,6 @@ class Link:
     async def _open_quorum_connection(self) -> BrokerConnection:
         async with self._quorum_lock:
             if self._quorum_connection is None or not self._quorum_connection.is_open:
-                self._quorum_connection = await self.connect(self._connector.access.login)
+                self._quorum_connection = await self.connect(self.login)
             self._quorum_connection.check_if_idle(self.timeout_ms)
             return self._quorum_connection

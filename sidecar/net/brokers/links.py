@@ -40,7 +40,7 @@ class Links(Watcher):
         driver, links, channels = self._driver, self._links, self._channels
         match action:
             case Watch(address):
-                channels[address.node_id] = Channels(driver, links[address.node_id], self.connector.access)
+                channels[address.node_id] = Channels(driver, links[address.node_id])
             case Unwatch(node_id):
                 channels.pop(node_id, None)
             case OpenChannel(node_id, identity) if node_id in links:
