@@ -40,7 +40,7 @@ _WITHOUT_EFFECT: Final = re.compile(
 _DEFAULTS: Final = re.compile(
     r"""ssl\.provider=SunJSSE | ssl\.providers=((default|legacy|base)[ ,]*)+
     | ssl\.engine\.factory\.class=org\.apache\.kafka\.common\.security\.ssl\.DefaultSslEngineFactory
-    | sasl\.login\.class=org\.apache\.kafka\.[\w.]+\.(DefaultLogin|OAuthBearerRefreshingLogin)
+    | sasl\.login\.class=org\.apache\.kafka\.[\w.]+\.(DefaultLogin|KerberosLogin|OAuthBearerRefreshingLogin)
     | sasl\.oauthbearer\.metadata\.authentication\.type=none""",
     re.VERBOSE,
 )

@@ -18,6 +18,7 @@ from tidegate.config.cipher_suites import OF_TLS_1_3, openssl_name
 from tidegate.config.client_options import OTHER_TOKENS
 from tidegate.config.faults import ConfigError
 from tidegate.config.jaas import parse_jaas
+from tidegate.config.kerberos_settings import KERBEROS, MODULE, translate_kerberos
 from tidegate.config.oauth_settings import OAUTH, add_strimzi_variables, translate_oauth
 from tidegate.config.properties import Property
 from tidegate.config.sidecar import SaslMechanism
@@ -32,7 +33,11 @@ _MODULES: Final = ("PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModu
 _IAM_HANDLERS: Final = ("IAMClientCallbackHandler", "IAMOAuthBearerLoginCallbackHandler")
 _STRIMZI_HANDLER: Final = "JaasClientOauthLoginCallbackHandler"
 _HANDLERS: Final = ("OAuthBearerLoginCallbackHandler", _STRIMZI_HANDLER, *_IAM_HANDLERS)
-_DEFAULT_HANDLERS: Final = ("SaslClientCallbackHandler", "OAuthBearerSaslClientCallbackHandler")
+_DEFAULT_HANDLERS: Final = (
+    "SaslClientCallbackHandler",
+    "OAuthBearerSaslClientCallbackHandler",
+    "KerberosClientCallbackHandler",
+)
 
 
 def cluster_keys(properties: Mapping[str, Property]) -> dict[str, Any]:
@@ -118,10 +123,9 @@ def _handshake(settings: Translation) -> None:
 def _sasl(settings: Translation, protocol: Property) -> None:
     mechanism = settings.take("sasl.mechanism", "sasl.mechanisms")
     if mechanism is None or mechanism.value.upper() == "GSSAPI":
-        reason = "GSSAPI, the default, is not supported; set sasl.mechanism to another one that the brokers offer"
-        settings.faults.append((mechanism or protocol).fault(reason))
+        _gssapi(settings, protocol, mechanism)
         return
-    _login_module(settings)
+    _login_module(settings, _MODULES)
     handlers = [_handler(settings, f"sasl.{kind}.callback.handler.class") for kind in ("login", "client")]
     name = mechanism.value.upper()
     if name == "OAUTHBEARER" and any(handler in _IAM_HANDLERS for handler in handlers):
@@ -142,23 +146,38 @@ def _sasl(settings: Translation, protocol: Property) -> None:
     settings.refuse("sasl.")
 
 
+def _gssapi(settings: Translation, protocol: Property, mechanism: Property | None) -> None:
+    """It is the default of all clients; but a file without a word of Kerberos has more likely lost its mechanism."""
+    jaas = settings.remaining.get("sasl.jaas.config")
+    is_meant = MODULE in jaas.value if jaas else settings.starting_with(KERBEROS)
+    if mechanism is None and (not is_meant or "sasl.username" in settings.remaining):
+        settings.faults.append(protocol.fault("needs sasl.mechanism; the default, GSSAPI, is for Kerberos"))
+        return
+    settings.put("sasl.mechanism", "GSSAPI", mechanism or protocol)
+    translate_kerberos(settings, mechanism or protocol, _login_module(settings, (MODULE,)))
+    _handler(settings, "sasl.client.callback.handler.class")
+    settings.take(*settings.starting_with(OAUTH))
+    settings.refuse("sasl.")
+
+
 def _handler(settings: Translation, name: str) -> str | None:
     if name in settings.remaining and settings.remaining[name].value.rpartition(".")[2] in _DEFAULT_HANDLERS:
         del settings.remaining[name]
     return settings.choice(name, _HANDLERS, f"the sidecar cannot run Java code; {OTHER_TOKENS}")
 
 
-def _login_module(settings: Translation) -> None:
+def _login_module(settings: Translation, modules: tuple[str, ...]) -> Property | None:
     if (jaas := settings.take("sasl.jaas.config")) is None:
-        return
+        return None
     try:
         module, options = parse_jaas(jaas.value)
     except ValueError as error:
         raise ConfigError([*settings.faults, jaas.fault(str(error))]) from None
-    if module.rpartition(".")[2] not in _MODULES:
-        raise ConfigError([*settings.faults, jaas.fault(f"must have the login module {' or '.join(_MODULES)}")])
+    if module.rpartition(".")[2] not in modules:
+        raise ConfigError([*settings.faults, jaas.fault(f"must have the login module {' or '.join(modules)}")])
     for name, value in options.items():
         settings.remaining[JAAS + name] = replace(jaas, key=JAAS + name, value=value)
+    return jaas
 
 
 def _password(settings: Translation, mechanism: Property) -> None:

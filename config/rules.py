@@ -90,6 +90,10 @@ def _keys_of_login(sasl: Sasl) -> tuple[str, tuple[str, ...], tuple[str, ...]]:
             return "aws_role_arn", (), ("aws_region", *role, *retries)
         case "AWS_MSK_IAM":
             return mechanism, (), ("aws_region", "aws_profile", *retries)
+        case "GSSAPI" if sasl.kerberos_keytab_file:
+            return "kerberos_keytab_file", ("kerberos_principal",), ("kerberos_service_name", *retries)
+        case "GSSAPI":
+            return mechanism, (), ("kerberos_service_name", "kerberos_principal", "kerberos_ticket_cache", *retries)
         case "PLAIN" if sasl.token_command:
             return "token_command", ("username",), ()
         case "PLAIN":

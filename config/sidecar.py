@@ -47,7 +47,7 @@ from tidegate.config.values import (
 SecurityProtocol: TypeAlias = Annotated[Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"], ANY_CASE]
 ClientAuth: TypeAlias = Literal["none", "optional", "required"]
 SaslMechanism: TypeAlias = Annotated[
-    Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM"], ANY_CASE
+    Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM", "GSSAPI"], ANY_CASE
 ]
 Level: TypeAlias = Literal["eventual", "session", "linearizable"]
 Scope: TypeAlias = Literal["connection", "client_id", "service"]
@@ -123,7 +123,7 @@ class Sasl(Section):
     token_read_timeout_ms: Annotated[int, Whole(1, HOUR_MS)] = 20_000
     """Timeout for the response of `token_endpoint`."""
     token_retry_backoff_ms: Annotated[int, Whole(1, HOUR_MS)] = 100
-    """Pause before a failed request to `token_endpoint` or AWS is repeated; it doubles each time."""
+    """Pause before a failed request to `token_endpoint`, AWS or the KDC is repeated; it doubles each time."""
     token_retry_backoff_max_ms: Annotated[int, Whole(0, HOUR_MS)] = 10_000
     """Time after which such a request is no longer repeated, and logins without a token fail."""
     client_id: Text | None = None
@@ -148,6 +148,14 @@ class Sasl(Section):
     """External id with which `aws_role_arn` is assumed."""
     aws_sts_region: Text | None = None
     """Region at which `aws_role_arn` is assumed; null: that of AWS's own configuration."""
+    kerberos_service_name: Text = "kafka"
+    """First part of the brokers' principal, for GSSAPI."""
+    kerberos_principal: Text | None = None
+    """Principal to log in as; required with a keytab, otherwise by default that of the ticket cache."""
+    kerberos_keytab_file: File | None = None
+    """Keytab with the principal's key, read again for every renewal; null: tickets come from a ticket cache."""
+    kerberos_ticket_cache: Text | None = None
+    """Ticket cache that `kinit` has filled, as in `KRB5CCNAME`; null: the default one."""
 
     @property
     def extra_token_wait_s(self) -> float:

@@ -19,7 +19,7 @@ cluster:
       min_version: TLSv1.2                # TLSv1.2 | TLSv1.3
       cipher_suites: []                   # accepted with TLS 1.2, OpenSSL names; empty: those of OpenSSL
     sasl:                                 # with SASL_PLAINTEXT and SASL_SSL
-      mechanism: null                     # PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512 | OAUTHBEARER | AWS_MSK_IAM
+      mechanism: null                     # PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512 | OAUTHBEARER | AWS_MSK_IAM | GSSAPI
       username: null                      # for PLAIN and SCRAM
       password_file: null                 # file with the password; a newline at its end is ignored
       token_file: null                    # file with the token for OAUTHBEARER; read for every login
@@ -43,6 +43,10 @@ cluster:
       aws_role_session_name: null         # name of its session; null: tidegate
       aws_role_external_id: null          # external id that the role requires
       aws_sts_region: null                # where it is assumed; null: as AWS's own configuration says
+      kerberos_service_name: kafka        # for GSSAPI: first part of the brokers' principal
+      kerberos_principal: null            # who logs in; null: the owner of the ticket cache
+      kerberos_keytab_file: null          # its keytab; null: tickets come from a ticket cache
+      kerberos_ticket_cache: null         # as in KRB5CCNAME; null: the default one
   probe:
     idle_interval_ms: null                # time between probes while no request waits; null: 20 s, 45 s for the head
     min_interval_ms: 2                    # minimum time between probes of a broker while reads wait

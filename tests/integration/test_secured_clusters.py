@@ -41,7 +41,7 @@ pytestmark = pytest.mark.kafka
 PAGE = ROOT / "docs/security.md"
 JAVA = Path(__file__).parent / "java"
 NAMES = ("api-key", "oauth", "iam", "scram", "strimzi", "jks", "librdkafka")
-STARTS = dict(zip(NAMES, blocks("properties", PAGE), strict=True))
+STARTS = dict(zip(NAMES, blocks("properties", PAGE, "Examples"), strict=True))
 SECURITY = "org.apache.kafka.common.security"
 SCRAM_MODULE = f"{SECURITY}.scram.ScramLoginModule required"
 SCRAM = "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"

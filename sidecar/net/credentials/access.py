@@ -1,19 +1,20 @@
 """The TLS context and the SASL credentials of all connections to brokers.
 
 Certificates are read at the start and on a reload; passwords and tokens are read again for every authentication, so
-that a replaced one is used from then on. Tokens that the sidecar fetches itself are renewed by `token_renewal`.
+that a replaced one is used from then on. Tokens that the sidecar fetches itself are renewed by `token_renewal`,
+and Kerberos tickets by `kerberos`.
 """
 
 import asyncio
 import copy
 import logging
 import ssl
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from tidegate.config.faults import ConfigError
+from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import read_secret
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity, Sasl
@@ -23,7 +24,8 @@ from tidegate.sidecar.net.credentials.sasl import Credentials, Login
 from tidegate.sidecar.net.tls import open_tls
 
 if TYPE_CHECKING:
-    from tidegate.sidecar.net.credentials.token_renewal import TokenRenewal
+    from tidegate.sidecar.net.credentials.kerberos import Kerberos
+    from tidegate.sidecar.net.credentials.token_renewal import Retries, TokenRenewal
 
 log = logging.getLogger("tidegate.access")
 
@@ -81,21 +83,38 @@ class LoadedSecurity:
     context: TlsContext | None
     credentials: Credentials | None
     tokens: "TokenRenewal | None"
+    tickets: "Kerberos | None"
+
+
+def _retries(sasl: Sasl) -> "Retries":
+    from tidegate.sidecar.net.credentials.token_renewal import Retries
+
+    return Retries(
+        backoff_s=sasl.token_retry_backoff_ms / 1000,
+        backoff_max_s=sasl.token_retry_backoff_max_ms / 1000,
+        attempt_s=(sasl.token_connect_timeout_ms + sasl.token_read_timeout_ms) / 1000 if sasl.token_endpoint else 0,
+    )
+
+
+def _kerberos(sasl: Sasl) -> "Kerberos | None":
+    if sasl.mechanism != "GSSAPI":
+        return None
+    try:
+        from tidegate.sidecar.net.credentials.kerberos import Kerberos
+    except ImportError as error:
+        reason = f"needs the extra kerberos ({error}): pip install 'tidegate[kerberos]', or an image with KERBEROS=true"
+        raise ConfigError([Fault(name="GSSAPI", reason=reason)]) from None
+    return Kerberos(sasl, _retries(sasl))
 
 
 def _token_renewal(sasl: Sasl) -> "TokenRenewal | None":
     if not (sasl.token_endpoint or sasl.token_command or sasl.mechanism == "AWS_MSK_IAM"):
         return None
     # Imported here: other sidecars do without a client of HTTP.
-    from tidegate.sidecar.net.credentials.token_renewal import Retries, TokenRenewal
+    from tidegate.sidecar.net.credentials.token_renewal import TokenRenewal
     from tidegate.sidecar.net.credentials.token_sources import token_source
 
-    retries = Retries(
-        backoff_s=sasl.token_retry_backoff_ms / 1000,
-        backoff_max_s=sasl.token_retry_backoff_max_ms / 1000,
-        attempt_s=(sasl.token_connect_timeout_ms + sasl.token_read_timeout_ms) / 1000 if sasl.token_endpoint else 0,
-    )
-    return TokenRenewal(token_source(sasl), retries=retries)
+    return TokenRenewal(token_source(sasl), retries=_retries(sasl))
 
 
 def _warn_of_blanks(sasl: Sasl) -> None:
@@ -136,24 +155,26 @@ class Access:
             config.faults.ConfigError: a file cannot be used.
         """
         context = client_context(security.ssl) if is_tls(security.protocol) else None
-        tokens = _token_renewal(security.sasl)
+        tokens, tickets = _token_renewal(security.sasl), _kerberos(security.sasl)
         _warn_of_blanks(security.sasl)
+        credentials = Credentials.of(security, tokens, tickets)
         return LoadedSecurity(
-            security=security, context=context, credentials=Credentials.of(security, tokens), tokens=tokens
+            security=security, context=context, credentials=credentials, tokens=tokens, tickets=tickets
         )
 
     def replace(self, prepared: LoadedSecurity) -> None:
         """Replaces the settings for new connections; open ones are unaffected."""
         if prepared.security.sasl == self._prepared.security.sasl:
-            prepared.tokens = self._prepared.tokens  # Its issuer may be down just now.
+            # Their issuer may be down just now.
+            prepared.tokens, prepared.tickets = self._prepared.tokens, self._prepared.tickets
         else:
             self.close()
         self._in_use.prepared = prepared
 
     def close(self) -> None:
-        """Ends the renewal of tokens."""
-        if self._prepared.tokens is not None:
-            self._prepared.tokens.close()
+        """Ends the renewal of tokens and tickets."""
+        if (source := self._prepared.tokens or self._prepared.tickets) is not None:
+            source.close()
 
     def tls(self, host: str) -> ClientTls | None:
         """Returns the TLS settings of a connection to this host; None without TLS."""
@@ -190,7 +211,7 @@ class Access:
         """Returns the credentials currently in their file; the previous ones if it cannot be read."""
         prepared = self._prepared
         try:
-            credentials = Credentials.of(prepared.security, prepared.tokens)
+            credentials = Credentials.of(prepared.security, prepared.tokens, prepared.tickets)
         except ConfigError as error:
             if self._in_use.rejection != str(error):
                 self._in_use.rejection = str(error)
@@ -199,7 +220,7 @@ class Access:
             self._in_use.rejection = ""
             prepared.credentials = credentials
         assert prepared.credentials is not None, "called only if `login` is not None"
-        return prepared.credentials
+        return replace(prepared.credentials, host=self._host)
 
 
 def explain_tls(error: ssl.SSLError, host: str) -> str:

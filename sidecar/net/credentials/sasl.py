@@ -4,6 +4,7 @@
     PLAIN          one message: NUL, user name, NUL, password
     SCRAM          client-first, server-first, client-final, server-final; the broker proves that it has the credential
     OAUTHBEARER    one message with the token; a rejection is a challenge, and the response to it has the reason
+    GSSAPI         a Kerberos ticket, the broker's proof, and an agreement on no security layer (RFC 4752)
 
 Clients' own logins are forwarded, and do not use this module.
 """
@@ -38,6 +39,12 @@ _SERVER_FIRST: Final = re.compile(
     rb",i=(?P<iterations>\d{1,9})(?:,.*)?"
 )
 _BROKER_TEXT_LENGTH_MAX: Final = 300
+_GSSAPI_MESSAGES_MAX: Final = 4
+_CHECK_BROKER: Final = (
+    "; the KDC has issued the ticket, so check that the broker has the current key of this service and host, "
+    "and that its clock agrees with the KDC's"
+)
+"""Kafka tells a client no more than that its credentials are invalid."""
 
 Exchange = Callable[[bytes], Awaitable[bytes]]
 """Sends one message of a mechanism and returns the broker's."""
@@ -53,16 +60,37 @@ class Tokens(Protocol):
         """Notes that a broker has refused it."""
 
 
+class KerberosContext(Protocol):
+    """One Kerberos login at one broker, for which the KDC is no longer needed."""
+
+    principal: str
+    first_message: bytes
+
+    def respond(self, challenge: bytes) -> tuple[bytes, bool]:
+        """Returns the next message, and whether it is the last; raises `LoginFailed`."""
+
+
+class Tickets(Protocol):
+    """Kerberos tickets."""
+
+    async def begin(self, host: str) -> KerberosContext:
+        """Returns a login for a broker; raises `LoginFailed` if there is no ticket for it."""
+
+    def refused(self) -> None:
+        """Notes that a broker has refused one."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Credentials:
     """The sidecar's own credentials; ``repr`` omits password and token.
 
     Attributes:
-        mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.
+        mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI.
         username, password: for PLAIN and SCRAM.
         token: for OAUTHBEARER.
         extensions: `NAME=VALUE`, for OAUTHBEARER and SCRAM.
         tokens: where `with_token` gets the token, or the password of PLAIN.
+        tickets, host: where `with_token` gets `context` and `username` for GSSAPI, and for which broker.
     """
 
     mechanism: str
@@ -71,9 +99,12 @@ class Credentials:
     token: str = field(default="", repr=False)
     extensions: tuple[str, ...] = ()
     tokens: Tokens | None = None
+    tickets: Tickets | None = None
+    host: str = ""
+    context: KerberosContext | None = None
 
     @classmethod
-    def of(cls, security: ClusterSecurity, tokens: Tokens | None = None) -> Self | None:
+    def of(cls, security: ClusterSecurity, tokens: Tokens | None = None, tickets: Tickets | None = None) -> Self | None:
         """Returns the configured credentials; None without SASL.
 
         Raises:
@@ -91,6 +122,7 @@ class Credentials:
             token="" if sasl.token_file is None else read_token(sasl.token_file),
             extensions=sasl.extensions,
             tokens=tokens,
+            tickets=tickets,
         )
 
     def current(self) -> Self:
@@ -132,12 +164,15 @@ class SaslConnection(Protocol):
 
 
 async def with_token(source: Login) -> Credentials | ReplayableLogin:
-    """Returns the credentials for `login`; may wait for an issuer, which must not count as a slow broker.
+    """Returns the credentials for `login`; may wait for an issuer or a KDC, which must not count as a slow broker.
 
     Raises:
-        LoginFailed: there is no token.
+        LoginFailed: there is no token or ticket.
     """
     credentials = source.current()
+    if isinstance(credentials, Credentials) and credentials.tickets is not None:
+        context = await credentials.tickets.begin(credentials.host)
+        return replace(credentials, username=context.principal, context=context)
     if isinstance(credentials, ReplayableLogin) or credentials.tokens is None:
         return credentials
     token = await credentials.tokens.token()
@@ -164,8 +199,8 @@ async def login(connection: SaslConnection, credentials: Credentials | Replayabl
     try:
         return await _authenticate(connection, credentials)
     except LoginFailed:
-        if isinstance(credentials, Credentials) and credentials.tokens is not None:
-            credentials.tokens.refused()
+        if isinstance(credentials, Credentials) and (source := credentials.tokens or credentials.tickets):
+            source.refused()
         raise
 
 
@@ -183,7 +218,8 @@ async def _authenticate(connection: SaslConnection, credentials: Credentials | R
             who = (
                 f" as {credentials.username!r}" if isinstance(credentials, Credentials) and credentials.username else ""
             )
-            raise LoginFailed(f"SASL {mechanism} login{who} failed: {_printable(reason)}")
+            remedy = _CHECK_BROKER if mechanism == "GSSAPI" and isinstance(credentials, Credentials) else ""
+            raise LoginFailed(f"SASL {mechanism} login{who} failed: {_printable(reason)}{remedy}")
         lifetime_ms = response.get("session_lifetime_ms", 0)
         return bytes(response["auth_bytes"])
 
@@ -195,6 +231,8 @@ async def _authenticate(connection: SaslConnection, credentials: Credentials | R
             await _plain(credentials, exchange)
         case "OAUTHBEARER":
             await _oauthbearer(credentials, exchange)
+        case "GSSAPI":
+            await _gssapi(credentials, exchange)
         case _:
             await _scram(credentials, exchange)
     return lifetime_ms
@@ -253,6 +291,18 @@ async def _send_only_message(message: bytes, mechanism: str, exchange: Exchange)
     if await exchange(message):
         await exchange(b"\x01")
         raise LoginFailed(f"SASL {mechanism}: the broker rejected the login without a reason")
+
+
+async def _gssapi(credentials: Credentials, exchange: Exchange) -> None:
+    context = credentials.context
+    assert context is not None, "`with_token` has begun it"
+    message, is_last = context.first_message, False
+    for _ in range(_GSSAPI_MESSAGES_MAX):
+        challenge = await exchange(message)
+        if is_last:
+            return
+        message, is_last = context.respond(challenge)
+    raise LoginFailed("SASL GSSAPI: the broker's response does not verify")
 
 
 async def _scram(credentials: Credentials, exchange: Exchange) -> None:

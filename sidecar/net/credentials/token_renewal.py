@@ -1,4 +1,4 @@
-"""Keeps a token fresh, from the first login on. Where it comes from is in `token_sources`.
+"""Keeps a token fresh, from the first login on. Where it comes from is in `token_sources`, or in `kerberos`.
 
     half of its lifetime has passed, or a broker has refused it   fetch the next one, in a thread
     that fails in a way that may pass                             retry as Kafka's client does
@@ -16,7 +16,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeVar
 
 from tidegate.config.faults import ConfigError
 from tidegate.sidecar.net.credentials.sasl import LoginFailed
@@ -30,6 +30,8 @@ UNKNOWN_LIFETIME_RENEWAL_S: Final = 60.0
 """Programs print a token from their cache, which may have only minutes left."""
 REFUSED_RENEWAL_S: Final = 10.0
 """The next token may be refused too, and issuers limit their rate."""
+
+Fetched = TypeVar("Fetched")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,11 +78,21 @@ class TokenRenewal:
     Args:
         fetch: blocks; raises `NoToken` or `ConfigError`.
         now_s: the wall clock: unlike timers, it goes on while a laptop sleeps.
+        noun: what messages call a token.
+        timeout: the seconds that a fetch may take, and the reason after them; by default see `Retries.attempt_s`.
     """
 
     def __init__(
-        self, fetch: Callable[[], Token], now_s: Callable[[], float] = time.time, retries: Retries = _NO_RETRIES
+        self,
+        fetch: Callable[[], Token],
+        now_s: Callable[[], float] = time.time,
+        retries: Retries = _NO_RETRIES,
+        *,
+        noun: str = "token",
+        timeout: tuple[float, str] | None = None,
     ) -> None:
+        self._noun = noun
+        self._timeout = timeout
         self._fetch = fetch
         self._retries = retries
         self._now_s = now_s
@@ -103,7 +115,7 @@ class TokenRenewal:
         if self._now_s() >= self._token.expires_s and self._fetching is not None and not self._fault:
             await asyncio.wait([self._fetching])
         if self._now_s() >= self._token.expires_s:
-            raise LoginFailed(f"no token: {self._fault or 'the login is no longer configured'}")
+            raise LoginFailed(f"no {self._noun}: {self._fault or 'the login is no longer configured'}")
         return self._token.value
 
     def refused(self) -> None:
@@ -129,7 +141,7 @@ class TokenRenewal:
         except (NoToken, ConfigError) as error:
             fault = str(error)
             if fault != self._fault and self._token.value:
-                log.warning("the token cannot be renewed, and remains in use until it expires: %s", fault)
+                log.warning("the %s cannot be renewed, and remains in use until it expires: %s", self._noun, fault)
             self._fault, delay_s = fault, max(self._retry_s, self._retries.backoff_s)
             self._retry_s = min(2 * delay_s, RETRY_S_MAX)
         self._fetching, self._fetched_s = None, self._now_s()
@@ -141,16 +153,17 @@ class TokenRenewal:
         retries, loop = self._retries, asyncio.get_running_loop()
         ends_s, pause_s = loop.time() + retries.backoff_max_s, retries.backoff_s
         limit_s = max(FETCH_TIMEOUT_S, retries.attempt_s)
+        limit_s, too_late = self._timeout or (limit_s, f"none came within {limit_s:.0f} s")
         while True:
             try:
                 async with asyncio.timeout(limit_s):
-                    return await _in_thread(self._fetch)
+                    return await in_thread(self._fetch)
             except TimeoutError:
-                raise NoToken(f"none came within {limit_s:.0f} s") from None
+                raise NoToken(too_late) from None
             except NoToken as error:
                 if self._fault or not error.is_retriable or loop.time() >= ends_s:
                     raise
-                log.debug("no token yet: %s", error)
+                log.debug("no %s yet: %s", self._noun, error)
             await asyncio.sleep(min(pause_s, ends_s - loop.time()))
             pause_s *= 2
 
@@ -160,14 +173,14 @@ class TokenRenewal:
         if lifetime_s <= 0:
             raise NoToken("the new one has expired already; check the clock of this machine")
         if self._fault:
-            log.info("a new token has been fetched")
+            log.info("a new %s has been fetched", self._noun)
         self._token, self._fault, self._retry_s = token, "", RETRY_S_MIN
         return UNKNOWN_LIFETIME_RENEWAL_S if math.isinf(lifetime_s) else max(lifetime_s / 2, RETRY_S_MIN)
 
 
-def _in_thread(fetch: Callable[[], Token]) -> asyncio.Future[Token]:
-    """Not in the loop's executor: the end of the process would wait for an issuer that hangs."""
-    result: concurrent.futures.Future[Token] = concurrent.futures.Future()
+def in_thread(fetch: Callable[[], Fetched]) -> asyncio.Future[Fetched]:
+    """Runs a fetch. Not in the loop's executor: the end of the process would wait for an issuer that hangs."""
+    result: concurrent.futures.Future[Fetched] = concurrent.futures.Future()
     result.set_running_or_notify_cancel()
 
     def run() -> None:

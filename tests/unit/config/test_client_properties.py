@@ -106,7 +106,7 @@ def test_meaning(text, expected):
         ('KafkaClient {\n a.PlainLoginModule required\n password="hunter2";\n};', "f:2: has a login module"),
         ("sasl.password=hunter2", "f:1: security.protocol is not set"),
         ("bootstrap.servers=h:hunter2", "f:1: bootstrap.servers: must have a port"),
-        ("security.protocol=SASL_SSL", "f:1: security.protocol: GSSAPI, the default, is not supported"),
+        ("security.protocol=SASL_SSL", "f:1: security.protocol: needs sasl.mechanism; the default, GSSAPI,"),
         (f"{SASL}PLAIN", "f:2: sasl.mechanism: needs username and password"),
         (PLAIN.replace("PLAIN", "SCRAM"), "f:2: sasl.mechanism: must be PLAIN, SCRAM-SHA-256"),
         (f"{SASL}OAUTHBEARER.\n{ENDPOINT}https://h/t", "f:2: sasl.mechanism: must be PLAIN, SCRAM-SHA-256"),

@@ -1,0 +1,208 @@
+"""Kerberos through the system's GSS-API library. It may be imported only with the extra `kerberos`.
+
+Whatever may ask the KDC blocks, and says so; `kerberos` calls that in threads. Errors are `NoToken`, with the library's
+own words and a remedy.
+"""
+
+import contextlib
+import ctypes
+import secrets
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import gssapi
+from gssapi.exceptions import GeneralError, GSSError
+
+from tidegate.sidecar.net.credentials.sasl import LoginFailed
+from tidegate.sidecar.net.credentials.token_renewal import NoToken, Token
+
+CHOOSES_STORES: Final = hasattr(gssapi.raw, "acquire_cred_from")
+"""MIT's library can be told a keytab or a ticket cache; that of macOS cannot."""
+KINIT_TIMEOUT_S: Final = 5.0
+
+_NO_SECURITY_LAYER: Final = 1
+# The codes of krb5.h.
+_UNKNOWN_SERVICE: Final = -1765328377
+_KDC_IS_AWAY: Final = (-1765328228, -1765328355, -1765328164)
+_CLOCK_SKEW: Final = (-1765328347, -1765328236, -1765328351, -1765328373)
+_WRONG_KEY: Final = (-1765328360, -1765328353)
+_UNKNOWN_REALM: Final = (-1765328230, -1765328160)
+_NO_TICKET: Final = (-1765328243, -1765328189, -1765328203, -1765328352)
+
+
+class UnknownService(NoToken):
+    """The KDC has no principal of this name."""
+
+
+class Context:
+    """One login at one broker (RFC 4752). Only its creation blocks.
+
+    Args:
+        cache: the ticket cache; None for the default one.
+        is_literal: whether the host is taken as it is, instead of as krb5.conf says, which may ask DNS.
+
+    Attributes:
+        first_message: has the ticket for the broker.
+    """
+
+    def __init__(self, cache: str | None, principal: str, service: str, host: str, *, is_literal: bool) -> None:
+        self.principal = principal
+        with _explained():
+            if is_literal:
+                name = gssapi.Name(f"{service}/{host}@", gssapi.NameType.kerberos_principal)
+            else:
+                name = gssapi.Name(f"{service}@{host}", gssapi.NameType.hostbased_service)
+            flags = gssapi.RequirementFlag
+            self._context = gssapi.SecurityContext(
+                name=name,
+                # Its own: the library locks credentials while it waits for the KDC.
+                creds=_credentials(principal, ccache=cache),
+                mech=gssapi.MechType.kerberos,
+                flags=flags.mutual_authentication | flags.out_of_sequence_detection | flags.integrity,
+                usage="initiate",
+            )
+            self.first_message: bytes = self._context.step()
+
+    def respond(self, challenge: bytes) -> tuple[bytes, bool]:
+        """Returns the next message, and whether it is the last.
+
+        Raises:
+            LoginFailed: the broker has not proven that it has the service's key, or requires what Kafka never does.
+        """
+        try:
+            if not self._context.complete:
+                return self._context.step(challenge) or b"", False
+            layers = self._context.unwrap(challenge).message
+            if len(layers) != 4 or not layers[0] & _NO_SECURITY_LAYER:
+                raise LoginFailed("SASL GSSAPI: the broker requires a security layer, which Kafka does not have")
+            last = self._context.wrap(bytes([_NO_SECURITY_LAYER, 0, 0, 0]), encrypt=False).message
+        except (GSSError, GeneralError):
+            raise LoginFailed("SASL GSSAPI: the broker's response does not verify") from None
+        # A connection keeps its credentials, and a sidecar may have thousands.
+        self._context, self.first_message = None, b""
+        return last, True
+
+
+class Keytab:
+    """Gets tickets with a keytab, and keeps them in memory.
+
+    It takes turns with two caches: logins use the one while the other is filled, and a KDC that is away spoils nothing.
+    """
+
+    def __init__(self, file: Path, principal: str) -> None:
+        self._file = file
+        self._principal = principal
+        self._caches = [f"MEMORY:tidegate-{secrets.token_hex(8)}" for _ in range(2)]
+
+    def renew(self, in_use: str | None) -> tuple[str | None, Token]:
+        """Blocks; returns a cache with a new ticket, and a token whose value is the principal."""
+        cache = next(each for each in self._caches if each != in_use)
+        _destroy(cache)
+        remedies = {
+            _WRONG_KEY: f"the key in {self._file} is wrong or out of date; compare `klist -k` with the KDC's version",
+            _NO_TICKET: f"{self._file} has no key of {self._principal}; `klist -k` lists its principals",
+        }
+        with _explained(remedies):
+            return cache, _token(_credentials(self._principal, ccache=cache, client_keytab=f"FILE:{self._file}"))
+
+    def close(self) -> None:
+        """Frees the tickets."""
+        for cache in self._caches:
+            _destroy(cache)
+
+
+class TicketCache:
+    """Takes tickets from a cache that somebody else has filled; like Kafka's clients, it renews them with `kinit -R`.
+
+    Args:
+        cache: None for the default one.
+        principal: None for that of the cache.
+    """
+
+    def __init__(self, cache: str | None, principal: str | None) -> None:
+        self._cache = cache
+        self._principal = principal
+        self._expires_s = 0.0
+        self._not_renewed = ""
+
+    def renew(self, in_use: str | None) -> tuple[str | None, Token]:
+        """As `Keytab.renew`. A ticket that it has not seen before is left as it is."""
+        token = self._read()
+        if abs(token.expires_s - self._expires_s) < 2:  # The library counts whole seconds.
+            self._not_renewed = self._kinit(token.value)
+            token = self._read()
+        self._expires_s = token.expires_s
+        return self._cache, token
+
+    def close(self) -> None:
+        """Leaves the tickets to their owner."""
+
+    def _read(self) -> Token:
+        whose = f" of {self._principal}" if self._principal else ""
+        remedy = f"{self._cache or 'the default ticket cache'} has no valid ticket{whose}{self._not_renewed}"
+        with _explained({_NO_TICKET: f"{remedy}; run kinit, or name a keytab"}):
+            return _token(_credentials(self._principal, ccache=self._cache))
+
+    def _kinit(self, principal: str) -> str:
+        """Returns a clause with the reason if it fails."""
+        if (kinit := shutil.which("kinit")) is None:
+            return ", and kinit is not on the PATH to renew one"
+        command = [kinit, "-R", *(["-c", self._cache] if self._cache else []), "--", principal]
+        try:
+            done = subprocess.run(  # noqa: S603 - no shell
+                command, stdin=subprocess.DEVNULL, capture_output=True, timeout=KINIT_TIMEOUT_S, check=False
+            )
+        except (OSError, subprocess.TimeoutExpired):
+            return ", and `kinit -R` did not finish"
+        said = " ".join(done.stderr.decode(errors="replace").split())
+        return f", and it could not be renewed ({said})" if done.returncode else ""
+
+
+def _credentials(principal: str | None, **store: str | None) -> Any:
+    return gssapi.Credentials(
+        name=principal and gssapi.Name(principal, gssapi.NameType.kerberos_principal),
+        usage="initiate",
+        mechs=[gssapi.MechType.kerberos],
+        store={key: value for key, value in store.items() if value is not None} or None,
+    )
+
+
+def _token(credentials: Any) -> Token:
+    if not (lifetime_s := credentials.lifetime):
+        raise gssapi.exceptions.ExpiredCredentialsError(gssapi.exceptions.ExpiredCredentialsError.ROUTINE_CODE, 0)
+    return Token(str(credentials.name), time.time() + lifetime_s)
+
+
+@contextlib.contextmanager
+def _explained(own_remedies: dict[tuple[int, ...], str] | None = None) -> Iterator[None]:
+    remedies: dict[tuple[int, ...], str] = {
+        _KDC_IS_AWAY: "the KDC cannot be reached; check it, and its address in krb5.conf (KRB5_CONFIG)",
+        _CLOCK_SKEW: "the clocks of this machine and of the KDC differ too much; synchronise them",
+        _UNKNOWN_REALM: "the realm is unknown; add it to krb5.conf, or name that file in KRB5_CONFIG",
+        (_UNKNOWN_SERVICE,): "the KDC does not know this service; check the service name, and the broker's host name",
+        **(own_remedies or {}),
+    }
+    try:
+        yield
+    except GSSError as error:
+        code = ctypes.c_int32(error.min_code).value
+        said = "; ".join(error.get_all_statuses(error.min_code or error.maj_code, is_maj=not error.min_code))
+        if isinstance(error, gssapi.exceptions.ExpiredCredentialsError):
+            code = _NO_TICKET[0]
+        remedy = next((text for codes, text in remedies.items() if code in codes), None)
+        kind = UnknownService if code == _UNKNOWN_SERVICE else NoToken
+        raise kind(f"{remedy} ({said})" if remedy else said, is_retriable=code in _KDC_IS_AWAY) from None
+
+
+def _destroy(cache: str) -> None:
+    """GSS-API has no call for it, and a cache in memory would last as long as the process."""
+    # The symbols are those of the Kerberos library that the extension is linked to.
+    krb5, context, handle = ctypes.CDLL(gssapi.raw.creds.__file__), ctypes.c_void_p(), ctypes.c_void_p()
+    if krb5.krb5_init_context(ctypes.byref(context)) == 0:
+        if krb5.krb5_cc_resolve(context, cache.encode(), ctypes.byref(handle)) == 0:
+            krb5.krb5_cc_destroy(context, handle)
+        krb5.krb5_free_context(context)

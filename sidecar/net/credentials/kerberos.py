@@ -1,0 +1,137 @@
+"""Keeps Kerberos tickets fresh, and begins logins with them. The event loop never waits for the KDC.
+
+    the first login, and at half of a ticket's lifetime   get a ticket-granting ticket, as `token_renewal` schedules it
+    with each one                                         get tickets for the brokers that have been logged in to
+    each login                                            take the broker's ticket from the cache, or else from the KDC
+
+So a KDC that is away harms no login at a known broker while the tickets last. The library is called in `gss`.
+"""
+
+import asyncio
+import contextlib
+import threading
+import time
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+from weakref import WeakValueDictionary
+
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.files import file_error, read_bytes
+from tidegate.config.sidecar import Sasl
+from tidegate.sidecar.net.credentials import gss
+from tidegate.sidecar.net.credentials.sasl import LoginFailed
+from tidegate.sidecar.net.credentials.token_renewal import NoToken, Retries, Token, TokenRenewal, in_thread
+
+KDC_TIMEOUT_S: Final = 10.0
+"""The library tries for about as long as commands wait, which would then blame the broker."""
+PREFETCH_S: Final = 3.0
+"""After this time, a renewal leaves the tickets of further brokers to their next login."""
+HOSTS_MAX: Final = 1000
+_SILENT_KDC: Final = "the KDC does not respond; check it, and its address in krb5.conf (KRB5_CONFIG)"
+_KEYTAB_FORMATS: Final = (b"\x05\x01", b"\x05\x02")
+
+
+@dataclass
+class _Queue:
+    """The logins that wait for a ticket for one host. They share one thread at a time, and its failure."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    fault: str = ""
+
+
+class Kerberos:
+    """The tickets of one configured login; none is fetched before the first `begin`.
+
+    Raises:
+        ConfigError: the keytab cannot be used.
+    """
+
+    def __init__(self, sasl: Sasl, retries: Retries) -> None:
+        self._source = _source(sasl)
+        self._service = sasl.kerberos_service_name
+        self._cache: str | None = None
+        self._is_literal: dict[str, bool] = {}
+        self._queues: WeakValueDictionary[str, _Queue] = WeakValueDictionary()
+        self._renewing = threading.Lock()
+        self._renewal = TokenRenewal(
+            self._renew, retries=retries, noun="Kerberos ticket", timeout=(KDC_TIMEOUT_S, _SILENT_KDC)
+        )
+
+    async def begin(self, host: str) -> gss.Context:
+        """Returns a login for the broker with this advertised host.
+
+        Raises:
+            LoginFailed: there is no ticket for it.
+        """
+        principal, host = await self._renewal.token(), host.lower().removesuffix(".")
+        queue = self._queues.setdefault(host, _Queue())
+        async with queue.lock:
+            if not queue.fault:
+                try:
+                    async with asyncio.timeout(KDC_TIMEOUT_S):
+                        return await in_thread(partial(self._context, self._cache, principal, host))
+                except (NoToken, TimeoutError) as error:
+                    queue.fault = str(error) or _SILENT_KDC
+                # The traceback keeps this queue, and later logins must try again.
+                del self._queues[host]
+        raise LoginFailed(f"no Kerberos ticket for {self._service}/{ascii(host)[1:-1]}: {queue.fault}")
+
+    def refused(self) -> None:
+        """Notes that a broker has refused a ticket: the service's key may have been replaced."""
+        self._renewal.refused()
+
+    def close(self) -> None:
+        """Ends the renewal."""
+        self._renewal.close()
+        self._source.close()
+
+    # In threads
+
+    def _renew(self) -> Token:
+        if not self._renewing.acquire(blocking=False):
+            raise NoToken(_SILENT_KDC)
+        try:
+            ends_s = time.monotonic() + PREFETCH_S
+            cache, token = self._source.renew(self._cache)
+            for host in list(self._is_literal):
+                if time.monotonic() < ends_s:
+                    with contextlib.suppress(NoToken):
+                        self._context(cache, token.value, host)
+            self._cache = cache
+            return token
+        finally:
+            self._renewing.release()
+
+    def _context(self, cache: str | None, principal: str, host: str) -> gss.Context:
+        """Names the host as librdkafka does, which may be another name from DNS; failing that, as Java does."""
+        if not host.isprintable():
+            raise NoToken("that is no host name")
+        attempt = partial(gss.Context, cache, principal, self._service, host)
+        is_literal = self._is_literal.get(host, False)
+        try:
+            context = attempt(is_literal=is_literal)
+        except gss.UnknownService as unknown:
+            self._is_literal.pop(host, None)
+            is_literal = not is_literal
+            try:
+                context = attempt(is_literal=is_literal)
+            except NoToken:
+                raise unknown from None
+        if len(self._is_literal) >= HOSTS_MAX:
+            self._is_literal.clear()
+        self._is_literal[host] = is_literal
+        return context
+
+
+def _source(sasl: Sasl) -> gss.Keytab | gss.TicketCache:
+    keytab, cache = sasl.kerberos_keytab_file, sasl.kerberos_ticket_cache
+    if (keytab or cache) and not gss.CHOOSES_STORES:
+        reason = "this system's Kerberos library takes only the default ticket cache; run kinit, and name no file"
+        raise ConfigError([Fault(name="GSSAPI", reason=reason)])
+    if keytab is None:
+        return gss.TicketCache(cache, sasl.kerberos_principal)
+    if not read_bytes(keytab).startswith(_KEYTAB_FORMATS):
+        raise file_error(keytab, "is not a keytab; if it is in Base64, decode it")
+    assert sasl.kerberos_principal, "validated by the configuration"
+    return gss.Keytab(keytab, sasl.kerberos_principal)
