@@ -27,10 +27,10 @@ test: .venv/dev
 	$(BIN)/pytest -q -n logical --maxprocesses 8 -m "not ($(SLOW))" $(PYTEST)
 
 # Two processes on any machine, because each has a Kafka cluster.
-test-slow: .venv/dev
+test-slow: .venv/kerberos
 	$(BIN)/pytest -q -n 2 -m "$(SLOW)" $(PYTEST)
 
-coverage: .venv/dev
+coverage: .venv/kerberos
 	TIDEGATE_INTERPRETED=1 $(BIN)/pytest -q -n 2 --cov --cov-fail-under=85 $(PYTEST)
 
 lint: .venv/dev
@@ -45,7 +45,7 @@ check: lint test
 bench: .venv/dev
 	$(BIN)/python -m tests.benchmarks $(BENCH)
 
-nightly: .venv/dev
+nightly: .venv/kerberos
 	TIDEGATE_NIGHTLY=1 PYTHONHASHSEED=$(SEED) $(BIN)/pytest -n 2 --randomly-seed=$(SEED) --hypothesis-seed=$(SEED) $(PYTEST)
 
 soak: .venv/dev
@@ -71,7 +71,7 @@ dist: sbom
 	cd dist && env -u PYTHONPATH $(CURDIR)/$(BIN)/uv tool run --isolated --from ./tidegate-*.whl tidegate demo --seconds 5 --json
 
 lock: .venv/dev
-	for name in runtime backend dev; do \
+	for name in runtime backend dev kerberos; do \
 		$(BIN)/uv pip compile -q --no-strip-extras --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
 			requirements/$$name.in -o requirements/$$name.lock || exit; done
 
@@ -96,6 +96,10 @@ install_locked = { ! $(BIN)/pip config list | grep -q index \
 	@$(call install_locked,requirements/dev.lock)
 	$(INSTALL) --no-deps --no-build-isolation -e .
 	@touch $@ .venv/runtime
+
+# gssapi is compiled, for which `make test` need not wait. Without the headers of Kerberos, its tests are skipped.
+.venv/kerberos: requirements/kerberos.lock | .venv/dev
+	@if command -v krb5-config >/dev/null; then CFLAGS=-O0 $(INSTALL) --require-hashes -r $< && touch $@; fi
 
 clean:
 	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis *.egg-info build dist

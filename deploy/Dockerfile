@@ -2,6 +2,8 @@
 #   docker build -f deploy/Dockerfile -t tidegate .
 # Without the packages that only `tidegate backend` and `tidegate demo` need:
 #   docker build -f deploy/Dockerfile -t tidegate --build-arg REQUIREMENTS=runtime .
+# With the login for Kerberos, for which PYTHON_IMAGE needs apt-get:
+#   docker build -f deploy/Dockerfile -t tidegate --build-arg KERBEROS=true .
 # PYTHON_IMAGE: any image with Python 3.11 or later and its venv module.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm@sha256:a83ba18aef0f865b1a4a611c2cf460fe446f2795673bbb9fe43be570439e3b39
 
@@ -14,9 +16,12 @@ RUN test -e "$(python3 -c 'import sysconfig; print(sysconfig.get_path("include")
  || apt-get install --yes --no-install-recommends "libpython$(python3 -c 'import sysconfig; print(sysconfig.get_python_version())')-dev" \
  || true
 RUN python3 -m venv /opt/tidegate
-COPY requirements/runtime.lock requirements/backend.lock requirements/
+COPY requirements/runtime.lock requirements/backend.lock requirements/kerberos.lock requirements/
 ARG REQUIREMENTS=backend
 RUN /opt/tidegate/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements/${REQUIREMENTS}.lock
+ARG KERBEROS=false
+RUN if [ "$KERBEROS" != false ]; then apt-get install --yes --no-install-recommends libkrb5-dev \
+ && /opt/tidegate/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements/kerberos.lock; fi
 COPY pyproject.toml setup.py README.md LICENSE ./
 COPY backend backend
 COPY codec codec
@@ -32,6 +37,11 @@ LABEL org.opencontainers.image.title="tidegate" org.opencontainers.image.license
 # The official image has Python's library without byte code, and a container without root cannot write it: each start and
 # each health check would compile what it imports.
 RUN python3 -c 'import compileall, os; compileall.compile_dir(os.path.dirname(os.__file__), quiet=2)'
+ARG KERBEROS=false
+# The library, and kinit, which renews a ticket cache.
+RUN if [ "$KERBEROS" != false ]; then apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends libgssapi-krb5-2 krb5-user \
+ && rm -rf /var/lib/apt/lists; fi
 COPY --from=build /opt/tidegate /opt/tidegate
 COPY deploy/healthcheck.py /opt/tidegate/healthcheck.py
 ENV PATH=/opt/tidegate/bin:$PATH PYTHONUNBUFFERED=1 TIDEGATE_HEALTH_URL=http://127.0.0.1:9464/readyz

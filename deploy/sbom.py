@@ -22,12 +22,13 @@ _REQUIRED_BY: Final = re.compile(r"^ +# (?:via| ) +(.+)$", re.MULTILINE)
 def bill_of_materials(lock: str, project: dict[str, Any]) -> dict[str, Any]:
     """Returns the document for the text of a lock file and the `project` table of pyproject.toml."""
     own = _purl(project["name"], project["version"])
-    found = {entry["name"]: entry for entry in _ENTRY.finditer(lock)}
-    purls = {name: _purl(name, entry["version"]) for name, entry in found.items()}
-    requires: dict[str, list[str]] = {own: [], **{purl: [] for purl in purls.values()}}
-    for name, entry in found.items():
-        for parent in _REQUIRED_BY.findall(entry["rest"]):
-            requires[purls.get(parent, own)].append(purls[name])
+    # A package may have another version on some systems.
+    found = {_purl(entry["name"], entry["version"]): entry for entry in _ENTRY.finditer(lock)}
+    requires: dict[str, list[str]] = {own: [], **{purl: [] for purl in found}}
+    for purl, entry in found.items():
+        for name in _REQUIRED_BY.findall(entry["rest"]):
+            for parent in [other for other in found if found[other]["name"] == name] or [own]:
+                requires[parent].append(purl)
     return {
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
@@ -45,19 +46,19 @@ def bill_of_materials(lock: str, project: dict[str, Any]) -> dict[str, Any]:
         "components": [
             {
                 "type": "library",
-                "bom-ref": purls[name],
-                "name": name,
+                "bom-ref": purl,
+                "name": entry["name"],
                 "version": entry["version"],
-                "purl": purls[name],
+                "purl": purl,
                 "externalReferences": [
                     {
                         "type": "distribution",
-                        "url": f"https://pypi.org/project/{name}/{entry['version']}/",
+                        "url": f"https://pypi.org/project/{entry['name']}/{entry['version']}/",
                         "hashes": [{"alg": "SHA-256", "content": each} for each in _HASH.findall(entry["rest"])],
                     }
                 ],
             }
-            for name, entry in found.items()
+            for purl, entry in found.items()
         ],
         "dependencies": [{"ref": purl, "dependsOn": sorted(set(needed))} for purl, needed in requires.items()],
     }

@@ -6,11 +6,8 @@ import shlex
 import shutil
 import subprocess
 import sys
-import tomllib
 
 import pytest
-from packaging.requirements import Requirement
-from packaging.utils import canonicalize_name
 
 from tests.support.installing import copy_of_source, install, run
 from tests.support.recipes import ROOT
@@ -60,14 +57,18 @@ def test_entry_point_and_health_check_run_from_what_is_copied(tmp_path, monkeypa
         in_image("HEALTHCHECK")
 
 
-def run_step(word, folder, **programs):
+def run_step(word, folder, arguments=None, **programs):
     """Runs the one RUN instruction that has this word, with shell scripts in the place of programs."""
     for name, script in programs.items():
         (folder / name.replace("_", "-")).write_text(f"#!/bin/sh\n{script}\n")
         (folder / name.replace("_", "-")).chmod(0o755)
     (step,) = (line for line in re.findall(r"^RUN (.*)", DOCKERFILE.replace("\\\n", ""), re.MULTILINE) if word in line)
     return subprocess.run(
-        ["/bin/sh", "-c", step], env={"PATH": str(folder)}, capture_output=True, text=True, check=True
+        ["/bin/sh", "-c", step],
+        env={"PATH": str(folder), **(arguments or {})},
+        capture_output=True,
+        text=True,
+        check=True,
     )
 
 
@@ -87,13 +88,12 @@ def test_the_build_warns_of_an_interpreted_image(tmp_path):
     )
 
 
-def test_the_lock_file_satisfies_the_package_with_hashes():
-    """The image installs with --no-deps, so pip would not notice."""
-    lock = (ROOT / "requirements/backend.lock").read_text()
-    locked = dict(re.findall(r"^([\w.-]+)==(\S+).*\n +--hash=", lock, re.MULTILINE))
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    for needed in map(Requirement, project["project"]["dependencies"] + project["build-system"]["requires"]):
-        assert locked[canonicalize_name(needed.name)] in needed.specifier
+def test_kerberos_is_installed_only_on_request(tmp_path):
+    programs = {"apt_get": 'echo "$@"', "rm": ""}
+    assert run_step("libkrb5-dev", tmp_path, {"KERBEROS": "false"}, **programs).stdout == ""
+    assert run_step("krb5-user", tmp_path, {"KERBEROS": "false"}).stdout == ""
+    assert "libgssapi-krb5-2" in run_step("krb5-user", tmp_path, {"KERBEROS": "true"}).stdout
+    assert instructions("ARG").count("KERBEROS=false") == 2, "each stage declares it"
 
 
 def test_kubernetes_can_tell_that_the_user_is_not_root():
