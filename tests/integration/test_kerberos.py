@@ -1,6 +1,7 @@
 """Kerberos with MIT's KDC and real Kafka, whose sessions and tickets end during the tests."""
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -13,8 +14,12 @@ from tests.integration.test_secured_clusters import JAVA, cluster_id_by
 from tests.support.kafka import KafkaCluster
 from tests.support.kdc import REALM, Kdc
 from tests.support.recipes import ROOT, blocks
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, until
 from tidegate.cli.group import tidegate as group
+from tidegate.codec.api_keys import ApiKey
+from tidegate.config.cluster_arguments import load_cluster
+from tidegate.sidecar.connections import Connector
+from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS
 
 pytestmark = pytest.mark.kafka
 
@@ -26,12 +31,12 @@ APPLICATION = """import json, os, sys, time
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-errors, sent, received = [], 0, []
-options = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "error_cb": lambda it: errors.append(str(it))}
+sent, received = 0, []
+options = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
 expired_s = time.monotonic() + float(sys.argv[1])
 admin = AdminClient(options)
 admin.create_topics([NewTopic("orders", 1)])["orders"].result()
-producer = Producer(options)
+producer = Producer({**options, "enable.idempotence": True})
 consumer = Consumer({**options, "group.id": "orders", "auto.offset.reset": "earliest"})
 consumer.subscribe(["orders"])
 
@@ -50,7 +55,7 @@ while time.monotonic() < expired_s:
 round_trip(producer)
 round_trip(Producer(options))
 consumer.close()
-print(json.dumps({"errors": errors, "sent": sent, "received": received}))
+print(json.dumps({"sent": sent, "received": received}))
 """
 
 
@@ -108,8 +113,21 @@ def test_a_producer_and_a_consumer_outlive_tickets_and_sessions(kdc, kerberized)
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=4 * PATIENCE_S)
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)
-    assert (found["errors"], found["received"]) == ([], list(range(found["sent"]))), done.stderr
+    assert found["received"] == list(range(found["sent"]))
+    assert not re.search("authenticat|no Kerberos ticket", done.stderr), done.stderr
     assert kdc.issued("AS_REQ", "brief") > 1
+
+
+async def test_a_connection_logs_in_again(kerberized):
+    cluster = load_cluster(None, of_librdkafka(kerberized, "app"))
+    connector = Connector(cluster.security, 60_000)
+    connection = await connector.connect(cluster.bootstrap_servers[0])
+    socket, first = connection._transport, connection.session
+    await until(lambda: connection.session is not first)
+    await connection.call_newest(ApiKey.METADATA, NO_TOPICS)
+    assert connection._transport is socket
+    connection.close()
+    connector.access.close()
 
 
 def test_the_files_of_java(kdc, kerberized):

@@ -73,6 +73,8 @@ class Kerberos:
                         return await in_thread(partial(self._context, self._cache, principal, host))
                 except (NoToken, TimeoutError) as error:
                     queue.fault = str(error) or _SILENT_KDC
+                # The KDC may have revoked the ticket-granting ticket, or the cache may have another by now.
+                self._renewal.refused()
                 # The traceback keeps this queue, and later logins must try again.
                 del self._queues[host]
         raise LoginFailed(f"no Kerberos ticket for {self._service}/{ascii(host)[1:-1]}: {queue.fault}")
