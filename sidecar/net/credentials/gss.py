@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import gssapi
-from gssapi.exceptions import GeneralError, GSSError
+from gssapi.exceptions import ExpiredCredentialsError, GeneralError, GSSError
 
 from tidegate.sidecar.net.credentials.sasl import LoginFailed
 from tidegate.sidecar.net.credentials.token_renewal import NoToken, Token
@@ -31,7 +31,9 @@ _KDC_IS_AWAY: Final = (-1765328228, -1765328355, -1765328164)
 _CLOCK_SKEW: Final = (-1765328347, -1765328236, -1765328351, -1765328373)
 _WRONG_KEY: Final = (-1765328360, -1765328353)
 _UNKNOWN_REALM: Final = (-1765328230, -1765328160)
-_NO_TICKET: Final = (-1765328243, -1765328189, -1765328203, -1765328352)
+_NO_TICKET: Final = (-1765328243, -1765328189, -1765328203)
+_EXPIRED: Final = (-1765328352,)
+_CHECK_CLOCKS: Final = "the clocks of this machine and of the KDC differ too much; synchronise them"
 
 
 class UnknownService(NoToken):
@@ -105,6 +107,7 @@ class Keytab:
         remedies = {
             _WRONG_KEY: f"the key in {self._file} is wrong or out of date; compare `klist -k` with the KDC's version",
             _NO_TICKET: f"{self._file} has no key of {self._principal}; `klist -k` lists its principals",
+            _EXPIRED: _CHECK_CLOCKS,
         }
         with _explained(remedies):
             return cache, _token(_credentials(self._principal, ccache=cache, client_keytab=f"FILE:{self._file}"))
@@ -144,7 +147,7 @@ class TicketCache:
     def _read(self) -> Token:
         whose = f" of {self._principal}" if self._principal else ""
         remedy = f"{self._cache or 'the default ticket cache'} has no valid ticket{whose}{self._not_renewed}"
-        with _explained({_NO_TICKET: f"{remedy}; run kinit, or name a keytab"}):
+        with _explained({_NO_TICKET + _EXPIRED: f"{remedy}; run kinit, or name a keytab"}):
             return _token(_credentials(self._principal, ccache=self._cache))
 
     def _kinit(self, principal: str) -> str:
@@ -173,7 +176,7 @@ def _credentials(principal: str | None, **store: str | None) -> Any:
 
 def _token(credentials: Any) -> Token:
     if not (lifetime_s := credentials.lifetime):
-        raise gssapi.exceptions.ExpiredCredentialsError(gssapi.exceptions.ExpiredCredentialsError.ROUTINE_CODE, 0)
+        raise ExpiredCredentialsError(ExpiredCredentialsError.ROUTINE_CODE, 0)
     return Token(str(credentials.name), time.time() + lifetime_s)
 
 
@@ -181,7 +184,7 @@ def _token(credentials: Any) -> Token:
 def _explained(own_remedies: dict[tuple[int, ...], str] | None = None) -> Iterator[None]:
     remedies: dict[tuple[int, ...], str] = {
         _KDC_IS_AWAY: "the KDC cannot be reached; check it, and its address in krb5.conf (KRB5_CONFIG)",
-        _CLOCK_SKEW: "the clocks of this machine and of the KDC differ too much; synchronise them",
+        _CLOCK_SKEW: _CHECK_CLOCKS,
         _UNKNOWN_REALM: "the realm is unknown; add it to krb5.conf, or name that file in KRB5_CONFIG",
         (_UNKNOWN_SERVICE,): "the KDC does not know this service; check the service name, and the broker's host name",
         **(own_remedies or {}),
@@ -191,8 +194,8 @@ def _explained(own_remedies: dict[tuple[int, ...], str] | None = None) -> Iterat
     except GSSError as error:
         code = ctypes.c_int32(error.min_code).value
         said = "; ".join(error.get_all_statuses(error.min_code or error.maj_code, is_maj=not error.min_code))
-        if isinstance(error, gssapi.exceptions.ExpiredCredentialsError):
-            code = _NO_TICKET[0]
+        if isinstance(error, ExpiredCredentialsError):
+            code, said = _EXPIRED[0], "Ticket expired"
         remedy = next((text for codes, text in remedies.items() if code in codes), None)
         kind = UnknownService if code == _UNKNOWN_SERVICE else NoToken
         raise kind(f"{remedy} ({said})" if remedy else said, is_retriable=code in _KDC_IS_AWAY) from None

@@ -129,7 +129,7 @@ def test_schema_accepts_the_same_values_as_the_models() -> None:
     def accepted(name: str) -> Any:
         return [part for part in found[name].get("anyOf", [found[name]]) if part != variable]
 
-    sasl = {"enum": ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM"]}
+    sasl = {"enum": ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM", "GSSAPI"]}
     assert accepted("cluster.security.protocol")[0] == {"enum": ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]}
     assert accepted("cluster.security.sasl.mechanism")[0] == sasl
     assert accepted("consistency.on_timeout") == [{"enum": ["error", "freshest", "stale", "close"]}]

@@ -202,14 +202,21 @@ async def test_a_host_that_the_library_would_rename(kdc, broker):
     assert logins == [(APP, f"kafka/short@{REALM}")] * 2
 
 
-async def test_a_skewed_clock(kdc, broker):
+@pytest.mark.parametrize(
+    ("clock", "kdc_timesync", "reason"),
+    [
+        ("+20m", 0, "the clocks of this machine and of the KDC differ"),
+        ("-30h", 1, "the clocks of this machine and of the KDC differ"),
+        ("+20m", 1, "and that its clock agrees with the KDC's"),
+    ],
+    ids=["refused by the KDC", "expired at once", "refused by the broker"],
+)
+async def test_a_skewed_clock(kdc, broker, clock, kdc_timesync, reason):
     keytab = kdc.add("app")
     kdc.stop()
-    kdc.configure(kdc_timesync=0)
-    kdc.start(clock="+20m")
-    assert "the clocks of this machine and of the KDC differ" in await fault(
-        broker, principal="app", keytab_file=keytab
-    )
+    kdc.configure(kdc_timesync=kdc_timesync)
+    kdc.start(clock)
+    assert reason in await fault(broker, principal="app", keytab_file=keytab)
 
 
 async def test_a_broker_with_another_key(kdc, broker):
