@@ -205,3 +205,16 @@ async def test_a_sidecar_without_standard_streams_ends_in_order(sidecar):
     finally:
         process.terminate()
     assert await asyncio.wait_for(process.wait(), PATIENCE_S) == 0
+
+
+async def test_a_stop_after_the_connections_have_ended_prevents_the_exec(cluster, monkeypatch):
+    monkeypatch.setattr(upgrade.systemd, "pass_on", lambda sockets: pytest.fail("the stop is lost"))
+    monkeypatch.setattr(signal, "pthread_sigmask", lambda how, signals: None)
+    async with running(settings(cluster.brokers[1].address)) as sidecar:
+        await sidecar.ready()
+        sidecar.app.hand_over()
+        await asyncio.wait_for(sidecar.task, PATIENCE_S)
+        assert not refuses(sidecar.bootstrap)
+        asyncio.get_running_loop().call_soon(sidecar.app.stop)
+        await upgrade.Upgrader(sidecar.app).complete()
+        assert refuses(sidecar.bootstrap)

@@ -339,3 +339,12 @@ async def test_a_protocol_hears_of_the_end_if_the_opening_is_cancelled_after_the
         await tls.open_tls(connect, pair.ours, pair.context)
     await until(lambda: pair.ours.ends == [None])
     assert not late_writes
+
+
+async def test_the_protocol_pauses_writing_while_the_socket_is_full(contexts):
+    pair, calls = await Pair(contexts).open(), []
+    pair.ours.pause_writing, pair.ours.resume_writing = lambda: calls.append("pause"), lambda: calls.append("resume")
+    pair.wire.protocol.pause_writing()
+    assert calls == ["pause"]
+    pair.wire.protocol.resume_writing()
+    assert calls == ["pause", "resume"]
