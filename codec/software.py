@@ -1,6 +1,6 @@
 """The client software, by its name in ApiVersions requests (KIP-511).
 
-A client can send any name, so it only decides how a read ends that timed out (`codec.timeouts`).
+A client can send any name, so it only decides whether an ending of ours is an error, a close or a reset.
 """
 
 from enum import Enum
@@ -19,8 +19,12 @@ class Software(Enum):
     UNNAMED = ""
     """No name: kafkajs, and clients from before Kafka 2.4."""
     FRANZ_GO = "kgo"
+    SARAMA = "sarama"
     OTHER = "other"
     """Any other name."""
+
+
+_NAMED: Final = {each.value: each for each in (Software.FRANZ_GO, Software.SARAMA)}
 
 
 def software_of(payload: bytes) -> Software:
@@ -28,11 +32,11 @@ def software_of(payload: bytes) -> Software:
     _, api_version, _ = peek_request(payload)
     if api_version < _FIRST_VERSION_WITH_NAME:
         return Software.UNNAMED
-    if Software.FRANZ_GO.value.encode() not in payload:
+    if not any(name.encode() in payload for name in _NAMED):
         # Every connection begins with this request, and decoding takes longer.
         return Software.OTHER
     try:
         body = decode_request(ApiKey.API_VERSIONS, api_version, payload, request_body_offset(payload))
     except CodecError:
         return Software.OTHER
-    return Software.FRANZ_GO if body["client_software_name"] == Software.FRANZ_GO.value else Software.OTHER
+    return _NAMED.get(body["client_software_name"], Software.OTHER)

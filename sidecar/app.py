@@ -14,7 +14,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
-from tidegate.config.sidecar import SidecarConfig
+from tidegate.config.sidecar import Limits, SidecarConfig
+from tidegate.config.values import HostPort
 from tidegate.sidecar import logs, memory
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core_settings import core_of, gate_settings
@@ -31,6 +32,7 @@ from tidegate.sidecar.net.brokers.reachability import Reachability
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.clients import drain
 from tidegate.sidecar.net.clients.extra_ports import extra_ports
+from tidegate.sidecar.net.clients.hand_over import Check, HandOver
 from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.sockets import ADMIN, NamedSocket, Sockets, named
 from tidegate.sidecar.net.clients.state_file import StateFile
@@ -80,11 +82,12 @@ class App:
         sockets: Sockets | None = None,
     ) -> None:
         self.config = config
+        self.source = source
         self.draining = False
         self.for_successor: list[NamedSocket] | None = None
         self._sockets = sockets or Sockets()
         self._shared_admin = False
-        self._handing_over_s: float | None = None
+        self._handing_over: asyncio.Task[None] | None = None
         self._readiness_log = ReadinessLog(lambda: on_ready(self._ready_line()))
         self._stop, self._stop_now = asyncio.Event(), asyncio.Event()
         self._stay_s, self._drain_timeout_ms = 0.0, 0
@@ -141,12 +144,29 @@ class App:
         self._drain_timeout_ms = self.config.limits.drain_timeout_ms if timeout_ms is None else timeout_ms
         self.draining = True
         self._stop.set()
+        if self._handing_over is not None:
+            self._handing_over.cancel()
 
-    def hand_over(self) -> None:
-        """Ends the connections of clients while the ports stay open, see `for_successor`; `stop` takes precedence."""
-        if not self._stop.is_set():
-            self._handing_over_s = asyncio.get_running_loop().time()
-            self._stop.set()
+    def hand_over(self, check: Check | None = None) -> "asyncio.Task[None]":
+        """Ends the connections of clients while the ports stay open, see `for_successor`; `stop` takes precedence.
+
+        Returns:
+            The task of `HandOver.run`, after whose success `run` returns.
+        """
+
+        async def hand_over() -> None:
+            if not self.draining:
+                await HandOver(self.driver, self._listeners, check).run()
+                self._stop.set()
+
+        if self._handing_over is None or self._handing_over.done():
+            self._handing_over = asyncio.get_running_loop().create_task(hand_over())
+        return self._handing_over
+
+    def addresses(self) -> list[HostPort]:
+        """Returns the addresses that it listens on, or has inherited."""
+        sockets = [*(each for listener in self._listeners for each in listener.sockets()), *self._sockets.unused]
+        return [self.config.admin.bind, *(HostPort(*each.socket.getsockname()[:2]) for each in sockets)]
 
     def reload(self) -> None:
         """Reloads the configuration and its files."""
@@ -155,8 +175,7 @@ class App:
     def reconfigure(self, config: SidecarConfig, security: SecurityFiles) -> None:
         """Applies a configuration that differs only in keys that need no restart."""
         former, self.config = self.config, config
-        limits = config.limits
-        self.driver.limits = limits
+        limits = self.driver.limits = _as_written(config.limits, self.driver.limits)
         self.driver.core.reconfigure(
             gate_settings(config), sessions_max=limits.sessions, session_idle_ms=limits.session_idle_ms
         )
@@ -198,10 +217,7 @@ class App:
             await asyncio.wait((watching, stopping), return_when=asyncio.FIRST_COMPLETED)
             if watching.done():
                 watching.result()
-            if not self.draining:
-                await drain.wait_for_slow_requests(self.driver, self._stop_now)
             if self.draining:
-                self._handing_over_s = None
                 await drain.wait_for_clients(self.driver, self._drain_timeout_ms, self._stay_s, self._stop_now)
         finally:
             await self._shut_down(tasks)
@@ -333,7 +349,9 @@ class App:
     async def _watch_readiness(self) -> None:
         """Reports changes of readiness and of the guarantee, and retries ports that could not be bound."""
         await self.discovery.described.wait()
-        self._check_node_ports()
+        if not self._sockets.had_predecessor:
+            # Otherwise the clients of the other brokers depend on this process.
+            self._check_node_ports()
         while True:
             with self._outlives("readiness"):
                 for listener in self._listeners:
@@ -392,14 +410,17 @@ class App:
     async def _shut_down(self, tasks: list[asyncio.Task[Any]]) -> None:
         driver = self.driver
         self._reachability.close()
-        if self._handing_over_s is None:
-            for listener in self._listeners:
-                listener.close()
+        if self._handing_over is not None:
+            self._handing_over.cancel()
+        if self._stop.is_set() and not self.draining:
+            self._keep_for_successor()
+        for listener in self._listeners:
+            listener.close()
+        if self.for_successor is None:
             await drain.finish(driver, self._stop_now)
+            await drain.wait_for_writes(driver, self._stop_now)
         else:
-            await self._finish_for_successor(self._handing_over_s)
-        # A successor would not know of them either.
-        await drain.wait_for_writes(driver, self._stop_now)
+            drain.abort(driver)
         self._sockets.close()
         for task in tasks:
             task.cancel()
@@ -416,18 +437,20 @@ class App:
         await self._admin.close()
         self._state.flush()
 
-    async def _finish_for_successor(self, began_s: float) -> None:
+    def _keep_for_successor(self) -> None:
         listeners = self._listeners
         kept = [*(each for listener in listeners for each in listener.sockets()), *self._sockets.unused]
         self.for_successor = [NamedSocket(name, bound.dup()) for name, bound in kept]
         self.for_successor += [named(ADMIN, copy, is_shared=self._shared_admin) for copy in self._admin.copy_sockets()]
-        for listener in listeners:
-            listener.close_ports()
-        await drain.finish_for_upgrade(
-            self.driver, lambda: sum(listener.acceptor.pending for listener in listeners), began_s, self._stop_now
-        )
-        for listener in listeners:
-            listener.close()
+
+
+def _as_written(reloaded: Limits, former: Limits) -> Limits:
+    """After a reload every key counts as set, but only an explicit `frame_bytes` limits streamed responses."""
+    if reloaded.frame_bytes != Limits().frame_bytes:
+        return reloaded
+    if reloaded.frame_bytes == former.frame_bytes and "frame_bytes" in former.model_fields_set:
+        return reloaded
+    return Limits(**reloaded.model_dump(exclude={"frame_bytes"}))
 
 
 def configured_ports(config: SidecarConfig) -> list[tuple[str, range]]:

@@ -3,6 +3,7 @@
     SIGUSR2 -> trial: the same command line in a child, which loads the configuration and its files, and ends
                  └ it fails: the reason is logged, and nothing changes
             -> `App.hand_over`: connections are ended, new ones queue at the ports
+                 └ a broker is slow to take records: that is postponed, and then the trial is repeated
             -> exec, with the listening sockets passed in systemd's way, and signals blocked
 
 The two variables, the trial's line of output and the names of the sockets are what versions agree on. They must stay.
@@ -14,22 +15,27 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from importlib.metadata import version
+from ipaddress import ip_address
+from pathlib import Path
 from typing import Final
+
+from pydantic import BaseModel
 
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.sidecar import systemd
-from tidegate.sidecar.app import App, StartError, configured_ports
+from tidegate.sidecar.app import App, StartError
+from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
 from tidegate.sidecar.reloading import SecurityFiles
 
 log = logging.getLogger("tidegate.upgrade")
 
 TRIAL_TIMEOUT_S: Final = 60.0
 _TRIAL: Final = "TIDEGATE_UPGRADE_TRIAL"
-"""Makes `tidegate run` a trial. Its value lists the ports of the running sidecar: `FIRST-LAST,...`."""
+"""Makes `tidegate run` a trial. It lists the ports and addresses of the running sidecar: `FIRST-LAST,HOST:PORT,...`."""
 _BROKERS: Final = "TIDEGATE_UPGRADE_BROKERS"
 """For the next version: the bootstrap servers and the brokers found through them, as `HOST:PORT,... HOST:PORT,...`."""
 _BROKERS_MAX: Final = 32
@@ -37,12 +43,10 @@ _ACCEPTED: Final = "accepted by tidegate "
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
 _OUTPUT_BYTES_MAX: Final = 16_384
 _REASON_LINES_MAX: Final = 20
+_DESCRIPTORS: Final = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
+_WRITTEN: Final = ("audit_file", "state_file")
 _EXEC_FAILED: Final = 1
 """Not the code of a wrong configuration, after which systemd would not start the sidecar again."""
-
-
-class _Refused(Exception):
-    """The installed version cannot take over; the text says why."""
 
 
 class Upgrader:
@@ -92,14 +96,12 @@ class Upgrader:
 
     async def _try_installed(self) -> None:
         try:
-            installed = await _run_trial_process(self._app.config)
-        except _Refused as error:
+            log.info("upgrading to tidegate %s; the ports stay open", await _run_trial_process(self._app))
+            await self._app.hand_over(lambda: _run_trial_process(self._app))
+        except UpgradeRefused as error:
             for line in str(error).splitlines()[-_REASON_LINES_MAX:]:
                 log.error("upgrade failed, the running version keeps serving: %s", line)
             self._trial = None
-        else:
-            log.info("upgrading to tidegate %s; the ports stay open", installed)
-            self._app.hand_over()
 
 
 def inherited_brokers(config: SidecarConfig) -> list[HostPort]:
@@ -123,22 +125,23 @@ def _command() -> list[str]:
     return [sys.executable, *sys.orig_argv[1:]]
 
 
-async def _run_trial_process(config: SidecarConfig) -> str:
+async def _run_trial_process(app: App) -> str:
     """Returns the installed version.
 
     Raises:
-        _Refused: it does not accept the configuration, or does not run.
+        UpgradeRefused: it does not accept the configuration, or does not run.
     """
+    if why := _unrepeatable_file(app.config, app.source):
+        raise UpgradeRefused(why)
     command, output = _command(), b""
     environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
-    environment[_TRIAL] = ",".join(f"{ports[0]}-{ports[-1]}" for _, ports in configured_ports(config))
+    environment[_TRIAL] = ",".join(f"{at.port}-{at.port},{at}" for at in app.addresses())
     pipes = asyncio.subprocess
     try:
-        trial = await asyncio.create_subprocess_exec(
-            *command, stdin=pipes.DEVNULL, stdout=pipes.PIPE, stderr=pipes.STDOUT, env=environment
-        )
+        # It has our standard input, like the next version: that may be a file of the configuration.
+        trial = await asyncio.create_subprocess_exec(*command, stdout=pipes.PIPE, stderr=pipes.STDOUT, env=environment)
     except OSError as error:
-        raise _Refused(f"cannot run {command[0]}: {error.strerror}") from error
+        raise UpgradeRefused(f"cannot run {command[0]}: {error.strerror}") from error
     assert trial.stdout is not None, "it is a pipe"
     try:
         async with asyncio.timeout(TRIAL_TIMEOUT_S):
@@ -146,7 +149,9 @@ async def _run_trial_process(config: SidecarConfig) -> str:
                 output = (output + more)[-_OUTPUT_BYTES_MAX:]
             code = await trial.wait()
     except TimeoutError as error:
-        raise _Refused(f"the installed version did not check the configuration in {TRIAL_TIMEOUT_S:g} s") from error
+        raise UpgradeRefused(
+            f"the installed version did not check the configuration in {TRIAL_TIMEOUT_S:g} s"
+        ) from error
     finally:
         if trial.returncode is None:
             with suppress(ProcessLookupError):
@@ -155,8 +160,30 @@ async def _run_trial_process(config: SidecarConfig) -> str:
     text = output.decode(errors="replace").strip()
     accepted = [line.removeprefix(_ACCEPTED) for line in text.splitlines() if line.startswith(_ACCEPTED)]
     if code or not accepted:
-        raise _Refused(text or f"the installed version ended with exit code {code}, and without a word")
+        raise UpgradeRefused(text or f"the installed version ended with exit code {code}, and without a word")
     return accepted[-1]
+
+
+def _unrepeatable_file(config: SidecarConfig, source: Path | None = None) -> str:
+    """Returns why the next version would not read the same from a file of the configuration; empty if it would."""
+    for file in _files_in((source, config)):
+        # Linux opens the file behind a descriptor anew, other systems share its position.
+        is_used_up = str(file).startswith(_DESCRIPTORS) and not (sys.platform == "linux" and os.path.isfile(file))
+        with suppress(OSError):
+            is_used_up |= file.is_fifo()
+        if is_used_up:
+            return f"{file} cannot be read a second time; restart the sidecar instead, with a regular file"
+    return ""
+
+
+def _files_in(value: object) -> Iterator[Path]:
+    if isinstance(value, Path):
+        yield value
+    elif isinstance(value, BaseModel):
+        yield from _files_in([each for key, each in value if key not in _WRITTEN])
+    elif isinstance(value, list | tuple):
+        for each in value:
+            yield from _files_in(each)
 
 
 def is_trial() -> bool:
@@ -168,25 +195,58 @@ def run_trial(config: SidecarConfig) -> None:
     """Opens the files of a configuration and tries its new ports; prints the line that accepts it.
 
     Raises:
-        StartError: a port cannot be bound.
+        StartError: a port cannot be bound, or a file is a pipe.
         config.faults.ConfigError: a configured file cannot be used.
     """
+    if why := _unrepeatable_file(config):
+        raise StartError(why)
     without_audit = config.model_copy(update={"logging": config.logging.model_copy(update={"audit_file": None})})
     SecurityFiles(config, former=without_audit)
-    ends = (entry.partition("-") for entry in os.environ[_TRIAL].split(","))
-    ours = [range(int(first), int(last) + 1) for first, _, last in ends if first.isdecimal() and last.isdecimal()]
+    running = _RunningSidecar(os.environ[_TRIAL])
     binds = {f"listeners[{index}].bind": listener.bind for index, listener in enumerate(config.listeners)}
     for key, bind in {**binds, "admin.bind": config.admin.bind}.items():
-        # Of a port that the running sidecar has, only the host can be tried.
-        is_ours = any(bind.port in ports for ports in ours)
-        try:
-            _try_to_bind(HostPort(bind.host, 0) if is_ours else bind)
-        except OSError as error:
-            raise StartError(f"cannot listen on {bind}: {error.strerror or error}; change {key}") from error
+        if why := running.obstacle(bind):
+            raise StartError(f"cannot listen on {bind}: {why}; change {key}")
+    for index, listener in enumerate(config.listeners):
+        first, last = listener.node_ports.first, listener.node_ports.last
+        if all(running.obstacle(HostPort(listener.bind.host, port)) for port in range(first, last + 1)):
+            raise StartError(f"cannot listen on any port from {first} to {last}; change listeners[{index}].node_ports")
     os.write(1, f"{_ACCEPTED}{version('tidegate')}\n".encode())
 
 
-def _try_to_bind(address: HostPort) -> None:
-    with socket.socket(socket.AF_INET6 if ":" in address.host else socket.AF_INET) as trial:
-        trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        trial.bind((address.host, address.port))
+class _RunningSidecar:
+    """Where the running sidecar listens, by the value of `_TRIAL`; earlier versions name no hosts."""
+
+    def __init__(self, listed: str) -> None:
+        self._ports: list[range] = []
+        self._addresses: list[HostPort] = []
+        for entry in listed.split(","):
+            first, _, last = entry.partition("-")
+            if first.isdecimal() and last.isdecimal():
+                self._ports.append(range(int(first), int(last) + 1))
+            else:
+                with suppress(ValueError):
+                    self._addresses.append(HostPort.parse(entry))
+
+    def obstacle(self, address: HostPort) -> str:
+        """Returns why the next version could not listen there; of an address of ours, only the host is tried."""
+        try:
+            with socket.socket(socket.AF_INET6 if ":" in address.host else socket.AF_INET) as trial:
+                trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                trial.bind((address.host, 0 if self._occupies(address) else address.port))
+        except OSError as error:
+            return error.strerror or str(error)
+        return ""
+
+    def _occupies(self, address: HostPort) -> bool:
+        if hosts := [each.host for each in self._addresses if each.port == address.port]:
+            return any(_may_overlap(host, address.host) for host in hosts)
+        return any(address.port in ports for ports in self._ports)
+
+
+def _may_overlap(host: str, other: str) -> bool:
+    try:
+        ours, theirs = ip_address(host), ip_address(other)
+    except ValueError:
+        return True
+    return ours == theirs or ours.is_unspecified or theirs.is_unspecified

@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final
 
+from tidegate.sidecar.net.tls import take_unread
+
 STALLED_S: Final = 120.0
 """How long a peer may read nothing of what waits for it: longer than clients' request timeouts."""
 _CHECK_S_MIN: Final = 0.005
@@ -35,6 +37,12 @@ def unread_bytes(transport: asyncio.BaseTransport) -> int:
     """Returns how many bytes have arrived, and have not been given to the protocol."""
     early: int = getattr(transport, "get_read_buffer_size", int)()
     return early + _queued_bytes(transport, termios.FIONREAD)
+
+
+def discard_input(transport: asyncio.BaseTransport) -> int:
+    """Discards what `unread_bytes` counts; returns how much of it was for the protocol, which a TLS alert is not."""
+    in_partial_record: Callable[[], int] = getattr(transport, "get_read_buffer_size", int)
+    return len(take_unread(transport)) + in_partial_record()
 
 
 def _queued_bytes(transport: asyncio.BaseTransport, request: int) -> int:
@@ -120,6 +128,10 @@ class Sink(asyncio.Transport):
     def get_write_buffer_size(self) -> int:
         """Nothing is buffered."""
         return 0
+
+    def is_closing(self) -> bool:
+        """It has no protocol, and takes none."""
+        return True
 
     def write(self, data: Any) -> None:
         """Discards the data."""

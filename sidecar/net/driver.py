@@ -9,7 +9,7 @@ import time
 from collections import deque
 from collections.abc import Iterator
 from functools import partial
-from typing import Final, assert_never
+from typing import Final, NamedTuple, assert_never
 
 from tidegate.codec import CodecError
 from tidegate.codec.headers import stamp_request
@@ -30,6 +30,7 @@ from tidegate.sidecar.core.cluster.actions import (
 )
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap, without_stand_ins
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.exchanges import lifecycle
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
     AskBroker,
@@ -98,6 +99,13 @@ _WHY_GIVEN_UP: Final = {
 }
 
 
+class _Destination(NamedTuple):
+    """What a node id stands for; each part is None while it is unknown."""
+
+    cluster_id: str | None
+    address: tuple[str, int] | None
+
+
 class Driver:
     """Handles events one at a time, and runs the core's timer.
 
@@ -143,6 +151,7 @@ class Driver:
         self.log_throttle = LogThrottle(self._loop.call_later)
         self.audit: AuditLog | None = None
         self._clients: dict[ClientConnection, ClientHandle] = {}
+        self._destinations: dict[ClientConnection, _Destination] = {}
         self._token_requests: dict[TokenRequested, asyncio.Future[Offset | TokenRefusal]] = {}
         self._events: deque[Event] = deque()
         self._actions: Iterator[Action] = iter(())
@@ -283,16 +292,23 @@ class Driver:
             connection.in_flight_max = self.limits.in_flight_per_connection
             connection.waiting_bytes_max = self.limits.waiting_response_bytes
             self._clients[connection] = client
+            self._destinations[connection] = self._destination_of(connection.node_id)
         return connection
 
-    def client_closing(self, client: ClientHandle) -> None:
-        """Delivers the held responses to writes: one that succeeded must not end with a closed connection."""
-        if self.core.gate.holds_responses(client.connection):
+    def client_closing(self, client: ClientHandle) -> bool:
+        """Delivers the held responses to writes: one that succeeded must not end with a closed connection.
+
+        Returns:
+            Whether there are any.
+        """
+        if holds := self.core.gate.holds_responses(client.connection):
             self.handle(ClientClosing(client.connection))
+        return holds
 
     def client_closed(self, client: ClientHandle) -> None:
         """Removes a client whose connection has ended."""
         self._clients.pop(client.connection, None)
+        self._destinations.pop(client.connection, None)
         self._reading_changed.discard(client)
         if self.audit is not None:
             self.audit.client_closed(client, self.core.gate.barrier.writes)
@@ -406,14 +422,31 @@ class Driver:
         self.links.execute(action)
         if self.reachability is not None:
             self.reachability.watch(action.address)
+        self._review_clients(action.address.node_id)
 
     def _unwatch(self, action: Unwatch) -> None:
         self.responses.ports_changed()
         self.links.execute(action)
         if self.reachability is not None:
             self.reachability.unwatch(action.node_id)
-        for client in list(self._clients.values()):
-            if client.connection.node_id == action.node_id:
+        self._review_clients(action.node_id)
+
+    def _destination_of(self, node_id: NodeId) -> _Destination:
+        cluster = self.core.cluster
+        at = cluster.addresses.get(node_id)
+        return _Destination(cluster.cluster_id, None if at is None else (at.host, at.port))
+
+    def _review_clients(self, node_id: NodeId) -> None:
+        """Closes those whose broker is another by now: they cannot tell, because its port here is the same."""
+        now = self._destination_of(node_id)
+        for connection, client in list(self._clients.items()):
+            if connection.node_id != node_id or (former := self._destinations[connection]) == now:
+                continue
+            is_same_cluster = former.cluster_id in (None, now.cluster_id)
+            # One that has lost its upstream connection only stayed for responses, which have been released by now.
+            if is_same_cluster and now.address is None and not (is_bootstrap(node_id) or connection.end_cause):
+                client.report(lifecycle.Event.BROKER_FENCED)
+            elif not is_same_cluster or now.address != former.address:
                 client.deliver()
                 client.close("broker_left")
 

@@ -14,6 +14,7 @@ from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.lifecycle import Event
 from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.relay import Relay
@@ -96,11 +97,15 @@ class ClientHandle(UpstreamOwner, Protocol):
     def drain(self, cause: str) -> None:
         """Closes the connection once all requests that the client has begun to send have their responses."""
 
-    def cut_off(self, cause: str) -> None:
-        """Resets the connection, whatever is on its way."""
+    def report(self, event: Event, cause: str = "") -> None:
+        """Passes any other event of its life on."""
 
     def closing(self) -> bool:
         """Whether the connection is closed or closing."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether nobody has begun to end it."""
 
     def awaits_first_response(self) -> bool:
         """Whether it is open and has had no response."""
@@ -109,6 +114,14 @@ class ClientHandle(UpstreamOwner, Protocol):
     def is_delivering(self) -> bool:
         """Whether it is being closed, and its upstream connection may still have to deliver requests."""
 
+    @property
+    def upstream(self) -> "Delivery":
+        """The connection to its broker."""
+
+    @property
+    def undelivered_bytes(self) -> int:
+        """How much of its input has arrived, and has not reached the broker's kernel."""
+
 
 class Delivery(Protocol):
     """An upstream connection that still sends what a closed client has handed over."""
@@ -116,6 +129,18 @@ class Delivery(Protocol):
     @property
     def has_unacknowledged(self) -> bool:
         """Whether it carries records with `acks=0`."""
+
+    @property
+    def node_id(self) -> NodeId:
+        """Its broker."""
+
+    @property
+    def undelivered_bytes(self) -> int:
+        """How much it was given that has not reached the broker's kernel."""
+
+    @property
+    def delivered_bytes(self) -> int:
+        """How much has reached it."""
 
     def give_up(self, cause: str) -> None:
         """Aborts it, and reports what is dropped."""

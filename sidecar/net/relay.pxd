@@ -91,6 +91,7 @@ cdef class Side:
     cdef object transport
     cdef readonly bint ended
     cdef readonly Py_ssize_t kept_bytes, unsent_bytes
+    cdef readonly long long written_bytes
     cdef Py_ssize_t wanted_bytes
     cdef bint corked, _is_client, _may_be_buffering
     cdef Traffic _counters
@@ -118,6 +119,7 @@ cdef class Side:
 cdef class Relay:
     cdef readonly Side client, broker
     cdef readonly Py_ssize_t frame_bytes_max, request_left
+    cdef public Py_ssize_t streamed_bytes_max
     cdef readonly list behind
     cdef readonly bytes tail
     cdef readonly bint has_responded
@@ -158,6 +160,7 @@ cdef class Relay:
     @cython.locals(
         client=Side, broker=Side, known=Known, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t,
         size=Py_ssize_t, start=Py_ssize_t, end=Py_ssize_t, correlation_id=Py_ssize_t, arrived_s=double,
+        bytes_max=Py_ssize_t,
     )
     cdef _responses(self, bytes data)
     @cython.locals(slot=_Slot, known=Known)

@@ -84,6 +84,11 @@ def _part(data: bytes, start: int, end: int) -> bytes:
     return data if end - start == len(data) else data[start:end] if start < end else b""
 
 
+def wrong_size(size: int, bytes_max: int) -> CodecError:
+    """Returns the error for a response of a size that is impossible, or above the limit."""
+    return CodecError(0, "frame.size", f"{size} bytes; the limit is {bytes_max} (limits.frame_bytes)")
+
+
 class Histogram:
     """A histogram over `BUCKETS`, with a last bucket that has no upper bound."""
 
@@ -264,12 +269,13 @@ class Side:
         ended: its input is ignored, and further output is dropped.
         kept_bytes: input that has not been processed.
         unsent_bytes: output that the transport has not been given.
+        written_bytes: all the other output so far, of a broker's side.
     """
 
     def __init__(self, counters: Traffic, is_client: bool) -> None:
         self.transport: asyncio.Transport | Any = None
         self.ended = self.corked = False
-        self.kept_bytes = self.wanted_bytes = self.unsent_bytes = 0
+        self.kept_bytes = self.wanted_bytes = self.unsent_bytes = self.written_bytes = 0
         self._counters = counters
         self._is_client = is_client
         self._kept: list[bytearray] | Any = None
@@ -337,6 +343,7 @@ class Side:
             self._counters.client_bytes_out += length
         else:
             self._counters.broker_bytes_out += length
+            self.written_bytes += length
         if self._deferred is not None:
             self._unsent.insert(0, self._deferred)
             length, self._deferred = length + len(self._deferred), None
@@ -373,6 +380,7 @@ class Side:
         else:
             self._counters.client_bytes_in += taken
             self._counters.broker_bytes_out += taken
+            self.written_bytes += taken
         if rest:
             self._hand_over(rest)
         return taken
@@ -424,6 +432,7 @@ class Relay:
     """Relays between one client and its own broker.
 
     Attributes:
+        streamed_bytes_max: the limit of a response that is not kept; `frame_bytes_max` is that of all other frames.
         request_left: the bytes of the request being streamed that have not arrived.
         behind: requests to send after that one, or when they are no longer `held`.
         held: no further request is processed or sent, because the upstream connection has to authenticate again.
@@ -437,7 +446,7 @@ class Relay:
     def __init__(self, counters: Traffic, frame_bytes_max: int, clock_s: Callable[[], float]) -> None:
         self.client = Side(counters, True)
         self.broker = Side(counters, False)
-        self.frame_bytes_max = frame_bytes_max
+        self.frame_bytes_max = self.streamed_bytes_max = frame_bytes_max
         self.request_left = 0
         self.behind: list[bytes] = []
         self.suspended = self.watched = self.held = False
@@ -678,16 +687,18 @@ class Relay:
                     unwritten = position = position + self._dispatcher.broker_tokens(data[position:])
                     continue
                 if length - position < 8:
-                    if length - position >= 4 and not 4 <= _int32(data, position) <= self.frame_bytes_max:
-                        raise self._wrong_size(_int32(data, position))
+                    # The seven bytes of a TLS alert, from a port that needs TLS, begin like a response of 352 MB.
+                    bytes_max = self.streamed_bytes_max if self.has_responded else self.frame_bytes_max
+                    if length - position >= 4 and not 4 <= _int32(data, position) <= bytes_max:
+                        raise wrong_size(_int32(data, position), bytes_max)
                     broker.keep(data[position:], 0)
                     break
                 if _COMPILED:
                     size, correlation_id = _int32(data, position), _int32(data, position + 4)
                 else:
                     size, correlation_id = _response_start(data, position)
-                if not 4 <= size <= self.frame_bytes_max:
-                    raise self._wrong_size(size)
+                if not 4 <= size <= self.streamed_bytes_max:
+                    raise wrong_size(size, self.streamed_bytes_max)
                 start, end = position, position + 4 + size
                 known = self._passing(correlation_id)
                 if known is not None and end <= length and self._is_unchanged(known, data, start + 4, end):
@@ -708,9 +719,6 @@ class Relay:
                     self.stream(known, data[start:])
         finally:
             client.flush(_part(data, unwritten, position))
-
-    def _wrong_size(self, size: int) -> CodecError:
-        return CodecError(0, "frame.size", f"{size} bytes; the limit is {self.frame_bytes_max} (limits.frame_bytes)")
 
     def _passing(self, correlation_id: int) -> Known | None:
         """Returns the request of the next response, if only its partitions could make that need a decision."""

@@ -11,7 +11,12 @@ It knows nothing of Kafka.
 """
 
 import asyncio
+import fcntl
+import os
+import socket
 import ssl
+import sys
+import termios
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, cast, final
@@ -22,6 +27,8 @@ _UNSENT_BYTES_MAX: Final = 524_288
 """The protocol is asked to pause writing above this: two of the largest reads from another socket."""
 _UNENCRYPTED_BYTES_MAX: Final = 8 << 20
 """What may wait for the rest of a later handshake message. A pause could stop the reading that brings that rest."""
+_WITHHELD_BYTES_MAX: Final = 65_536
+"""Replies to key updates that wait for our next write: some thousand."""
 _PLAINTEXT_BYTES_MAX: Final = 16_384
 """What one record can hold."""
 _HEADER_BYTES: Final = 5
@@ -71,6 +78,28 @@ async def open_tls(
         if timer is not None:
             timer.cancel()
     transport.raise_handshake_error()
+
+
+def take_unread(transport: asyncio.BaseTransport) -> bytes:
+    """Returns the input that has arrived and was not given to the protocol, which then never gets it.
+
+    A transport whose write fails closes its socket without reading it again; this still works in ``connection_lost``.
+    """
+    if isinstance(transport, TlsTransport):
+        return transport.take_unread()
+    if (connection := transport.get_extra_info("socket")) is not None:
+        with suppress(OSError, ValueError):
+            size = int.from_bytes(fcntl.ioctl(connection.fileno(), termios.FIONREAD, bytes(4)), sys.byteorder)
+            return os.read(connection.fileno(), size) if size else b""
+    return b""
+
+
+def was_reset(transport: asyncio.BaseTransport) -> bool:
+    """Returns whether an end of the input was a reset: uvloop reports one that comes with data as an orderly close."""
+    if (connection := transport.get_extra_info("socket")) is not None:
+        with suppress(OSError, ValueError):
+            return bool(connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+    return False
 
 
 @final
@@ -198,13 +227,19 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Closes the connection, because TLS cannot be half-closed."""
+        if not (self._is_closing or self._peer_has_closed) and was_reset(self._plain):
+            self._error = self._error or ConnectionResetError()
         self._close_plain()
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tells the protocol; that our reply to an orderly close has not arrived is no error."""
+        """Tells the protocol, after what a failed write has left unread; a lost reply to its close is no error."""
         if self._is_lost:
             return
+        if exc is not None and not self._is_closing:
+            self._is_closing = True
+            if rest := self.take_unread():
+                self._protocol.data_received(rest)
         protocol = self._protocol
         self._release()
         if self._is_established:
@@ -265,7 +300,7 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         if self._unencrypted:
             unencrypted, self._unencrypted = self._unencrypted, b""
             self._plain.writelines(self._encrypt(unencrypted))
-        if self._outgoing.pending and self._error is None:
+        if self._outgoing.pending and self._error is None and not self._may_withhold():
             self._send_outgoing()
         if plaintext and not self._is_closing:
             self._protocol.data_received(plaintext)
@@ -276,6 +311,21 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
                 self._protocol.eof_received()
             self.close()
             self._close_plain()
+
+    def _may_withhold(self) -> bool:
+        """The reply to a key update need only precede our next data (RFC 8446, 4.6.3).
+
+        A peer that expects no response may have closed by now. Its kernel would answer with a reset, and discard what
+        it has not sent yet.
+        """
+        return self._outgoing.pending <= _WITHHELD_BYTES_MAX and self._tls.version() == "TLSv1.3"
+
+    def take_unread(self) -> bytes:
+        """See the function of this name."""
+        early_input, self._early_input = self._early_input or b"", None
+        if self._is_lost or not self._is_established or self._peer_has_closed or self._error is not None:
+            return early_input
+        return early_input + self._decrypt(take_unread(self._plain))
 
     def is_reading(self) -> bool:
         """Whether reading is not paused."""

@@ -24,7 +24,7 @@ from typing import Any, Final
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, mentions_silence
 from tidegate.sidecar.net.brokers.links import Links
 
 INTERVAL_S: Final = 0.25
@@ -190,7 +190,10 @@ class Reachability:
         self._set(node_id, PortState.ACCEPTS)
 
     async def _check_bootstrap(self) -> None:
-        """Discovery has failed. If not because the servers refuse connections, clients are accepted and closed."""
+        """Discovery has failed. Clients meet the servers' silence or refusal; else they are accepted and closed."""
+        if mentions_silence(self._links.discovery.fault or ""):
+            self._set(None, PortState.QUEUES)
+            return
         states = await asyncio.gather(*map(_try, await self._addresses(self._bootstrap())))
         if any(state is not PortState.REFUSES for state in states):
             self._set(None, PortState.ACCEPTS)

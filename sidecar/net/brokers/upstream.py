@@ -28,6 +28,7 @@ from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import UpstreamOwner
 from tidegate.sidecar.net.relay import Relay
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
+from tidegate.sidecar.net.tls import take_unread, was_reset
 
 log = logging.getLogger("tidegate.upstream")
 
@@ -58,12 +59,13 @@ class Upstream(asyncio.Protocol):
         is_congested: written data is buffered, because the connection is not open or the broker is slow.
         paused: reading is paused because the client is slow.
         waits_for_client: reading is paused at a large response whose turn has not come.
+        was_reset: the broker has ended the connection with a reset, or it has broken.
     """
 
     def __init__(self, driver: Driver, client: UpstreamOwner, relay: Relay) -> None:
         self.node_id = NodeId(-1)
         self.is_congested = True
-        self.paused = False
+        self.paused = self.was_reset = self._is_settled = False
         self.waits_for_client = self._waits_for_room = False
         self.data_received = relay.from_broker  # type: ignore[method-assign]  # saves an interpreted call
         self._driver = driver
@@ -127,7 +129,24 @@ class Upstream(asyncio.Protocol):
         if not transport.is_closing():
             # A broker whose responses are not read would stop reading.
             transport.resume_reading()
-        self._watch = closing.SendWatch(transport, self._stalled, transport.close)
+        self._watch = closing.SendWatch(transport, self._stalled, partial(self._delivered, transport))
+
+    def _delivered(self, transport: asyncio.Transport) -> None:
+        # What is sent from now on, a FIN or the close_notify of TLS, is not the client's.
+        self._is_settled = True
+        transport.close()
+
+    @property
+    def undelivered_bytes(self) -> int:
+        """How much it was given that has not reached the broker's kernel; none once that is reported as dropped."""
+        if self._is_settled:
+            return 0
+        return self._side.unsent_bytes + (0 if self._transport is None else closing.unsent_bytes(self._transport))
+
+    @property
+    def delivered_bytes(self) -> int:
+        """How much has reached it."""
+        return self._side.written_bytes + self._side.unsent_bytes - self.undelivered_bytes
 
     @property
     def has_unacknowledged(self) -> bool:
@@ -138,9 +157,9 @@ class Upstream(asyncio.Protocol):
         """Aborts the connection, and reports what the client relies on and the broker has not received."""
         transport = self._transport
         if self._client.relies_on_delivery:
-            unsent_bytes = self._side.unsent_bytes if transport is None else closing.unsent_bytes(transport)
-            self._driver.dropped(self._client.peer, unsent_bytes, cause)
+            self._driver.dropped(self._client.peer, self.undelivered_bytes, cause)
         self._driver.deliveries.discard(self)
+        self._is_settled = True
         self._end()
         if transport is not None:
             transport.abort()
@@ -155,6 +174,7 @@ class Upstream(asyncio.Protocol):
     def _release(self) -> None:
         """Breaks the reference cycles: else the client's memory would wait for a full garbage collection."""
         self._opening = self._watch = None
+        self._is_settled = True
         with suppress(AttributeError):
             del self._client
 
@@ -223,8 +243,8 @@ class Upstream(asyncio.Protocol):
         except (OSError, TimeoutError, BrokerUnavailable) as error:
             self._log_unreachable(error)
             is_needed = not (self._side.ended or self._finishing)
-            if self in driver.deliveries:
-                driver.deliveries.remove(self)
+            if self in driver.deliveries or (is_needed and self._client.has_unacknowledged):
+                driver.deliveries.discard(self)
                 driver.dropped(self._client.peer, self._side.unsent_bytes, "broker_unreachable")
             self._end()
             if is_needed:
@@ -370,12 +390,19 @@ class Upstream(asyncio.Protocol):
         driver.handle(UpstreamOpened(self._client.connection, driver.next_channel_id(), address))
         self._client.update_reading()
 
+    def eof_received(self) -> None:
+        """Lets the transport close."""
+        self.was_reset = self._transport is not None and was_reset(self._transport)
+
     def connection_lost(self, exc: Exception | None) -> None:
-        """Reports `UpstreamClosed` to the core, which closes the client."""
+        """Reports `UpstreamClosed` to the core, which ends the client's connection in the same way."""
         driver = self._driver
+        self.was_reset |= exc is not None
+        if exc is not None and self._transport is not None and not self._side.ended:
+            self._take_last_responses(self._transport)
         if self._transport is not None:
             driver.counters.broker_connections[self.node_id] -= 1
-            cause = self._cause if self._side.ended else ("broker_closed" if exc is None else "broker_reset")
+            cause = self._cause if self._side.ended else ("broker_reset" if self.was_reset else "broker_closed")
             driver.counters.closed["broker", cause] += 1
         self._is_lent = False
         for timer in (self._aborting, self._watch, self._session):
@@ -386,9 +413,17 @@ class Upstream(asyncio.Protocol):
             if self._watch is not None:
                 driver.dropped(self._client.peer, self._watch.unsent_bytes, "broker_closed")
         if not self._side.ended:
+            if self._client.has_unacknowledged and not self._finishing:
+                watched_bytes = 0 if self._watch is None else self._watch.unsent_bytes
+                driver.dropped(self._client.peer, max(watched_bytes, self.undelivered_bytes), "broker_closed")
             self._end()
             self._report(UpstreamClosed(self._client.connection))
         self._release()
+
+    def _take_last_responses(self, transport: asyncio.Transport) -> None:
+        """A write may fail before they are read."""
+        if rest := take_unread(transport):
+            self._relay.from_broker(rest)
 
     def _report(self, event: UpstreamClosed) -> None:
         driver = self._driver

@@ -39,7 +39,7 @@ from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 from tidegate.sidecar.net.driver import Driver
-from tidegate.sidecar.net.relay import STREAM_BYTES_MIN, UNAUTHENTICATED_BYTES_MAX, Known
+from tidegate.sidecar.net.relay import STREAM_BYTES_MIN, UNAUTHENTICATED_BYTES_MAX, Known, wrong_size
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.clients.connection import Client
@@ -117,6 +117,8 @@ class Dispatcher:
                 data[start : min(end, start + PAUSE_BYTES)]
             )
         self.has_request = True
+        if self._client.first_request_id is None and api_key != ApiKey.API_VERSIONS and api_key not in LOGIN_KEYS:
+            self._client.first_request_id = correlation_id
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
         if self._holds_use(api_key):
@@ -140,7 +142,7 @@ class Dispatcher:
             received: its frame, if available.
         """
         driver, connection = self._driver, self._connection
-        if self._client.is_parting:
+        if self._client.gets_no_responses:
             # The client gets no response any more, and sends it again on its next connection.
             return False
         fast_path = driver.core.fast_path
@@ -362,6 +364,8 @@ class Dispatcher:
             self._client.upstream.leave_response()
             connection.left_with_broker = exchange
             self._driver.handle(ResponseBlocked(connection))
+        elif size > relay.frame_bytes_max:
+            raise wrong_size(size, relay.frame_bytes_max)
         else:
             relay.collect(begun)
             self._client.upstream.response_collected(exchange, size)

@@ -1,7 +1,6 @@
-"""Ends the connections of clients, for a shutdown or an upgrade.
+"""Ends the connections of clients for a shutdown.
 
-    shutdown   wait for clients to disconnect      -> close the ports -> responses in flight -> deliver their input
-    upgrade    wait for requests that take long    -> let them queue  -> the same, but not for fetches
+    wait for clients to disconnect -> close the ports -> responses in flight -> deliver their input
 
 All waits end at once if ``stop_now`` is set.
 """
@@ -13,9 +12,8 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.exchanges.lifecycle import Event
 from tidegate.sidecar.net.driver import Driver
-from tidegate.sidecar.net.interfaces import ClientHandle, Delivery
 
 log = logging.getLogger("tidegate.drain")
 
@@ -25,12 +23,6 @@ RESPONSES_TIMEOUT_S: Final = 5.0
 """The timeout for responses in flight; longer than the default `fetch.max.wait.ms`."""
 CLOSE_TIMEOUT_S: Final = 1.0
 """The timeout for closing the connections."""
-SLOW_REQUESTS_S: Final = 4.0
-"""How much of `RESPONSES_TIMEOUT_S` an upgrade waits for slow requests, while it still serves all clients."""
-SLOW_REQUEST_MS: Final = 100.0
-"""A request that has been in flight for longer is slow, such as a JoinGroup."""
-NEW_CLIENTS_S: Final = 0.25
-"""How long an upgrade waits for the clients that were accepted last to have a response, and to log in."""
 _POLL_S: Final = 0.02
 
 
@@ -52,7 +44,7 @@ async def wait_for_clients(driver: Driver, timeout_ms: int, stay_s: float, stop_
             opened, connected_s = counters.opened["client"], loop.time()
         return not counters.client_connections and loop.time() >= connected_s + stay_s
 
-    if not await _until(all_have_left, timeout_ms / 1000, stop_now) and counters.client_connections:
+    if not await until(all_have_left, timeout_ms / 1000, stop_now) and counters.client_connections:
         log.warning("closing %d client connections that are still open", counters.client_connections)
 
 
@@ -63,68 +55,24 @@ async def finish(driver: Driver, stop_now: asyncio.Event) -> None:
     """
     for client in driver.clients:
         client.drain("drained")
-    await _until(lambda: not driver.counters.client_connections, RESPONSES_TIMEOUT_S, stop_now)
-    await _close_and_deliver(driver, stop_now, only_unacknowledged=False)
+    await until(lambda: not driver.counters.client_connections, RESPONSES_TIMEOUT_S, stop_now)
 
-
-async def wait_for_slow_requests(driver: Driver, stop_now: asyncio.Event) -> None:
-    """Returns at a moment when no slow request is in flight: once the ports queue, every client would wait for it."""
-
-    def none_is_slow() -> bool:
-        since_ms = driver.now_ms() - SLOW_REQUEST_MS
-        return all(_oldest_request_ms(client) > since_ms for client in driver.clients)
-
-    await _until(none_is_slow, SLOW_REQUESTS_S, stop_now)
-
-
-async def finish_for_upgrade(
-    driver: Driver, handshakes: Callable[[], int], began_s: float, stop_now: asyncio.Event
-) -> None:
-    """The same as `finish`, while clients wait for the next process; the ports must not accept any more.
-
-    Args:
-        handshakes: returns the number of connections that were accepted, and have no client yet.
-        began_s: when the upgrade began, by the event loop's clock.
-    """
-
-    def all_are_set_up() -> bool:
-        is_new = (client.awaits_first_response() or client.connection.awaits_login for client in driver.clients)
-        return not (handshakes() or any(is_new))
-
-    def all_are_closed() -> bool:
-        for client in driver.clients:
-            client.drain("drained")
-            # A fetch may wait seconds for records, and is repeated at no cost.
-            if client.connection.in_flight and _oldest_request_ms(client) == math.inf:
-                client.close("drained")
-        return not any(client.is_delivering or not client.closing() for client in driver.clients)
-
-    await _until(all_are_set_up, NEW_CLIENTS_S, stop_now)
-    left_s = began_s + RESPONSES_TIMEOUT_S - asyncio.get_running_loop().time()
-    await _until(all_are_closed, left_s, stop_now)
-    await _close_and_deliver(driver, stop_now, only_unacknowledged=True)
-
-
-def _oldest_request_ms(client: ClientHandle) -> float:
-    """Returns when the oldest request in flight arrived that is no Fetch; infinite if there is none."""
-    exchanges = client.connection.all_exchanges()
-    return min((each.arrived_ms for each in exchanges if each.request.api_key != ApiKey.FETCH), default=math.inf)
-
-
-async def _close_and_deliver(driver: Driver, stop_now: asyncio.Event, *, only_unacknowledged: bool) -> None:
     def is_delivered() -> bool:
-        senders: list[Delivery | ClientHandle] = [client for client in driver.clients if client.is_delivering]
-        senders += driver.deliveries
-        return not any(sender.has_unacknowledged or not only_unacknowledged for sender in senders)
+        return not (driver.deliveries or any(client.is_delivering for client in driver.clients))
 
     for client in driver.clients:
         client.close("shutdown")
-    if not await _until(is_delivered, RESPONSES_TIMEOUT_S, stop_now) and not stop_now.is_set():
+    if not await until(is_delivered, RESPONSES_TIMEOUT_S, stop_now) and not stop_now.is_set():
         log.info("delivering requests to a broker that reads slowly; a second signal drops them")
         # Each connection has its own deadline, which moves while its broker reads.
-        await _until(is_delivered, math.inf, stop_now)
+        await until(is_delivered, math.inf, stop_now)
+    abort(driver)
+
+
+def abort(driver: Driver) -> None:
+    """Ends the connections that are left."""
     for client in driver.clients:
-        client.cut_off("shutdown")
+        client.report(Event.ABORT, "shutdown")
 
 
 async def wait_for_writes(driver: Driver, stop_now: asyncio.Event) -> None:
@@ -132,7 +80,13 @@ async def wait_for_writes(driver: Driver, stop_now: asyncio.Event) -> None:
     gate = driver.core.gate
     # A held write becomes a pending one when its client has gone.
     timeout_s = CLOSE_TIMEOUT_S + gate.settings.wait_timeout_ms / 1000
-    await _until(lambda: not (gate.barrier.pending.is_waiting or gate.barrier.writes), timeout_s, stop_now)
+    await until(lambda: not has_pending_writes(driver), timeout_s, stop_now)
+
+
+def has_pending_writes(driver: Driver) -> bool:
+    """Returns whether a broker may not act on a write yet; a successor would not know of that."""
+    gate = driver.core.gate
+    return bool(gate.barrier.pending.is_waiting or gate.barrier.writes)
 
 
 async def wait_for_connections(driver: Driver, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
@@ -144,11 +98,12 @@ async def wait_for_connections(driver: Driver, timeout_s: float = CLOSE_TIMEOUT_
             delivery.give_up("shutdown")
         return not counters.client_connections and not any(counters.broker_connections.values())
 
-    await _until(all_are_gone, timeout_s, asyncio.Event())
+    await until(all_are_gone, timeout_s)
 
 
-async def _until(done: Callable[[], bool], timeout_s: float, stop_now: asyncio.Event) -> bool:
-    loop = asyncio.get_running_loop()
+async def until(done: Callable[[], bool], timeout_s: float, stop_now: asyncio.Event | None = None) -> bool:
+    """Waits for a condition; returns whether it holds."""
+    loop, stop_now = asyncio.get_running_loop(), stop_now or asyncio.Event()
     end = loop.time() + timeout_s
     while not done():
         left_s = end - loop.time()

@@ -88,7 +88,7 @@ class Listener:
         self._state_of = state_of
         self._open_ports: dict[NodeId | None, Port] = {}
         self._has_started = self._sockets.had_predecessor
-        self._is_closed = False
+        self._is_closed = self._is_paused = False
         self.unbound = self.ports.unbound
         self.without_port: set[NodeId] = set()
         self.lends_identity = config.identity == "sidecar"
@@ -129,7 +129,7 @@ class Listener:
         """Lets each port accept or refuse connections, as its broker does."""
         for node_id, port in list(self._open_ports.items()):
             try:
-                port.enter(self._state_of(node_id))
+                port.enter(self._state_for(port, node_id))
             except OSError as error:
                 why = f"cannot listen again: {error.strerror or error}"
                 whose = "the bootstrap port" if node_id is None else f"broker {node_id}"
@@ -140,6 +140,20 @@ class Listener:
                     self._close_port(node_id)
                     self.unbound[node_id] = why
                     self._driver.responses.ports_changed()
+
+    def _state_for(self, port: Port, node_id: NodeId | None) -> PortState:
+        state = self._state_of(node_id)
+        return PortState.QUEUES if self._is_paused and (state is PortState.ACCEPTS or port.is_shared) else state
+
+    def pause(self) -> None:
+        """Leaves new clients in the queues of the ports, until `resume`; handshakes go on."""
+        self._is_paused = True
+        self.follow_brokers()
+
+    def resume(self) -> None:
+        """Accepts clients again."""
+        self._is_paused = False
+        self.follow_brokers()
 
     def sockets(self) -> list[NamedSocket]:
         """Returns the sockets of its ports."""
@@ -218,15 +232,11 @@ class Listener:
                 self.unbound.pop(node_id, None)
                 self.without_port.discard(node_id)
 
-    def close_ports(self) -> None:
-        """Stops accepting clients; connected ones stay, and handshakes go on."""
+    def close(self) -> None:
+        """Stops accepting clients; connected ones stay."""
         self._is_closed = True
         while self._open_ports:
             self._open_ports.popitem()[1].close()
-
-    def close(self) -> None:
-        """Stops accepting clients; connected ones stay."""
-        self.close_ports()
         self.acceptor.close()
 
     def _close_reused(self) -> None:
@@ -260,7 +270,7 @@ class Listener:
         if inherited is None:
             self._sockets.store(named(purpose, port.socket))
         if port.state is not PortState.REFUSES:
-            port.enter(self._state_of(node_id))
+            port.enter(self._state_for(port, node_id))
 
     def _tls_failed(self, peer: str, why: str) -> None:
         if self._driver.audit is not None:

@@ -214,7 +214,7 @@ async def test_responses_in_flight_are_sent_before_the_close() -> None:
             sidecar.app.stop()
             (inside,) = sidecar.app.driver.clients
             assert isinstance(inside, Client)
-            await until(lambda: inside._finished is not None)
+            await until(lambda: not inside.is_open)
             go.set()
             assert (await client.receive(MetadataResponse)).brokers
             with pytest.raises(RawClientError, match="closed"):

@@ -106,7 +106,8 @@ def impatient(monkeypatch):
     """No timeout of a close is long enough."""
     monkeypatch.setattr(f"{NET}.tls.SHUTDOWN_TIMEOUT_S", 0.001)
     monkeypatch.setattr(f"{NET}.brokers.upstream.CLOSE_TIMEOUT_S", 0.001)
-    monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", 0.05)
+    monkeypatch.setattr(f"{NET}.clients.ending.LINGER_S", 0.05)
+    monkeypatch.setattr(f"{NET}.clients.connection.STUCK_S", 0.05)
     monkeypatch.setattr(f"{NET}.clients.drain.RESPONSES_TIMEOUT_S", 0.01)
     monkeypatch.setattr(f"{NET}.clients.drain.CLOSE_TIMEOUT_S", 0.01)
 
@@ -143,7 +144,8 @@ async def test_records_wait_in_the_buffers_of_tls_while_the_broker_throttles(tmp
 
 @pytest.mark.parametrize("notifies", [False, True], ids=["FIN", "close_notify"])
 async def test_records_that_wait_behind_other_requests_outlive_their_tls_connection(tmp_path, monkeypatch, notifies):
-    monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.ending.LINGER_S", PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.connection.STUCK_S", PATIENCE_S)
     async with scene(tmp_path, "listener", limits={"in_flight_per_connection": 1, "drain_timeout_ms": 0}) as at:
 
         async def late(ask):
@@ -159,7 +161,7 @@ async def test_records_that_wait_behind_other_requests_outlive_their_tls_connect
 @pytest.mark.parametrize("tls", ["", "listener"])
 @pytest.mark.parametrize("reads", [True, False], ids=["notices the close", "never reads"])
 async def test_a_producer_that_is_closed_loses_nothing_that_it_could_write(tmp_path, monkeypatch, tls, reads):
-    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", PATIENCE_S if reads else 0.05)
+    monkeypatch.setattr(f"{NET}.clients.half_close.NOTICE_S", PATIENCE_S if reads else 0.05)
     go_on = threading.Event()
 
     def run():
@@ -186,7 +188,7 @@ async def test_a_producer_that_is_closed_loses_nothing_that_it_could_write(tmp_p
 
 async def test_records_ahead_of_a_tls_alert_are_delivered(tmp_path, monkeypatch):
     """OpenSSL sends one when it notices our close. The event loop is blocked meanwhile, and reads both at once."""
-    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.half_close.NOTICE_S", PATIENCE_S)
     async with scene(tmp_path, "listener") as at:
         with await asyncio.to_thread(at.connect) as client:
             client.sendall(produce(0, 10))
@@ -194,7 +196,7 @@ async def test_records_ahead_of_a_tls_alert_are_delivered(tmp_path, monkeypatch)
             at.sidecar.app.stop()
             await until(
                 lambda: (
-                    at.sidecar.app.driver.clients[0].is_parting
+                    at.sidecar.app.driver.clients[0].gets_no_responses
                     and has_left(SimpleNamespace(get_extra_info=lambda _: client))
                 )
             )
@@ -204,8 +206,8 @@ async def test_records_ahead_of_a_tls_alert_are_delivered(tmp_path, monkeypatch)
 
 
 async def test_a_producer_is_not_reset_within_a_tls_record(tmp_path, monkeypatch):
-    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", 0)
-    monkeypatch.setattr(f"{NET}.clients.parting.SILENT_S", PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.half_close.NOTICE_S", 0)
+    monkeypatch.setattr(f"{NET}.clients.half_close.SILENT_S", PATIENCE_S)
     async with scene(tmp_path, "listener") as at:
         with await asyncio.to_thread(at.connect) as client, socket.socket(fileno=os.dup(client.fileno())) as plain:
             client.sendall(produce(0, 10))
@@ -213,7 +215,7 @@ async def test_a_producer_is_not_reset_within_a_tls_record(tmp_path, monkeypatch
             (inside,) = at.sidecar.app.driver.clients
             record = next_record(client, produce(1, 1000))
             plain.sendall(record[:500])
-            await until(lambda: not select.select([inside._transport.get_extra_info("socket")], [], [], 0)[0])
+            await until(lambda: not select.select([inside.transport.get_extra_info("socket")], [], [], 0)[0])
             inside.close("drained")
             await until(lambda: has_left(SimpleNamespace(get_extra_info=lambda _: client)))
             assert not inside.closing()
@@ -232,7 +234,7 @@ def next_record(client, data):
 
 
 async def test_a_read_that_fails_with_a_close_takes_no_records_with_it(tmp_path, monkeypatch):
-    monkeypatch.setattr(f"{NET}.clients.parting.NOTICE_S", PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.half_close.NOTICE_S", PATIENCE_S)
     async with scene(tmp_path, limits={"held_bytes": 1024, "drain_timeout_ms": 0}) as at:
         driver = at.sidecar.app.driver
         async with await RawConnection.open(at.sidecar.nodes[1]) as client:
@@ -288,7 +290,7 @@ async def test_a_client_that_need_not_log_in_may_be_silent_at_first(tmp_path, mo
 async def test_a_producer_that_never_reads_cannot_write_on_after_its_broker_has_closed(tmp_path, monkeypatch, tls):
     """sarama with acks=0 does not answer the close of TLS, and takes each write that succeeds for delivered."""
     monkeypatch.setattr(f"{NET}.tls.SHUTDOWN_TIMEOUT_S", 10 * PATIENCE_S)
-    monkeypatch.setattr(f"{NET}.clients.connection.CLOSE_TIMEOUT_S", 10 * PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.ending.CLOSE_TIMEOUT_S", 10 * PATIENCE_S)
     async with scene(tmp_path, tls) as at:
         with await asyncio.to_thread(at.connect) as client:
             client.sendall(produce(0, 10))
@@ -319,13 +321,17 @@ async def test_the_close_of_a_broker_ends_the_tls_of_its_client_in_order(tmp_pat
 
 async def test_a_drained_client_can_read_its_last_response_before_the_close(tmp_path, monkeypatch):
     """kafka-python drops a response that arrives together with the close, and writes its records twice."""
-    monkeypatch.setattr(f"{NET}.clients.connection.LAST_RESPONSE_S", 10 * PATIENCE_S)
-    monkeypatch.setattr(f"{NET}.clients.connection.LINGER_S", 10 * PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.ending.LAST_RESPONSE_S", 10 * PATIENCE_S)
+    monkeypatch.setattr(f"{NET}.clients.ending.LINGER_S", 10 * PATIENCE_S)
     async with scene(tmp_path) as at, await RawConnection.open(at.sidecar.nodes[1]) as client:
         await client.api_versions()
         (inside,) = at.sidecar.app.driver.clients
         inside.drain("drained")
         assert not inside.closing()
-        monkeypatch.setattr(f"{NET}.clients.connection.LAST_RESPONSE_S", 0.001)
-        inside.responses_sent()
-        await until(inside.closing)
+        async with await RawConnection.open(at.sidecar.nodes[1]) as another:
+            await another.api_versions()
+            monkeypatch.setattr(f"{NET}.clients.ending.LAST_RESPONSE_S", 0.001)
+            later = at.sidecar.app.driver.clients[1]
+            later.drain("drained")
+            await until(later.closing)
+        assert not inside.closing()

@@ -22,7 +22,7 @@ from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.values import HostPort
 from tidegate.sidecar import upgrade
-from tidegate.sidecar.net.clients import drain
+from tidegate.sidecar.net.clients import hand_over
 
 
 @pytest.fixture
@@ -148,9 +148,9 @@ async def test_an_installed_version_that_does_not_work_is_not_used(cluster, monk
 
 
 async def test_slow_requests_are_waited_for_while_others_are_served_but_fetches_are_not(cluster, monkeypatch):
-    for name in ("SLOW_REQUESTS_S", "RESPONSES_TIMEOUT_S"):
-        monkeypatch.setattr(drain, name, 10 * PATIENCE_S)
-    monkeypatch.setattr(drain, "SLOW_REQUEST_MS", 0.0)
+    for name in ("SLOW_REQUESTS_S", "RESPONSES_S", "PAUSE_S"):
+        monkeypatch.setattr(hand_over, name, 10 * PATIENCE_S)
+    monkeypatch.setattr(hand_over, "SLOW_REQUEST_MS", 0.0)
     broker, joined = cluster.brokers[1], asyncio.Event()
 
     async def join(ask):
@@ -218,3 +218,50 @@ async def test_a_stop_after_the_connections_have_ended_prevents_the_exec(cluster
         asyncio.get_running_loop().call_soon(sidecar.app.stop)
         await upgrade.Upgrader(sidecar.app).complete()
         assert refuses(sidecar.bootstrap)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("taken", ["a spare node port", "the same port of another host", "all new node ports"])
+async def test_it_keeps_serving_if_the_next_version_could_not_listen(sidecar, taken):
+    last = int(yaml.safe_load(sidecar.file.read_text())["listeners"][0]["node_ports"].partition("-")[2])
+    (free,) = free_ports(1)
+    address = {"a spare node port": (HOST, last), "all new node ports": (HOST, free)}.get(taken)
+    if address is None and sys.platform != "linux":
+        pytest.skip("only Linux has further loopback addresses")
+    host, port = address or ("127.0.0.2", sidecar.admin.port)
+    if taken == "all new node ports":
+        change(sidecar, "listeners", node_ports=f"{free}-{free}")
+    else:
+        change(sidecar, "listeners", node_ports=f"{sidecar.nodes[1].port}-{last - 1}")
+        change(sidecar, "admin", bind=f"{host}:{port}")
+    with socket.create_server((host, port)):
+        assert "keeps serving: tidegate: cannot listen on" in await upgraded(sidecar, "upgrad")
+    async with await RawConnection.open(sidecar.bootstrap) as client:
+        assert await client.api_versions()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["a pipe", "a file"])
+async def test_a_configuration_on_standard_input_must_be_readable_again(cluster, tmp_path, kind):
+    port, admin, first, last = free_ports(4)
+    file, log = tmp_path / "client.properties", tmp_path / "log"
+    file.write_text(f"bootstrap.servers={cluster.brokers[1].address}\n")
+    ports = ("--listen", f"{HOST}:{port}", "--admin", f"{HOST}:{admin}", "--node-ports", f"{first}-{last}")
+    command = (sys.executable, "-P", "-m", "tidegate", "run", "--command-config", "/dev/stdin", *ports)
+    more = ("--bootstrap", str(cluster.brokers[1].address))
+    read_end, write_end = os.pipe()
+    with os.fdopen(write_end, "wb") as pipe:
+        pipe.write(file.read_bytes())
+    with os.fdopen(read_end) as pipe, file.open() as given, log.open("w") as errors:
+        stdin = pipe if kind == "a pipe" else given
+        process = await asyncio.create_subprocess_exec(*command, *more, stdin=stdin, stderr=errors)
+    try:
+        await until(lambda: "tidegate ready" in log.read_text())
+        process.send_signal(signal.SIGUSR2)
+        await until(lambda: "upgrade failed" in log.read_text() or log.read_text().count("tidegate ready") == 2)
+        is_refused = "keeps serving: /dev/stdin cannot be read a second time" in log.read_text()
+        assert is_refused == (kind == "a pipe" or sys.platform != "linux")
+        assert is_refused or "upgrade failed" not in log.read_text()
+    finally:
+        process.terminate()
+        await asyncio.wait_for(process.wait(), PATIENCE_S)

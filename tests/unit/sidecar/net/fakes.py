@@ -51,7 +51,7 @@ ADDRESS: Final = "192.0.2.1:50000"
 """The resolved address of all connections: see `Socket`."""
 WAIT_TIMEOUT_MS: Final = 300_000
 """Longer than any test runs: timeouts of reads have tests of their own."""
-NOT_COMPARED: Final = frozenset(dir(Traffic()))
+NOT_COMPARED: Final = frozenset({*dir(Traffic()), "dropped_bytes"})
 """The amount of data received after a close may differ; for the others see `counted`."""
 
 
@@ -204,8 +204,8 @@ class Harness:
         (self.client.pause_writing if slow else self.client.resume_writing)()
 
     def drains(self) -> None:
-        """Starts to drain the client, unless data from it is still unread."""
-        if not self._socket.paused:
+        """Starts to drain the client, unless data from it is still unread, or would be read in pieces of any size."""
+        if not self._socket.paused and self.client.ending.has_begun:
             self.client.drain("drained")
 
     def opens(self) -> None:

@@ -59,6 +59,9 @@ class Socket:
     def get_write_buffer_size(self) -> int:
         return 0
 
+    def set_protocol(self, protocol: Any) -> None:
+        self.protocol = protocol
+
     def pause_reading(self) -> None:
         self.paused = True
 

@@ -19,7 +19,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.sidecar.net import closing
 from tidegate.sidecar.net.backoff import BACKOFF_S_MIN
-from tidegate.sidecar.net.clients import connection as client_module
+from tidegate.sidecar.net.clients import ending
 
 ALL_TOPICS = MetadataRequest(topics=None, allow_auto_topic_creation=False, include_topic_authorized_operations=False)
 
@@ -139,7 +139,7 @@ async def test_a_half_closed_client_gets_its_responses(cluster: FakeCluster) -> 
 
 @pytest.mark.row("6.5")
 async def test_a_half_closed_client_is_closed_in_the_end(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client_module, "LINGER_S", 0.05)
+    monkeypatch.setattr(ending, "LINGER_S", 0.05)
     cluster.brokers[1].handlers[ApiKey.LIST_GROUPS] = never
     async with serving(str(cluster.brokers[1].address)) as sidecar:
         async with await RawConnection.open(sidecar.nodes[1]) as client:
@@ -248,7 +248,7 @@ async def test_reads_above_the_hold_limits_close_their_connection(cluster: FakeC
     [
         (bytes.fromhex("15030300020246"), "tls_alert", "set cluster.security.protocol to SSL or SASL_SSL"),
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", "http", "use the port of a Kafka broker"),
-        (b"\x7f\xff\xff\xff" + bytes(8), "protocol", "the limit is 104857600"),
+        (b"\x7f\xff\xff\xff", "protocol", "the limit is 104857600"),
         (struct.pack(">ii", 4, 999), "protocol", "a response to no request"),
     ],
     ids=["tls", "http", "oversized", "stranger"],

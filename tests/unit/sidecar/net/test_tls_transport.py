@@ -8,6 +8,9 @@ import ssl
 import weakref
 
 import pytest
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA384
+from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
 from tests.support.certificates import Authority
 from tests.support.waiting import until
@@ -348,3 +351,33 @@ async def test_the_protocol_pauses_writing_while_the_socket_is_full(contexts):
     assert calls == ["pause"]
     pair.wire.protocol.resume_writing()
     assert calls == ["pause", "resume"]
+
+
+def expanded(secret, label, length):
+    """HKDF-Expand-Label of RFC 8446, 7.1."""
+    label = b"tls13 " + label
+    return HKDFExpand(SHA384(), length, length.to_bytes(2) + bytes([len(label)]) + label + b"\0").derive(secret)
+
+
+def first_record(secret, content, content_type):
+    header = b"\x17\3\3" + (len(content) + 17).to_bytes(2)
+    cipher, nonce = AESGCM(expanded(secret, b"key", 32)), expanded(secret, b"iv", 12)
+    return header + cipher.encrypt(nonce, content + bytes([content_type]), header)
+
+
+async def test_the_reply_to_a_key_update_waits_for_our_next_write(files, tmp_path):
+    """A producer with `acks=0` may have closed by now, and its kernel would discard its last records for a reply."""
+    client = trusting(files[0])
+    client.keylog_filename = tmp_path / "keys"
+    pair = await Pair((server_context(Ssl(cert_file=files[1].both_file), "none"), client)).open()
+    assert pair.peer.cipher()[0] == "TLS_AES_256_GCM_SHA384"
+    lines = (tmp_path / "keys").read_text().splitlines()
+    (secret,) = (bytes.fromhex(line.split()[2]) for line in lines if line.startswith("CLIENT_TRAFFIC_SECRET_0"))
+    written, to_peer = [], pair.wire.write
+    pair.wire.write = written.append
+    pair.wire.protocol.data_received(first_record(secret, b"\x18\0\0\1\1", 22))
+    pair.wire.protocol.data_received(first_record(expanded(secret, b"traffic upd", 48), b"records", 23))
+    assert (pair.ours.received, written) == (b"records", [])
+    pair.ours.transport.write(b"response")
+    to_peer(b"".join(written))
+    assert pair.peer_reads() == b"response"

@@ -1,6 +1,7 @@
 """The audit log of a running sidecar: who logged in, what was written, and who was refused, without secrets."""
 
 import asyncio
+import contextlib
 import json
 import re
 import struct
@@ -133,9 +134,10 @@ async def test_no_write_escapes_the_log(tmp_path: Path) -> None:
             )
             await until(lambda: bool(broker.asked_for(ApiKey.CREATE_TOPICS)))
             await until(lambda: "User:alice" in path.read_text())
-            # A long request is forwarded unread too. This broker closes the connection.
+            # A long request is forwarded unread too. This broker closes the connection, or resets it.
             writer.write(framed(ApiKey.CREATE_TOPICS, 7, topics, padding=GATED_BYTES_MAX))
-            await reader.read()
+            with contextlib.suppress(ConnectionError):
+                await reader.read()
             writer.close()
             async with await StateClient.open(sidecar.nodes[1]) as client:
                 await log_in(client, ALICE)

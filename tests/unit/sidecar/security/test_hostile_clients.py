@@ -165,7 +165,8 @@ LEAVES: Final = {
 @pytest.mark.row("6.5")
 @pytest.mark.parametrize("how", ["fin", "reset"])
 async def test_a_client_may_leave_in_any_state(cluster: FakeCluster, how: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tidegate.sidecar.net.clients.connection.LINGER_S", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.clients.ending.LINGER_S", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.clients.connection.STUCK_S", 0.05)
     cluster.brokers[1].handlers[ApiKey.SASL_HANDSHAKE] = lambda request: {"mechanisms": ["PLAIN"]}
     cluster.brokers[1].handlers[ApiKey.CREATE_TOPICS] = lambda request: {"topics": []}
     async with before(cluster) as sidecar:
@@ -198,7 +199,8 @@ async def test_a_client_may_leave_in_any_state(cluster: FakeCluster, how: str, m
 async def test_leaving_is_noticed_while_reading_is_paused(
     cluster: FakeCluster, how: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("tidegate.sidecar.net.clients.connection.LINGER_S", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.clients.ending.LINGER_S", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.clients.connection.STUCK_S", 0.05)
     cluster.brokers[1].handlers[ApiKey.CREATE_TOPICS] = never
     write = request(ApiKey.CREATE_TOPICS, 7, {"topics": []})
     async with before(cluster) as sidecar:
@@ -238,7 +240,7 @@ async def test_a_client_that_reads_nothing_fills_one_buffer(cluster: FakeCluster
         (inside,) = sidecar.app.driver.clients
         for _ in range(20):
             await asyncio.sleep(0.001)
-            assert inside._transport.get_write_buffer_size() < 1 << 20  # type: ignore[attr-defined]  # its insides
+            assert inside.transport.get_write_buffer_size() < 1 << 20
         writer.transport.resume_reading()  # type: ignore[attr-defined]  # its insides
         assert len(await reader.readexactly(many * len(big))) == many * len(big)
         writer.close()

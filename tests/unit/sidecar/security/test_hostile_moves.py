@@ -31,7 +31,7 @@ from tests.support.waiting import until
 from tests.unit.sidecar.running import ALL_TOPICS
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar import logs
-from tidegate.sidecar.net.clients import connection
+from tidegate.sidecar.net.clients import connection, ending
 
 pytestmark = pytest.mark.slow
 
@@ -64,7 +64,8 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 async def sidecar(
     cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[ServingSidecar]:
-    monkeypatch.setattr(connection, "LINGER_S", 0.5)
+    monkeypatch.setattr(ending, "LINGER_S", 0.5)
+    monkeypatch.setattr(connection, "STUCK_S", 0.5)
     (tmp_path / "own").write_text(OWN)
     (tmp_path / "token").write_text(ADMIN)
     own = {"mechanism": "PLAIN", "username": "tidegate", "password_file": str(tmp_path / "own")}

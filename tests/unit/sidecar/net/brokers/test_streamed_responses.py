@@ -90,7 +90,7 @@ def kept_bytes(client: Client) -> int:
     """Returns how much data the connections of one client have buffered."""
     relay = client.relay
     kept = sum(side.kept_bytes + side.unsent_bytes for side in (relay.client, relay.broker))
-    kept += len(relay.tail or b"") + client._transport.get_write_buffer_size()
+    kept += len(relay.tail or b"") + client.transport.get_write_buffer_size()
     return kept + sum(len(e.response or b"") for e in client.connection.exchanges)
 
 
@@ -248,8 +248,8 @@ async def test_a_malformed_large_response_closes_the_connection(
     async with serving(str(cluster.brokers[1].address)) as sidecar:
         reader, writer = await asyncio.open_connection(*sidecar.nodes[1])
         writer.write(fetch_request(3))
-        assert len(await asyncio.wait_for(reader.read(), PATIENCE_S)) < 300_100
+        with pytest.raises(ConnectionResetError):
+            await asyncio.wait_for(reader.readexactly(300_100), PATIENCE_S)
         writer.close()
-        await writer.wait_closed()
         assert sidecar.app.driver.counters.closed["client", "broker_malformed"] == 1
     assert len([r for r in caplog.records if "malformed response" in r.message]) == 1

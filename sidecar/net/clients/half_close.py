@@ -1,4 +1,4 @@
-"""Closes the connection of a client that does not wait for responses, without losing its requests.
+"""The time limit of a connection whose sending side we have closed: when is nothing on its way any more?
 
 A producer with `acks=0` takes a record for sent once its kernel has it, and a plain close would discard what is on its
 way. So only our sending side is shut down, and requests are forwarded until the client, who notices that, closes too.
@@ -8,9 +8,10 @@ write fails, whereas after a close it would succeed and be lost.
 """
 
 import asyncio
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from tidegate.sidecar.net.closing import Sink, shut_down_output, unread_bytes
+from tidegate.sidecar.net.closing import shut_down_output, unread_bytes
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.clients.connection import Client
@@ -24,25 +25,21 @@ BYTES_MAX: Final = 32 << 20
 _CHECK_S: Final = 0.002
 
 
-class Parting:
-    """The end of one connection, until `cancel` or `Client.cut_off`.
+class HalfClose:
+    """Shuts the sending side down once the transport's buffer is empty, and watches the input until `cancel`.
 
-    Attributes:
-        cause: why the connection is closed.
+    Args:
+        on_timeout: called when no more input is to be waited for.
     """
 
-    def __init__(self, client: "Client", transport: asyncio.Transport, cause: str) -> None:
-        self.cause = cause
+    def __init__(self, client: "Client", on_timeout: Callable[[], None]) -> None:
         self._client = client
-        self._transport = transport
+        self._on_timeout = on_timeout
         self._loop = asyncio.get_running_loop()
         self._began_s = self._active_s = self._loop.time()
         self._received_bytes = 0
         self._is_shut_down = False
-        client.relay.client.divert(Sink(transport))
-        client.data_received = self._received  # type: ignore[method-assign]  # as in `Client`
-        # uvloop has looked the method up before.
-        transport.set_protocol(client)
+        client.pass_input_to(self._received)
         self._timer = self._loop.call_later(0, self._check)
 
     def cancel(self) -> None:
@@ -55,7 +52,7 @@ class Parting:
         self._client.relay.from_client(data)
 
     def _check(self) -> None:
-        client, transport, now_s = self._client, self._transport, self._loop.time()
+        client, transport, now_s = self._client, self._client.transport, self._loop.time()
         if not self._is_shut_down and not transport.get_write_buffer_size():
             self._is_shut_down, self._began_s = True, now_s
             shut_down_output(transport)
@@ -68,6 +65,6 @@ class Parting:
             or now_s >= self._active_s + SILENT_S
             or self._received_bytes > BYTES_MAX
         ):
-            client.cut_off(self.cause)
+            self._on_timeout()
         else:
             self._timer = self._loop.call_later(_CHECK_S, self._check)

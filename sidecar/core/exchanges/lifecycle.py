@@ -1,0 +1,335 @@
+"""The life of a client connection as one table: for each state and event, the next state and the actions.
+
+`RULES` decides every ending; `sidecar.net.clients.ending` reports the events, and executes the actions. The first rule
+that matches applies, and an event without a rule changes nothing. Each state but `OPEN` and `CLOSED` has a time limit,
+whose end is the event `TIMEOUT`. ARCHITECTURE.md shows the states.
+
+It knows nothing of sockets, timers and the contents of messages: it asks `Facts`.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from enum import Enum, auto
+from typing import Final, NamedTuple, Protocol
+
+from tidegate.codec.software import Software
+
+
+class State(Enum):
+    """Where a connection is on its way to the end.
+
+    Attributes:
+        OPEN: requests and responses flow.
+        FAILING: a read has failed, which only an ending tells its client; the responses ahead of it go first.
+        DRAINING: no further request is read, and those that have begun get their responses.
+        DRAINED: the client has a moment to read its last response.
+        CLIENT_DONE: the client has closed its side, and still gets responses.
+        HALF_CLOSED: we have closed our side, and forward requests until the client notices.
+        FORWARDING: neither side sends any more, but requests that were read still wait for the broker.
+        BACKING_OFF: the ending is delayed, because the client would reconnect at once, in vain.
+        FLUSHING: the last responses are on their way, and an ending could discard them.
+        CLOSING: the transport was told to end.
+        CLOSED: it has ended.
+    """
+
+    OPEN = auto()
+    FAILING = auto()
+    DRAINING = auto()
+    DRAINED = auto()
+    CLIENT_DONE = auto()
+    HALF_CLOSED = auto()
+    FORWARDING = auto()
+    BACKING_OFF = auto()
+    FLUSHING = auto()
+    CLOSING = auto()
+    CLOSED = auto()
+
+
+class Event(Enum):
+    """What can happen to a connection.
+
+    Attributes:
+        CLIENT_EOF: the client has closed its side.
+        CLIENT_STUCK: it has left while reading is paused, and its input does not move.
+        DISCONNECTED: the transport has ended in order.
+        CLIENT_RESET: it has ended with an error.
+        BROKER_CLOSED, BROKER_RESET: the broker has ended the upstream connection.
+        BROKER_FAILED: there is no broker, it cannot be reached, or it does not speak Kafka's protocol.
+        BROKER_STALLED: it has read nothing for minutes.
+        BROKER_FENCED: the cluster no longer lists it. Kafka closes no connection for that, so there is no rule.
+        REJECTED: the client has broken the protocol, or is not allowed.
+        READ_FAILED: a gated read has timed out, and no error would tell this client so.
+        DISMISSED: a limit, a broker's new address, a shutdown or an upgrade ends it, whatever is in flight.
+        DRAIN: a shutdown, an upgrade or a new authority ends it after its responses.
+        ABORT: the process ends now.
+        PROGRESS: input was forwarded, or output was sent.
+        TIMEOUT: the time limit of the state has ended.
+    """
+
+    CLIENT_EOF = auto()
+    CLIENT_STUCK = auto()
+    DISCONNECTED = auto()
+    CLIENT_RESET = auto()
+    BROKER_CLOSED = auto()
+    BROKER_RESET = auto()
+    BROKER_FAILED = auto()
+    BROKER_STALLED = auto()
+    BROKER_FENCED = auto()
+    REJECTED = auto()
+    READ_FAILED = auto()
+    DISMISSED = auto()
+    DRAIN = auto()
+    ABORT = auto()
+    PROGRESS = auto()
+    TIMEOUT = auto()
+
+
+class Action(Enum):
+    """What has to be done, in the order of the rule.
+
+    Attributes:
+        DISCARD_RESPONSES: send what was written, and discard later responses.
+        REPLACE_TRANSPORT: go on with a stand-in for the transport that has ended.
+        STOP_RELAYING: forward nothing more in either direction.
+        REPORT_DROPPED: log and count the input that was not forwarded, if the client takes it for delivered.
+        CLOSE, RESET: end the transport in order, or with a TCP reset.
+        ABORT: end it without waiting for its buffer.
+        REMOVE: count the ending, and close the upstream connection, which still delivers what it was given.
+    """
+
+    DISCARD_RESPONSES = auto()
+    REPLACE_TRANSPORT = auto()
+    STOP_RELAYING = auto()
+    REPORT_DROPPED = auto()
+    CLOSE = auto()
+    RESET = auto()
+    ABORT = auto()
+    REMOVE = auto()
+
+
+class Facts(Protocol):
+    """What the rules may ask about a connection; some answers take a system call."""
+
+    @property
+    def origin(self) -> Event | None:
+        """The event that has caused the ending, see `Rule.keeps_cause`."""
+
+    @property
+    def software(self) -> Software:
+        """The client library, if it has named itself."""
+
+    @property
+    def has_unacknowledged(self) -> bool:
+        """The client has sent a Produce with `acks=0`, so it takes what it has written for delivered."""
+
+    @property
+    def has_ended(self) -> bool:
+        """The client's input has been read to its end."""
+
+    @property
+    def has_left(self) -> bool:
+        """The client has closed its side, although not all of its input may have been read."""
+
+    @property
+    def has_waiting_input(self) -> bool:
+        """Whole requests have been read, and not forwarded yet."""
+
+    @property
+    def has_begun(self) -> bool:
+        """It has sent more than ApiVersions and its login. Until then it is read even while it is drained."""
+
+    @property
+    def is_idle(self) -> bool:
+        """No request is in flight or being decoded."""
+
+    @property
+    def is_half_read(self) -> bool:
+        """A request has been read in part."""
+
+    @property
+    def needs_no_response(self) -> bool:
+        """All that is in flight are reads that were not sent, or a request whose rest is missing."""
+
+    @property
+    def is_failed_read_next(self) -> bool:
+        """The responses ahead of the read that has failed are written."""
+
+    @property
+    def has_unsent_output(self) -> bool:
+        """Written bytes have not reached the client's kernel."""
+
+    @property
+    def awaits_login(self) -> bool:
+        """The client has to log in, and has not."""
+
+    @property
+    def has_responded(self) -> bool:
+        """The broker has sent data."""
+
+    @property
+    def awaits_first_result(self) -> bool:
+        """The client waits for its first response, or for the first after ApiVersions and the login."""
+
+    @property
+    def can_forward(self) -> bool:
+        """The upstream connection is open or opening."""
+
+    @property
+    def is_broker_slow(self) -> bool:
+        """The upstream connection takes no more for now; it has its own time limit."""
+
+
+class Rule(NamedTuple):
+    """One row of the table.
+
+    Attributes:
+        to: the next state, whose time limit begins; None to stay.
+        when: the condition, if there is one.
+        then: the event that follows at once.
+        keeps_cause: the ending has an earlier cause than the one that comes with this event.
+    """
+
+    states: tuple[State, ...]
+    events: tuple[Event, ...]
+    to: State | None
+    actions: tuple[Action, ...] = ()
+    when: Callable[[Facts], bool] | None = None
+    then: Event | None = None
+    keeps_cause: bool = False
+
+
+OPEN, FAILING, DRAINING, DRAINED, CLIENT_DONE, HALF_CLOSED, FORWARDING, BACKING_OFF, FLUSHING, CLOSING, CLOSED = State
+
+RESPONDING: Final = (OPEN, FAILING, DRAINING, DRAINED, CLIENT_DONE)
+"""The client gets responses."""
+ONLY_FORWARDING: Final = (HALF_CLOSED, FORWARDING)
+RELAYING: Final = (*RESPONDING, *ONLY_FORWARDING)
+"""Its requests are forwarded."""
+
+_LOST: Final = (Event.DISCONNECTED, Event.CLIENT_RESET)
+_BY_BROKER: Final = (Event.BROKER_CLOSED, Event.BROKER_RESET, Event.BROKER_FAILED)
+_OURS: Final = (Event.BROKER_FAILED, Event.BROKER_STALLED, Event.READ_FAILED, Event.DISMISSED, Event.DRAIN, Event.ABORT)
+_STOP: Final = (Action.STOP_RELAYING,)
+_CLOSE: Final = (Action.REPORT_DROPPED, Action.CLOSE)
+_RESET: Final = (Action.REPORT_DROPPED, Action.RESET)
+_PROGRESS: Final = Event.PROGRESS
+
+
+def ends_by_reset(it: Facts) -> bool:
+    """Returns whether the client gets a reset instead of a close: as from its broker, or so that it retries.
+
+    franz-go takes a close before its first result for a mistake in its TLS or SASL settings, and fails its records. It
+    may have another name or none, so every client gets a reset then, except sarama: its admin calls retry only after a
+    close. What the others do after a failed read is in docs/clients.md, and holds for a close.
+    """
+    if it.origin not in _OURS:
+        return it.origin is Event.BROKER_RESET
+    if it.software in (Software.FRANZ_GO, Software.SARAMA):
+        return it.software is Software.FRANZ_GO
+    return it.awaits_first_result and it.origin is not Event.READ_FAILED
+
+
+def _may_reset(it: Facts) -> bool:
+    return ends_by_reset(it) and not it.has_unsent_output
+
+
+def _may_still_write(it: Facts) -> bool:
+    """Whether input may be on its way that the client will not send again."""
+    return it.can_forward and not it.has_ended and (it.has_unacknowledged or it.has_left)
+
+
+def _has_left_input(it: Facts) -> bool:
+    return it.has_ended and it.has_waiting_input and it.can_forward
+
+
+def _has_unacknowledged_input(it: Facts) -> bool:
+    return it.has_waiting_input and it.has_unacknowledged
+
+
+def _is_done(it: Facts) -> bool:
+    return not it.has_waiting_input and it.needs_no_response
+
+
+def _waits_for_slow_broker(it: Facts) -> bool:
+    return it.has_waiting_input and it.is_broker_slow
+
+
+def _must_not_linger(it: Facts) -> bool:
+    """A stranger must not keep a connection for minutes; a client that has ended may be gone without our noticing."""
+    return it.awaits_login or it.has_ended
+
+
+_REPLACE: Final = (Action.REPLACE_TRANSPORT,)
+_DISCARD: Final = (Action.DISCARD_RESPONSES,)
+_REMOVE: Final = (Action.STOP_RELAYING, Action.REPORT_DROPPED, Action.REMOVE)
+
+# fmt: off
+RULES: Final = (
+    # The client ends it. What it has sent is forwarded, unless it was reset and would send that again.
+    Rule((OPEN, DRAINING, DRAINED), (Event.CLIENT_EOF,), CLIENT_DONE, then=_PROGRESS),
+    Rule((HALF_CLOSED,), (Event.CLIENT_EOF,), FORWARDING, then=_PROGRESS, keeps_cause=True),
+    Rule(RESPONDING, (Event.DISCONNECTED,), FORWARDING, _REPLACE, lambda it: it.has_waiting_input),
+    Rule(RESPONDING, (Event.CLIENT_RESET,), FORWARDING, _REPLACE, _has_unacknowledged_input),
+    Rule(RESPONDING, _LOST, CLOSED, _REMOVE),
+    Rule(ONLY_FORWARDING, _LOST, FORWARDING, _REPLACE, lambda it: it.has_waiting_input, keeps_cause=True),
+    Rule(ONLY_FORWARDING, _LOST, CLOSED, _REMOVE, keeps_cause=True),
+    Rule((CLIENT_DONE,), (_PROGRESS,), CLOSING, _STOP + _CLOSE, _is_done),
+    Rule((FORWARDING,), (_PROGRESS,), CLOSING, _STOP + _CLOSE, lambda it: not it.has_waiting_input),
+    Rule((CLIENT_DONE,), (Event.TIMEOUT,), CLIENT_DONE, when=_waits_for_slow_broker),
+    Rule((FORWARDING,), (Event.TIMEOUT,), FORWARDING, when=_waits_for_slow_broker),
+    Rule((CLIENT_DONE, FORWARDING), (Event.TIMEOUT,), CLOSING, _STOP + _CLOSE),
+    Rule(RELAYING, (Event.CLIENT_STUCK, Event.REJECTED), CLOSING, _STOP + _CLOSE),
+
+    # The broker ends it.
+    Rule(RELAYING, _BY_BROKER, BACKING_OFF, _STOP, lambda it: not it.has_responded),
+    Rule(RELAYING, (*_BY_BROKER, Event.BROKER_STALLED), FLUSHING, _STOP, then=_PROGRESS),
+
+    # We end it, after some responses. A client that has left is read to its end instead.
+    Rule((OPEN,), (Event.DRAIN,), DRAINING, when=lambda it: not it.has_left, then=_PROGRESS),
+    Rule((DRAINING, DRAINED), (_PROGRESS,), None, when=lambda it: it.is_idle and it.has_unacknowledged,
+         then=Event.DISMISSED),
+    Rule((DRAINING,), (_PROGRESS,), DRAINED, when=lambda it: it.is_idle and not it.is_half_read),
+    Rule((DRAINED,), (_PROGRESS,), DRAINING, when=lambda it: it.has_begun and not it.is_idle),
+    Rule((OPEN, DRAINING, DRAINED, CLIENT_DONE), (Event.READ_FAILED,), FAILING, then=_PROGRESS),
+    Rule((FAILING,), (_PROGRESS,), None, when=lambda it: it.is_failed_read_next, then=Event.DISMISSED),
+    Rule((FAILING, DRAINING, DRAINED), (Event.TIMEOUT,), None, then=Event.DISMISSED),
+
+    # We end it now, but take no input with it.
+    Rule(RESPONDING, (Event.DISMISSED,), HALF_CLOSED, _DISCARD, _may_still_write),
+    Rule(RESPONDING, (Event.DISMISSED,), FORWARDING, _DISCARD, _has_left_input, keeps_cause=True),
+    Rule(RESPONDING, (Event.DISMISSED,), FLUSHING, _STOP, then=_PROGRESS),
+    # After a close, the next write of a client that never reads would succeed, and be lost.
+    Rule((HALF_CLOSED,), (Event.TIMEOUT, Event.ABORT), CLOSING, _STOP + _RESET),
+    Rule(RELAYING, (Event.ABORT,), FLUSHING, _STOP, then=Event.ABORT),
+
+    # The end itself.
+    Rule((FLUSHING,), (_PROGRESS,), None, when=lambda it: not it.has_unsent_output or _must_not_linger(it),
+         then=Event.TIMEOUT),
+    Rule((BACKING_OFF, FLUSHING), (Event.TIMEOUT, Event.ABORT), CLOSING, _RESET, _may_reset, keeps_cause=True),
+    Rule((BACKING_OFF, FLUSHING), (Event.TIMEOUT, Event.ABORT), CLOSING, _CLOSE, keeps_cause=True),
+    Rule((CLOSING,), (Event.TIMEOUT,), None, (Action.ABORT,)),
+    Rule((BACKING_OFF, FLUSHING), _LOST, CLOSED, (Action.REPORT_DROPPED, Action.REMOVE), keeps_cause=True),
+    Rule((CLOSING,), _LOST, CLOSED, (Action.REMOVE,), keeps_cause=True),
+)
+# fmt: on
+
+
+class Table:
+    """Rules, indexed by state and event."""
+
+    def __init__(self, rules: Iterable[Rule]) -> None:
+        cells: dict[tuple[State, Event], list[Rule]] = {}
+        for rule in rules:
+            for state in rule.states:
+                for event in rule.events:
+                    cells.setdefault((state, event), []).append(rule)
+        self._cells: Mapping[tuple[State, Event], list[Rule]] = cells
+
+    def rule_for(self, state: State, event: Event, facts: Facts) -> Rule | None:
+        """Returns the rule that applies; None if the event changes nothing."""
+        for rule in self._cells.get((state, event), ()):
+            if rule.when is None or rule.when(facts):
+                return rule
+        return None
+
+
+TABLE: Final = Table(RULES)

@@ -1,0 +1,292 @@
+"""Executes the table of `sidecar.core.exchanges.lifecycle` for one client connection; it decides nothing.
+
+It has the state, answers the table's questions, performs the actions, and runs the time limit of each state.
+"""
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final, assert_never
+
+from tidegate.codec.software import Software
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.lifecycle import RELAYING, RESPONDING, TABLE, Action, Event, Rule, State
+from tidegate.sidecar.net.backoff import has_left, reset
+from tidegate.sidecar.net.clients.half_close import HalfClose
+from tidegate.sidecar.net.closing import SendWatch, Sink, discard_input, unsent_bytes
+from tidegate.sidecar.net.driver import Driver
+
+if TYPE_CHECKING:
+    from tidegate.sidecar.net.clients.connection import Client
+
+GRACE_S: Final = 0.4
+"""How long the close that fails a read waits for the responses ahead of it."""
+LINGER_S: Final = 60.0
+"""How long a connection that is about to be closed still receives responses."""
+LAST_RESPONSE_S: Final = 0.1
+"""How long a drained client has to read its last response.
+
+kafka-python discards a response that it reads together with the close, and would send those records again.
+"""
+CLOSE_TIMEOUT_S: Final = 5.0
+"""How long closing a connection waits for written data to be sent."""
+
+_BY_CLIENT: Final = (Event.CLIENT_EOF, Event.CLIENT_STUCK, Event.DISCONNECTED, Event.CLIENT_RESET)
+
+_Limit = asyncio.TimerHandle | SendWatch | HalfClose
+
+
+class Ending:
+    """The state of one connection, and its `lifecycle.Facts`.
+
+    Attributes:
+        origin, cause: the event that has caused the ending, and its name in the metrics.
+        has_ended: the client's input has been read to its end.
+        failed_read: that of the state `FAILING`.
+        is_relaying: the state is one of `RELAYING`.
+    """
+
+    __slots__ = (
+        "_client",
+        "_discarded_bytes",
+        "_driver",
+        "_limit",
+        "cause",
+        "failed_read",
+        "has_ended",
+        "is_relaying",
+        "origin",
+        "state",
+    )
+
+    def __init__(self, driver: Driver, client: "Client") -> None:
+        self.state, self.is_relaying = State.OPEN, True
+        self.origin: Event | None = None
+        self.cause = ""
+        self.has_ended = False
+        self.failed_read: Exchange | None = None
+        self._driver = driver
+        self._client = client
+        self._limit: _Limit | None = None
+        self._discarded_bytes = 0
+
+    def handle(self, event: Event, cause: str = "") -> None:
+        """Applies the rule for an event, and those for the events that follow from it.
+
+        Args:
+            cause: one of `sidecar.net.admin.counters.CAUSES`; empty if the event only continues an ending.
+        """
+        rule = self._rule_for(event)
+        if rule is None:
+            return
+        if cause and not (rule.keeps_cause and self.cause):
+            self.origin, self.cause = event, cause
+        if rule.to is not None:
+            self._enter(rule.to)
+        for action in rule.actions:
+            self._execute(action)
+        if rule.then is not None:
+            self.handle(rule.then)
+        # An action, or the next event, may have led further already.
+        if self.state is rule.to and self._limit is None:
+            self._start_limit()
+
+    def release(self) -> None:
+        """Breaks the reference cycle with the client, once it has no transport."""
+        self.state, self.is_relaying, self.failed_read = State.CLOSED, False, None
+        del self._client
+
+    @property
+    def is_by_client(self) -> bool:
+        """Whether the client has ended the connection itself."""
+        return self.has_ended or self.origin in _BY_CLIENT
+
+    def _rule_for(self, event: Event) -> Rule | None:
+        rule = TABLE.rule_for(self.state, event, self)
+        ends_responses = rule is not None and rule.to not in (None, State.CLOSED, *RESPONDING)
+        if ends_responses and self.state in RESPONDING and self._client.release_writes():
+            # Their responses may have been the last that it waited for.
+            return TABLE.rule_for(self.state, event, self)
+        return rule
+
+    def _enter(self, state: State) -> None:
+        self.state, self.is_relaying = state, state in RELAYING
+        self._client.relay.watched = True
+        if self._limit is not None:
+            self._limit.cancel()
+            self._limit = None
+
+    # Time limits
+
+    def _start_limit(self) -> None:
+        state = self.state
+        limit = self._limit_of(state)
+        # A watch calls back at once if there is nothing to wait for.
+        if self.state is state:
+            self._limit = limit
+
+    def _limit_of(self, state: State) -> _Limit | None:
+        if state is State.OPEN or state is State.CLOSED:
+            return None
+        client, time_out = self._client, partial(self.handle, Event.TIMEOUT)
+        transport = client.transport
+        match state:
+            case State.HALF_CLOSED:
+                return HalfClose(client, time_out)
+            case State.FLUSHING:
+                if not transport.is_closing():
+                    # Only a transport that reads notices that its peer is gone.
+                    transport.resume_reading()
+                return SendWatch(transport, time_out, time_out)
+            case State.CLOSING if transport.get_extra_info("ssl_object") and not isinstance(transport, Sink):
+                # Like a broker, we do not wait for the client to close TLS too: what it writes meanwhile would be lost
+                # without an error. The timeout of the TLS shutdown ends this watch for a client that reads nothing.
+                return SendWatch(transport, time_out, time_out)
+            case State.CLOSING:
+                limit_s = CLOSE_TIMEOUT_S
+            case State.BACKING_OFF:
+                limit_s = self._driver.backoff.failed(client.upstream.node_id)
+            case State.FAILING:
+                limit_s = GRACE_S
+            case State.DRAINED:
+                limit_s = LAST_RESPONSE_S
+            case State.DRAINING | State.CLIENT_DONE | State.FORWARDING:
+                limit_s = LINGER_S
+            case _:
+                assert_never(state)
+        return asyncio.get_running_loop().call_later(limit_s, time_out)
+
+    # Actions
+
+    def _execute(self, action: Action) -> None:
+        client = self._client
+        match action:
+            case Action.DISCARD_RESPONSES:
+                self._discard_responses(Sink(client.transport))
+            case Action.REPLACE_TRANSPORT:
+                self.has_ended = True
+                client.transport = Sink(client.transport, partial(client.connection_lost, None))
+                self._discard_responses(client.transport)
+            case Action.STOP_RELAYING:
+                client.relay.client.end()
+                if client.has_unacknowledged and self.state is not State.CLOSED:
+                    client.pass_input_to(self._discard)
+            case Action.REPORT_DROPPED:
+                self._report_dropped()
+            case Action.CLOSE:
+                client.transport.close()
+            case Action.RESET:
+                reset(client.transport)
+            case Action.ABORT:
+                client.transport.abort()
+            case Action.REMOVE:
+                client.remove(self._counted_cause())
+            case _:
+                assert_never(action)
+
+    def _discard_responses(self, sink: Sink) -> None:
+        client = self._client
+        client.relay.client.divert(sink)
+        client.upstream.resume_reading()
+        self._driver.schedule_reading(client)
+
+    def _discard(self, data: bytes) -> None:
+        self._discarded_bytes += len(data)
+
+    def _report_dropped(self) -> None:
+        client = self._client
+        if not client.has_unacknowledged:
+            return
+        # The beginning of a request whose client has left was never handed over.
+        kept_bytes = 0 if self._is_truncated() else client.relay.client.kept_bytes + client.relay.request_left
+        size = kept_bytes + self._discarded_bytes + discard_input(client.transport)
+        self._driver.dropped(client.peer, size, self.cause)
+
+    def _is_truncated(self) -> bool:
+        is_at_end = self.has_ended or self.state is State.CLOSED
+        return is_at_end and self.is_half_read and not self.has_waiting_input
+
+    def _counted_cause(self) -> str:
+        return "truncated" if self.origin in _BY_CLIENT and self._is_truncated() else self.cause
+
+    # `lifecycle.Facts`, which explains them
+
+    @property
+    def software(self) -> Software:
+        """Its library."""
+        return self._client.software
+
+    @property
+    def has_unacknowledged(self) -> bool:
+        """It uses `acks=0`."""
+        return self._client.has_unacknowledged
+
+    @property
+    def has_left(self) -> bool:
+        """Its FIN or reset has arrived."""
+        return has_left(self._client.transport)
+
+    @property
+    def has_waiting_input(self) -> bool:
+        """Requests wait in the sidecar."""
+        return self._client.has_waiting_input
+
+    @property
+    def has_begun(self) -> bool:
+        """It has sent a request that does not belong to the setup."""
+        return self._client.first_request_id is not None
+
+    @property
+    def is_idle(self) -> bool:
+        """Nothing is in flight."""
+        return not (self._client.connection.in_flight or self._client.relay.suspended)
+
+    @property
+    def is_half_read(self) -> bool:
+        """A request has begun."""
+        return self._client.half_read
+
+    @property
+    def needs_no_response(self) -> bool:
+        """Held reads have no other effect than their responses, and none comes for a truncated request."""
+        connection, relay = self._client.connection, self._client.relay
+        is_truncated = bool(relay.request_left) and connection.in_flight <= 1 + len(relay.behind)
+        return not connection.in_flight or connection.only_reads_wait or is_truncated
+
+    @property
+    def is_failed_read_next(self) -> bool:
+        """No response is ahead of `failed_read`."""
+        return self.failed_read is not None and self._client.connection.is_next(self.failed_read)
+
+    @property
+    def has_unsent_output(self) -> bool:
+        """In the transport or in the kernel."""
+        return unsent_bytes(self._client.transport) > 0
+
+    @property
+    def awaits_login(self) -> bool:
+        """It has not logged in yet."""
+        return self._client.is_admitted and self._client.connection.awaits_login
+
+    @property
+    def has_responded(self) -> bool:
+        """Its broker has."""
+        return self._client.relay.has_responded
+
+    @property
+    def awaits_first_result(self) -> bool:
+        """It has had no response, or its first request after ApiVersions and the login is the oldest in flight."""
+        client = self._client
+        if not client.relay.has_responded:
+            return True
+        oldest = client.connection.all_exchanges()[:1]
+        return any(exchange.correlation_id == client.first_request_id for exchange in oldest)
+
+    @property
+    def can_forward(self) -> bool:
+        """It has an upstream connection."""
+        return self._client.is_admitted and not self._client.relay.broker.ended
+
+    @property
+    def is_broker_slow(self) -> bool:
+        """That is congested."""
+        return self._client.upstream.is_congested
