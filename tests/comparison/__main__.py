@@ -29,7 +29,7 @@ from tests.support.steady_work import build_others
 def main(arguments: Sequence[str] | None = None) -> int:
     """Runs the cases and events, and prints the figures; returns the exit code."""
     cases, events = (
-        "\n".join(f"  {name:25}{each.description}" for name, each in table.items()) for table in (CASES, EVENTS)
+        "\n".join(f"  {name:30}{each.description}" for name, each in table.items()) for table in (CASES, EVENTS)
     )
     parser = argparse.ArgumentParser(
         prog="python -m tests.comparison",

@@ -19,9 +19,20 @@ from kio.schema.alter_client_quotas.v1.request import EntityData, EntryData, OpD
 from kio.schema.errors import ErrorCode
 from kio.static.primitive import f64
 
-from tests.comparison.records.cells import ACKS_0, IDEMPOTENT, LIBRARIES, MODES, TLS, TRANSACTIONAL, Cell, cells
+from tests.comparison.records.cells import (
+    ACKS_0,
+    ACKS_ALL,
+    IDEMPOTENT,
+    LIBRARIES,
+    MODES,
+    TLS,
+    TRANSACTIONAL,
+    Cell,
+    cells,
+)
 from tests.comparison.records.counts import HARMS
 from tests.comparison.records.libraries import DrivenClient
+from tests.comparison.records.outages import OUTAGES, Outage
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import ask_once
 from tests.support.sidecar import SidecarError, SidecarProcess
@@ -31,8 +42,6 @@ PACE_S: Final = 0.5
 RECORD_BYTES: Final = 300
 AROUND_S: Final = 2.0
 """How long clients work before a fault, and after it has been undone."""
-FENCED_S: Final = 12.0
-"""Longer than `broker.session.timeout.ms`, after which the controller moves the leaders of a silent broker."""
 KNOCK_INTERVAL_S: Final = 0.02
 
 
@@ -84,36 +93,6 @@ class Scene:
                 client.send(count, RECORD_BYTES)
 
 
-def broker_stops(scene: Scene) -> None:
-    """The broker is shut down, and returns."""
-    _outage(scene, scene.kafka.shut_down, [scene.kafka.lagging_broker], 2)
-
-
-def broker_crashes(scene: Scene) -> None:
-    """The broker is killed, and returns after its leaders have moved."""
-    _outage(scene, scene.kafka.kill, [scene.kafka.lagging_broker], FENCED_S)
-
-
-def broker_hangs(scene: Scene) -> None:
-    """The broker is suspended until its leaders have moved."""
-    _outage(scene, scene.kafka.stop, [scene.kafka.lagging_broker], FENCED_S)
-
-
-def all_stop(scene: Scene) -> None:
-    """All brokers are shut down, and return."""
-    _outage(scene, scene.kafka.shut_down, scene.kafka.brokers, 2)
-
-
-def all_crash(scene: Scene) -> None:
-    """All brokers are killed, and return."""
-    _outage(scene, scene.kafka.kill, scene.kafka.brokers, 2)
-
-
-def all_hang(scene: Scene) -> None:
-    """All brokers are suspended for 12 s."""
-    _outage(scene, scene.kafka.stop, scene.kafka.brokers, FENCED_S)
-
-
 def brokers_throttle(scene: Scene) -> None:
     """For 12 s, the brokers allow each client fewer bytes than it produces and fetches."""
     with scene.producing(), _quota(scene.kafka, 400, "producer_byte_rate", "consumer_byte_rate"):
@@ -161,13 +140,40 @@ def client_closes_throttled(scene: Scene) -> None:
         time.sleep(20)
 
 
-def _outage(scene: Scene, fault: Callable[[int], None], broker_ids: Collection[int], seconds: float) -> None:
-    with scene.producing():
-        # The last broker first, while another can take over its leaders.
-        for broker_id in sorted(broker_ids, reverse=True):
-            fault(broker_id)
-        time.sleep(seconds)
-        scene.kafka.heal()
+def _during(outage: Outage) -> Callable[[Scene], None]:
+    def story(scene: Scene) -> None:
+        with scene.producing(), outage.of(scene.kafka):
+            pass
+
+    story.__doc__ = outage.description
+    return story
+
+
+def _start_during(name: str, outage: Outage) -> Callable[[Scene], None]:
+    def story(scene: Scene) -> None:
+        with contextlib.ExitStack() as clients, outage.of(scene.kafka):
+            clients.enter_context(scene.producing())
+
+    story.__doc__ = f"The clients start during {name}."
+    return story
+
+
+def _upgrade_during(name: str, outage: Outage) -> Callable[[Scene], None]:
+    def story(scene: Scene) -> None:
+        starts = {sidecar: len(sidecar.log) for sidecar in scene.sidecars}
+        with scene.producing():
+            with outage.of(scene.kafka):
+                time.sleep(1)
+                for sidecar in scene.sidecars:
+                    os.kill(sidecar.pid, signal.SIGUSR2)
+            for sidecar, start in starts.items():
+                try:
+                    sidecar.wait_for_line("^tidegate ready", start=start, timeout_s=PATIENCE_S)
+                except SidecarError as error:
+                    scene.failures.append(f"no upgrade: {str(error).splitlines()[0]}")
+
+    story.__doc__ = f"The sidecar is told to upgrade during {name}."
+    return story
 
 
 @contextlib.contextmanager
@@ -270,17 +276,22 @@ class Event:
 
 
 EVENTS: Final[Mapping[str, Event]] = {
-    "broker-stops": Event(story=broker_stops, by_chance=HARMS),
-    "broker-crashes": Event(story=broker_crashes, by_chance=HARMS),
-    "broker-hangs": Event(story=broker_hangs, by_chance=HARMS),
-    "all-stop": Event(story=all_stop, by_chance=HARMS),
-    "all-crash": Event(story=all_crash, by_chance=HARMS),
-    "all-hang": Event(story=all_hang, by_chance=HARMS),
+    **{name: Event(story=_during(outage), by_chance=HARMS) for name, outage in OUTAGES.items()},
     "brokers-throttle": Event(story=brokers_throttle, by_chance=HARMS),
     # kafka-go ends its generation at the first heartbeat that fails, and no connection survives an exec with its TLS.
     "upgrade": Event(story=upgrade, rejoin=["kafka-go"]),
     "ten-upgrades": Event(story=ten_upgrades, libraries=["java"], modes=[IDEMPOTENT], pause_s_max=2.0),
     "client-starts": Event(story=client_starts, by_chance=HARMS, modes=[ACKS_0, IDEMPOTENT], cold=True),
+    **{
+        f"start-{name}": Event(
+            story=_start_during(name, outage), by_chance=HARMS, modes=[ACKS_0, ACKS_ALL, IDEMPOTENT], cold=True
+        )
+        for name, outage in OUTAGES.items()
+    },
+    **{
+        f"upgrade-{name}": Event(story=_upgrade_during(name, outage), by_chance=HARMS, rejoin=["kafka-go"])
+        for name, outage in OUTAGES.items()
+    },
     "client-idles": Event(story=client_idles),
     "client-closes": Event(story=client_closes),
     "client-closes-throttled": Event(story=client_closes_throttled, modes=[ACKS_0]),
