@@ -103,8 +103,8 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
         needs_kafka=True,
     ),
     "bulk": Benchmark(
-        title="jobs of many metadata writes, on real Kafka",
-        run=lambda quick: bulk.main(["--versions", VERSIONS[0], "--sizes", "3"] if quick else []),
+        title="jobs of many metadata writes or reads, on real Kafka",
+        run=lambda quick: bulk.main(["--versions", VERSIONS[0], "--sizes", "3", "--passes", "3"] if quick else []),
         needs_kafka=True,
     ),
     "fleet": Benchmark(

@@ -1,18 +1,27 @@
-"""How long jobs of many metadata writes take: directly, and through a sidecar with defaults and with `on_use`.
+"""How long jobs of many metadata writes or reads take: directly, and through a sidecar.
 
-`python -m tests.benchmarks.bulk` starts Kafka with three brokers, and runs the jobs of `bulk_jobs.py`, each through a
-new sidecar. They run one after the other, because every record of the log ends the waits for earlier ones. The exit
-code is 1 if a call failed, or something was not made.
+`python -m tests.benchmarks.bulk` starts Kafka with three brokers, and runs the jobs of `bulk_jobs.py` and
+`bulk_loops.py`, each through a new sidecar. They run one after the other, because every record of the log ends the
+waits for earlier ones. The exit code is 1 if a call failed, or something was not made.
 """
 
 import argparse
 import sys
 from collections import Counter
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.benchmarks.bulk_jobs import JOBS, missing, refuse_describe_quorum, remove_all
+from tests.benchmarks.bulk_jobs import (
+    beside_producer,
+    missing,
+    one_at_a_time,
+    queued,
+    refuse_describe_quorum,
+    remove_all,
+)
+from tests.benchmarks.bulk_loops import LOOPS, prepare
 from tests.benchmarks.write_barrier import say
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin
@@ -29,7 +38,18 @@ SIDECARS = {
     REFUSED: ("bob", {}),
 }
 """The sidecar's own user and its section `consistency`, for each mode; bob is refused DescribeQuorum."""
-MODES = (DIRECT, "default", "on_use", REFUSED)
+PROVISIONING = {
+    "python": one_at_a_time,
+    "java": queued,
+    "reading": partial(one_at_a_time, reads=True),
+    "beside-producer": beside_producer,
+}
+MODES = {
+    "python": (DIRECT, "default", "on_use"),
+    "java": (DIRECT, "default", "on_use", REFUSED),
+    "reading": (DIRECT, "default", "on_use"),
+}
+"""Of the jobs that run in more modes than directly and with default settings."""
 WARM_UP_TOPICS = 20
 
 
@@ -50,24 +70,46 @@ def route(cluster, mode):
 
 def run(cluster, job, size, mode):
     """Returns the seconds of a job, its errors, and how many objects it has not made."""
-    names = [f"{job}-{size}-{mode}-{number}" for number in range(size)]
     remove_all(cluster)
+    if job in LOOPS:
+        loop = LOOPS[job]
+        prepare(cluster)
+        cluster.lag(loop.lag_ms)
+        with route(cluster, mode) as bootstrap:
+            seconds, errors = loop.run(cluster, bootstrap, size)
+        cluster.lag(0)
+        return seconds, errors, 0
+    names = [f"{job}-{size}-{mode}-{number}" for number in range(size)]
     with route(cluster, mode) as bootstrap:
-        seconds, errors = JOBS[job](cluster, bootstrap, names)
+        seconds, errors = PROVISIONING[job](cluster, bootstrap, names)
     return seconds, errors, missing(cluster, names)
 
 
-def measure(version, jobs, sizes, modes):
+def sizes_of(job, args):
+    """Returns the numbers of topics or passes at which a job runs."""
+    if job in LOOPS:
+        return [args.passes or LOOPS[job].passes]
+    # What a read or a producer costs does not depend on the number of topics.
+    return args.sizes if job in ("python", "java") else [min(args.sizes)]
+
+
+def modes_of(job, args):
+    """Returns the modes in which a job runs, `DIRECT` first."""
+    return sorted(args.modes or MODES.get(job, (DIRECT, "default")), key=lambda mode: mode != DIRECT)
+
+
+def measure(version, args):
     """Prints a row for each run; returns whether all were complete and without errors."""
     is_faultless = True
     with KafkaCluster(version=version, controllers=CONTROLLERS[version]) as cluster:
         refuse_describe_quorum(cluster)
-        JOBS["python"](cluster, cluster.sasl_bootstrap, [f"warm-up-{n}" for n in range(min(WARM_UP_TOPICS, *sizes))])
-        for job in jobs:
-            # What a read costs does not depend on their number.
-            for size in [min(sizes)] if job == "reading" else sizes:
+        one_at_a_time(
+            cluster, cluster.sasl_bootstrap, [f"warm-up-{n}" for n in range(min(WARM_UP_TOPICS, *args.sizes))]
+        )
+        for job in args.jobs:
+            for size in sizes_of(job, args):
                 direct_s = None
-                for mode in (mode for mode in modes if mode != REFUSED or job == "java"):
+                for mode in modes_of(job, args):
                     seconds, errors, not_made = run(cluster, job, size, mode)
                     compared = f"{seconds - direct_s:+.1f} | {seconds / direct_s:.2f}" if direct_s else " | "
                     direct_s = seconds if mode == DIRECT else direct_s
@@ -80,17 +122,16 @@ def measure(version, jobs, sizes, modes):
 def main(arguments=None):
     """Measures and prints the table."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.bulk", description=main.__doc__)
+    jobs = [*PROVISIONING, *LOOPS]
     parser.add_argument("--versions", nargs="+", choices=CONTROLLERS, default=list(CONTROLLERS), help="of Kafka")
-    parser.add_argument("--jobs", nargs="+", choices=JOBS, default=list(JOBS), help="reading: at the least size only")
-    parser.add_argument("--sizes", nargs="+", type=int, default=SIZES, help=f"topics of a job {SIZES}")
-    parser.add_argument(
-        "--modes", nargs="+", choices=[DIRECT, *SIDECARS], default=MODES, help=f"{MODES}; refused: for Java only"
-    )
+    parser.add_argument("--jobs", nargs="+", choices=jobs, default=jobs, help="by default all")
+    parser.add_argument("--sizes", nargs="+", type=int, default=SIZES, help=f"topics that a job provisions {SIZES}")
+    parser.add_argument("--passes", type=int, help="of a job that repeats calls; by default each has its own number")
+    parser.add_argument("--modes", nargs="+", choices=[DIRECT, *SIDECARS], help="by default each job has its own")
     args = parser.parse_args(arguments)
-    modes = sorted(args.modes, key=lambda mode: mode != DIRECT)
-    say("| Kafka | job | topics | mode | seconds | more than direct | ratio | errors | not made |")
+    say("| Kafka | job | topics or passes | mode | seconds | more than direct | ratio | errors | not made |")
     say("|---" * 9 + "|")
-    return int(False in [measure(version, args.jobs, args.sizes, modes) for version in args.versions])
+    return int(False in [measure(version, args) for version in args.versions])
 
 
 if __name__ == "__main__":

@@ -39,6 +39,7 @@ from tests.support.steady_work import JAVA
 
 TIMEOUT_S = 60
 AT_ONCE = 10
+ANY_PARTITION = -1
 LIMIT = "max.message.bytes"
 _WRITERS = count()
 
@@ -78,8 +79,8 @@ class Access:
 
 def grant_then_produce_and_consume(at, name):
     admin = at.admin()
-    _done(admin.create_topics([at.topic(name)]))
-    _done(admin.create_acls(_acls("bob", name)))
+    results(admin.create_topics([at.topic(name)]))
+    results(admin.create_acls(_acls("bob", name)))
     _produce(at.client("bob"), name, b"order")
     with closing(Consumer({**at.client("bob"), "group.id": name, "auto.offset.reset": "earliest"})) as consumer:
         consumer.subscribe([name])
@@ -90,15 +91,15 @@ def grant_then_produce_and_consume(at, name):
 
 def recreate_then_produce(at, name):
     admin = at.admin()
-    _done(admin.delete_topics([name]))
-    _done(admin.create_topics([at.topic(name)]))
+    results(admin.delete_topics([name]))
+    results(admin.create_topics([at.topic(name)]))
     offset = _produce(at.client(), name, b"new")
     assert offset == 0, "the record is lost: it was appended to the deleted topic"
 
 
 def add_user_then_log_in(at, name):
     admin, scram = at.admin(), ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
-    _done(admin.alter_user_scram_credentials([UserScramCredentialUpsertion(name, scram, f"{name}-secret".encode())]))
+    results(admin.alter_user_scram_credentials([UserScramCredentialUpsertion(name, scram, f"{name}-secret".encode())]))
     errors = []
     user = AdminClient({**at.client(name, "SCRAM-SHA-256"), "error_cb": errors.append})
     user.describe_cluster(request_timeout=TIMEOUT_S).result()
@@ -110,21 +111,21 @@ def create_then_use_offsets(at, name):
     admin, partition = at.admin(), TopicPartition(name, 0, 0)
     group = late_group(at)
     with closing(Consumer({**at.client(), "group.id": group})) as consumer:
-        _done(admin.create_topics([at.topic(name)]))
+        results(admin.create_topics([at.topic(name)]))
         # Side by side: the first one must not give the others time.
         listed = admin.list_offsets({partition: OffsetSpec.latest()})
         deleted = admin.delete_records([partition])
         committed = admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, [partition])])
         assert consumer.get_watermark_offsets(partition, timeout=TIMEOUT_S) == (0, 0)
-    assert (_done(listed)[0].offset, _done(deleted)[0].low_watermark) == (0, 0)
-    error = _done(committed)[0].topic_partitions[0].error
+    assert (results(listed)[0].offset, results(deleted)[0].low_watermark) == (0, 0)
+    error = results(committed)[0].topic_partitions[0].error
     assert error is None, error
 
 
 def raise_limit_then_produce(at, name):
     admin, change = at.admin(), ConfigEntry(LIMIT, "100000", incremental_operation=AlterConfigOpType.SET)
-    _done(admin.incremental_alter_configs([ConfigResource("topic", name, incremental_configs=[change])]))
-    (configs,) = _done(admin.describe_configs([ConfigResource("topic", name)]))
+    results(admin.incremental_alter_configs([ConfigResource("topic", name, incremental_configs=[change])]))
+    (configs,) = results(admin.describe_configs([ConfigResource("topic", name)]))
     _produce(at.client(), name, bytes(50_000))
     assert configs[LIMIT].value == "100000", "the old value"
 
@@ -141,10 +142,10 @@ CASES = (
 def recreate_under_running_producer(at, name):
     admin = at.admin()
     with Producer(at.client()) as producer:
-        _send(producer, name, b"old")
-        _done(admin.delete_topics([name]))
-        _done(admin.create_topics([at.topic(name)]))
-        assert _send(producer, name, b"new") == 0, "the record is lost: it was appended to the deleted topic"
+        send_record(producer, name, b"old")
+        results(admin.delete_topics([name]))
+        results(admin.create_topics([at.topic(name)]))
+        assert send_record(producer, name, b"new") == 0, "the record is lost: it was appended to the deleted topic"
 
 
 def ask_for_missing_topic(at, name):
@@ -167,7 +168,7 @@ def assign_and_poll(at, name):
 
 def alter_offsets(at, name):
     admin, offsets = at.admin(), ConsumerGroupTopicPartitions(f"{name}-alters", [TopicPartition(name, 0, 0)])
-    error = _done(admin.alter_consumer_group_offsets([offsets]))[0].topic_partitions[0].error
+    error = results(admin.alter_consumer_group_offsets([offsets]))[0].topic_partitions[0].error
     assert error is None, error
 
 
@@ -207,10 +208,10 @@ def prepare(at, case, names, settle):
     admin = at.admin()
     if case is grant_then_produce_and_consume:
         # Without any ACL, everybody has access.
-        _done(admin.create_acls([acl for name in names for acl in _acls("carol", name)]))
+        results(admin.create_acls([acl for name in names for acl in _acls("carol", name)]))
         settle()
     elif case in (recreate_then_produce, recreate_under_running_producer, raise_limit_then_produce):
-        _done(admin.create_topics([at.topic(name, {LIMIT: "1000"}) for name in names]))
+        results(admin.create_topics([at.topic(name, {LIMIT: "1000"}) for name in names]))
         settle()
         for name in names if case is recreate_then_produce else ():
             # From now on, only the new topic can give a record offset 0.
@@ -235,7 +236,7 @@ def _failure(at, case, name):
         case(at, name)
     except KafkaException as error:
         return error.args[0].name()
-    except AssertionError as error:
+    except (AssertionError, TimeoutError) as error:
         return repr(error)
     return None
 
@@ -261,19 +262,23 @@ def _acls(user, name):
     return [AclBinding(resource, name, *rule) for resource in (ResourceType.TOPIC, ResourceType.GROUP)]
 
 
-def _done(futures):
+def results(futures):
+    """Returns the results of an admin call, or raises its first error."""
     return [future.result(TIMEOUT_S) for future in futures.values()]
 
 
 def _produce(settings, topic, value):
     """Sends a record with a new producer; returns its offset."""
     with Producer(settings) as producer:
-        return _send(producer, topic, value)
+        return send_record(producer, topic, value)
 
 
-def _send(producer, topic, value):
+def send_record(producer, topic, value, partition=ANY_PARTITION):
+    """Returns the offset of the record, or raises the error of its delivery."""
     reports = []
-    producer.produce(topic, value, on_delivery=lambda error, record: reports.append((error, record.offset())))
+    producer.produce(
+        topic, value, partition=partition, on_delivery=lambda error, record: reports.append((error, record.offset()))
+    )
     assert producer.flush(TIMEOUT_S) == 0, "no acknowledgement"
     ((error, offset),) = reports
     if error is not None:

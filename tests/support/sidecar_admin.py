@@ -55,6 +55,10 @@ class SidecarAdmin:
             if found.name == sample and labels.items() <= found.labels.items()
         )
 
+    def holds(self, **labels: str) -> float:
+        """Returns how many holds with these labels (`api`, `why`, `outcome`) have ended."""
+        return self.metric("tidegate_holds_total", **labels)
+
     def wait_until(self, done: Callable[[], bool], failure: str, timeout_s: float = 60.0) -> None:
         """Returns when `done` returns True.
 

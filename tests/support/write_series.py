@@ -10,7 +10,7 @@ from itertools import count
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from tests.support import raw_topics
-from tests.support.change_then_use import TIMEOUT_S, Access
+from tests.support.change_then_use import TIMEOUT_S, Access, results
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
@@ -24,14 +24,24 @@ _WRITE_INTERVAL_S = 2.0
 
 
 @contextmanager
+def sidecar_of_alice(kafka, folder, consistency=None):
+    """Yields a new sidecar for the SASL listeners, with default settings; a failure shows the end of its log."""
+    settings = {**login_settings(PlainLogin.of("alice"), folder), "consistency": consistency or {}}
+    with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
+        try:
+            yield sidecar
+        except Exception as error:
+            error.add_note(sidecar.log_tail())
+            raise
+
+
+@contextmanager
 def sidecar_with(mode, kafka, folder, topic):
     """Yields the access through a new sidecar, and that sidecar; the last broker lags by then.
 
     With `AUTO`, the admin clients of that access belong to a series whose writes are no longer held.
     """
-    consistency = {"write_barrier": ON_USE} if mode == ON_USE else {}
-    settings = {**login_settings(PlainLogin.of("alice"), folder), "consistency": consistency}
-    with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
+    with sidecar_of_alice(kafka, folder, {"write_barrier": ON_USE} if mode == ON_USE else {}) as sidecar:
         at = Access(sidecar.nodes, kafka.lagging_broker, writer=None if mode == ALONE else "bulk-job")
         kafka.lag(LAG_MS)
         if mode != ALONE:
@@ -53,17 +63,37 @@ def _write_until_not_held(kafka, sidecar, at, prefix):
     return topic
 
 
+def write_until_bulk(sidecar, write):
+    """Calls `write` with one number after the other, until the barrier no longer holds it."""
+    metrics, end_s = SidecarAdmin(sidecar.admin), time.monotonic() + TIMEOUT_S
+    for number in count():
+        held = metrics.holds(why="write barrier")
+        write(number)
+        if metrics.holds(why="write barrier") == held:
+            return
+        assert time.monotonic() < end_s, f"the writes of a series are still held\n{sidecar.log_tail()}"
+
+
+def change_retention(admin, topic, number):
+    """Sets a config of the topic to a value that differs for each number."""
+    change = ConfigEntry("retention.ms", str(3_600_000 + number), incremental_operation=AlterConfigOpType.SET)
+    results(admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=[change])]))
+
+
+def in_batches(size):
+    """Divides the rounds, for those that share one fault; returns a range of their numbers for each batch."""
+    return [range(first, min(first + size, ROUNDS)) for first in range(0, ROUNDS, size)]
+
+
 @contextmanager
 def _going_on(at, topic, *, is_needed):
     """Changes a config of the topic now and then, so that the series does not end between two cases."""
     has_ended = threading.Event()
 
     def write():
-        admin, values = at.admin(), count(3_600_000)
+        admin, numbers = at.admin(), count()
         while is_needed and not has_ended.wait(_WRITE_INTERVAL_S):
-            change = ConfigEntry("retention.ms", str(next(values)), incremental_operation=AlterConfigOpType.SET)
-            resource = ConfigResource("topic", topic, incremental_configs=[change])
-            admin.incremental_alter_configs([resource])[resource].result(TIMEOUT_S)
+            change_retention(admin, topic, next(numbers))
 
     with ThreadPoolExecutor(1) as pool:
         writing = pool.submit(write)
