@@ -1,5 +1,6 @@
 """Random histories of librdkafka clients on real Kafka under faults: stale reads past the sidecar, none through it.
 
+The same holds for changes that cannot be used at once, while every broker is up and less late than the timeout.
 The clients' own records are judged afterwards, see `tests.support.histories`. Runs through every fault once; nightly
 until a million reads through the sidecar were checked. Porcupine, which needs Go, must give the same verdicts.
 """
@@ -11,6 +12,7 @@ import subprocess
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import count
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -21,36 +23,46 @@ from tests.support.histories.judge import Guarantee, Operation, stale_reads
 from tests.support.histories.registers import KINDS
 from tests.support.histories.run import Report, run_history
 from tests.support.kafka import KafkaCluster
-from tests.support.sidecar import NO_BARRIER, SidecarProcess
+from tests.support.sidecar import NO_BARRIER
+from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.steady_work import GO, build_others
+from tests.support.write_series import sidecar_of_alice
 
 pytestmark = pytest.mark.kafka
 
 QUICK_FAULTS: Final = ["broker late by a second", "active controller killed"]
-DIRECT, SESSION, LINEARIZABLE = "direct", "session", "linearizable"
+DIRECT, SESSION, LINEARIZABLE, UNHELD = "direct", "session", "linearizable", "unheld"
 """They are a part of the names of topics."""
 PROMISED: Final = {
-    (SESSION, Guarantee.READ_YOUR_WRITES),
-    (SESSION, Guarantee.MONOTONIC_READS),
+    *((name, Guarantee.READ_YOUR_WRITES) for name in (SESSION, UNHELD)),
+    *((name, Guarantee.MONOTONIC_READS) for name in (SESSION, UNHELD)),
     *((LINEARIZABLE, guarantee) for guarantee in Guarantee),
 }
 READS: Final = 1_000_000 if os.environ.get("TIDEGATE_NIGHTLY") else 1
-"""Through both sidecars; the last history is completed."""
+"""Through all sidecars; the last history is completed."""
 HISTORIES_WITH_PAUSES: Final = 2
 
 
 @pytest.fixture
-def groups(kafka: KafkaCluster) -> Iterator[list[Group]]:
-    """Two clients past the sidecar, and three through a sidecar of each level, otherwise with its defaults."""
-    levels = {"consistency": {**NO_BARRIER, "level": "linearizable"}}
+def groups(kafka: KafkaCluster, tmp_path: Path) -> Iterator[list[Group]]:
+    """Clients past the sidecar, and through a sidecar of each level, otherwise with its defaults.
+
+    A barrier hides most faults of routing and holding reads, so a further sidecar has none.
+    """
     with (
-        SidecarProcess(kafka.bootstrap, settings={"consistency": NO_BARRIER}) as session,
-        SidecarProcess(kafka.bootstrap, settings=levels) as linearizable,
+        sidecar_of_alice(kafka, tmp_path) as session,
+        sidecar_of_alice(kafka, tmp_path, {"level": "linearizable"}) as linearizable,
+        sidecar_of_alice(kafka, tmp_path, NO_BARRIER) as unheld,
     ):
         yield [
-            Group(name=DIRECT, servers=kafka.bootstrap, clients=2),
-            Group(name=SESSION, servers=str(session.bootstrap), clients=3),
-            Group(name=LINEARIZABLE, servers=str(linearizable.bootstrap), clients=3),
+            Group(name=DIRECT, servers=kafka.sasl_bootstrap, clients=2, uses_changes=True),
+            *(
+                Group(
+                    name=name, servers=str(at.bootstrap), clients=3, uses_changes=True, sidecar=SidecarAdmin(at.admin)
+                )
+                for name, at in ((SESSION, session), (LINEARIZABLE, linearizable))
+            ),
+            Group(name=UNHELD, servers=str(unheld.bootstrap), clients=2),
         ]
 
 
@@ -65,13 +77,15 @@ def test_only_direct_reads_are_stale_under_faults(kafka: KafkaCluster, groups: l
         written = {(each.session, each.register.rsplit("-", 2)[1]) for each in acknowledged}
         assert written == {(group.name, kind.kind) for group in groups for kind in KINDS}
         print(report.table(), flush=True)  # noqa: T201 -- the result of the nightly run
-        reads = report.reads[SESSION] + report.reads[LINEARIZABLE]
+        reads = report.reads.total() - report.reads[DIRECT]
         if (seed + 1 == HISTORIES_WITH_PAUSES) if pause_s else (reads >= READS):
             break
-    assert report.reads[SESSION]
-    assert report.reads[LINEARIZABLE]
+    assert all(report.reads[group.name] for group in groups)
     assert {broken: example for broken, example in report.examples.items() if broken in PROMISED} == {}
     assert report.stale[DIRECT, Guarantee.LINEARIZABILITY]
+    assert report.uses[SESSION] + report.uses[LINEARIZABLE]
+    assert report.failed_uses[SESSION] + report.failed_uses[LINEARIZABLE] == []
+    assert report.failed_uses[DIRECT]
 
 
 @pytest.mark.nightly

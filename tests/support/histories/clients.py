@@ -1,5 +1,6 @@
-"""Real clients that read and write registers at random, each in a thread of its own, and record what they saw."""
+"""Real clients that read, write and use registers at random, each in its own thread, and record what they saw."""
 
+import contextlib
 import gc
 import itertools
 import math
@@ -14,18 +15,21 @@ from typing import Final, Self
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from tests.support.histories.judge import ABSENT, Operation
-from tests.support.histories.registers import KINDS, TIMEOUT_S, Register
+from tests.support.histories.judge import ABSENT, Operation, Use
+from tests.support.histories.registers import KINDS, TIMEOUT_S, Register, login
+from tests.support.sidecar_admin import SidecarAdmin
 
 WRITES: Final = 0.03
 """The share of writes in all requests."""
 REGISTERS: Final = 12
 """Of each kind, that one client writes."""
+USED_REGISTERS: Final = 2
+"""The same for a client that uses its changes. It begins by writing them all, which takes a second for each."""
 PAUSE_S: Final = 0.05
 """After an error, so that a broker that refuses connections does not cause a busy loop."""
 WORK_S: Final = 0.3
 """Between two pauses of all clients, if there are any."""
-SETTINGS: Final = {"socket.timeout.ms": int(TIMEOUT_S * 1000), "log_level": 0}
+SETTINGS: Final = {"socket.timeout.ms": int(TIMEOUT_S * 1000), "log_level": 0, **login("alice")}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,13 +38,17 @@ class Group:
 
     Attributes:
         name: of the session.
-        servers: `bootstrap.servers`.
+        servers: `bootstrap.servers`, of SASL listeners.
         clients: their number.
+        uses_changes: they use each of their changes as soon as it is acknowledged.
+        sidecar: the admin listener of their sidecar, if its barrier promises that these uses work.
     """
 
     name: str
     servers: str
     clients: int
+    uses_changes: bool = False
+    sidecar: SidecarAdmin | None = None
 
 
 class Board:
@@ -89,21 +97,24 @@ class Client:
 
     Attributes:
         history: its reads, and all its writes.
+        uses: of its writes, as far as brokers answered.
         requests: for reads; each response has the values of all registers of a kind.
         errors: requests for reads that failed, which are not in the history.
     """
 
-    def __init__(self, name: str, session: str, servers: str, board: Board, pauses: Pauses, seed: int) -> None:
+    def __init__(self, name: str, group: Group, board: Board, pauses: Pauses, seed: int) -> None:
         self.history: list[Operation] = []
+        self.uses: list[Use] = []
         self.requests = self.errors = 0
         self._name = name
-        self._session = session
-        self._servers = servers
+        self._group = group
+        self._settings = {"bootstrap.servers": group.servers, **SETTINGS}
         self._board = board
         self._pauses = pauses
         self._numbers = itertools.count()
         self._rng = random.Random(f"{seed} {name}")
-        self._own = [(self._new(kind), ABSENT) for kind in KINDS for _ in range(REGISTERS)]
+        registers = USED_REGISTERS if group.uses_changes else REGISTERS
+        self._own = [(self._new(kind), ABSENT) for _ in range(registers) for kind in KINDS]
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._run, name=name)
         self._thread.start()
@@ -117,7 +128,7 @@ class Client:
         self._thread.join()
 
     def _run(self) -> None:
-        admin = AdminClient({"bootstrap.servers": self._servers, **SETTINGS})
+        admin = AdminClient(self._settings)
         slots = range(len(self._own))
         first = iter(slots)
         while not self._over.is_set():
@@ -165,12 +176,16 @@ class Client:
             return False
         self._record(register.name, value, called_s, time.monotonic(), is_write=True)
         self._own[slot] = register, value
+        if self._group.uses_changes:
+            with contextlib.suppress(KafkaException, TimeoutError):
+                has_worked = register.use(self._settings, value)
+                self.uses.append(Use(write=self.history[-1], has_worked=has_worked, returned_s=time.monotonic()))
         return True
 
     def _record(self, register: str, value: int, called_s: float, returned_s: float, *, is_write: bool) -> None:
         self.history.append(
             Operation(
-                session=self._session,
+                session=self._group.name,
                 register=register,
                 is_write=is_write,
                 value=value,
@@ -195,7 +210,7 @@ class Clients:
         self.board, pauses = Board(), Pauses(pause_s, seed)
         self.by_group: Mapping[str, Sequence[Client]] = {
             group.name: [
-                Client(f"{prefix}-{group.name}-{number}", group.name, group.servers, self.board, pauses, seed)
+                Client(f"{prefix}-{group.name}-{number}", group, self.board, pauses, seed)
                 for number in range(group.clients)
             ]
             for group in groups

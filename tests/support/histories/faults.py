@@ -29,8 +29,11 @@ def _depose(kafka: KafkaCluster, rng: random.Random) -> None:
     kafka.cut((node_id, voter) for node_id in (deposed, believer) for voter in voters)
 
 
+HARMLESS: Final = "broker late by a second"
+"""The only fault under which a barrier waits for every broker."""
+
 FAULTS: Final[Mapping[str, Fault]] = {
-    "broker late by a second": lambda kafka, _: kafka.lag(LATE_MS),
+    HARMLESS: lambda kafka, _: kafka.lag(LATE_MS),
     "broker without new metadata": lambda kafka, _: kafka.pause_feed(),
     "broker suspended": lambda kafka, rng: kafka.stop(_any_broker(kafka, rng)),
     "broker killed": lambda kafka, rng: kafka.kill(_any_broker(kafka, rng)),

@@ -1,4 +1,4 @@
-"""Finds stale reads in what clients have recorded. Pure; it knows no cluster, no sidecar and no metadata offset.
+"""Finds stale reads and failed uses in what clients have recorded. Pure; it knows no cluster, sidecar or offset.
 
 Every register has one writer, which waits for each acknowledgement, so the order of its values is known. Then no search
 is needed: a read is assigned the oldest value that it can have seen, and later reads must not see an older one. A
@@ -36,6 +36,26 @@ class Operation:
     value: int
     called_s: float
     returned_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Use:
+    """What a writer found when it used its change at once.
+
+    Attributes:
+        write: which was acknowledged.
+        has_worked: brokers acted on the value that was written.
+        returned_s: when the use had its response.
+    """
+
+    write: Operation
+    has_worked: bool
+    returned_s: float
+
+
+def promised_uses(uses: Iterable[Use], calm: Sequence[tuple[float, float]]) -> list[Use]:
+    """Returns the uses that have to work: those that lie, with their write, within one of the periods in `calm`."""
+    return [use for use in uses if any(since <= use.write.called_s and use.returned_s <= end for since, end in calm)]
 
 
 class Guarantee(Enum):

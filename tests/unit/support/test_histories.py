@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.support.histories.judge import ABSENT, Guarantee, Operation, stale_reads
+from tests.support.histories.judge import ABSENT, Guarantee, Operation, Use, promised_uses, stale_reads
 
 OWN, OTHER = "own", "other"
 
@@ -76,3 +76,11 @@ def is_linearizable(left: list[Operation], value: int) -> bool:
         for each in left
         if each.called_s <= first_returned_s and (each.is_write or each.value == value)
     )
+
+
+@pytest.mark.parametrize(
+    ("written_s", "used_s", "is_promised"), [(1, 3, True), (5, 8, True), (0, 3, False), (2, 4.5, False), (2, 6, False)]
+)
+def test_use_is_promised_if_it_lies_with_its_write_in_one_calm_period(written_s, used_s, is_promised):
+    use = Use(write=write(1, written_s, written_s + 1), has_worked=False, returned_s=used_s)
+    assert promised_uses([use], [(1, 4), (5, 8)]) == [use] * is_promised
