@@ -71,6 +71,9 @@ def changes(old: SidecarConfig, new: SidecarConfig) -> Changes:
     live = [path for path in differing if is_reloadable(path)]
     for path in live:
         _set(tree, path, after[path])
+    if "wait_timeout_ms" not in new.consistency.model_fields_set:
+        # Without the key some reads wait longer than with its default written out.
+        del tree["consistency"]["wait_timeout_ms"]
     config, violations = validate(SidecarConfig, tree)
     if config is None:
         raise RestartRequired("; ".join(f"{dotted(path)}: {reason}" for path, reason in violations))

@@ -277,7 +277,7 @@ class Consistency(Section):
     scope: Scope = "service"
     """Who shares a session: one connection, one client id, or all clients of this sidecar."""
     wait_timeout_ms: Annotated[int, Whole(100, 300_000)] = 3000
-    """Maximum time that a request is held; keep it well below the clients' request timeout (often 30 s)."""
+    """Maximum time that a request is held, well below the clients' 30 s. Unset, reads wait 20 s for busy brokers."""
     on_timeout: OnTimeout = "error"
     """After `wait_timeout_ms`: an error, the response of the most recent broker or of any, or a closed connection."""
     stall_limit_ms: Annotated[int, Whole(1, 300_000)] | None = 100

@@ -1,10 +1,15 @@
 """Converts the configuration to the settings of the core, at the start and on a reload."""
 
+from typing import Final
+
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.core.cluster.pace import ACTIVE_MS, Pace
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sidecar import Sidecar
+
+BUSY_TIMEOUT_MS: Final = 20_000
+"""Below the 30 s after which Java's clients give up a request."""
 
 
 def gate_settings(config: SidecarConfig) -> GateSettings:
@@ -13,6 +18,7 @@ def gate_settings(config: SidecarConfig) -> GateSettings:
     return GateSettings(
         level=Level(consistency.level),
         wait_timeout_ms=consistency.wait_timeout_ms,
+        busy_timeout_ms=None if "wait_timeout_ms" in consistency.model_fields_set else BUSY_TIMEOUT_MS,
         stall_limit_ms=consistency.stall_limit_ms,
         on_timeout=OnTimeout(consistency.on_timeout),
         write_barrier=Barrier(consistency.write_barrier),

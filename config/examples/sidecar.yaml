@@ -77,7 +77,7 @@ listeners:                                # one or more
 consistency:
   level: session                          # eventual | session | linearizable: see docs/guarantee.md
   scope: service                          # clients that share a session: connection | client_id | service (all clients)
-  wait_timeout_ms: 3000                   # maximum time that a request is held
+  # wait_timeout_ms: 3000                 # maximum time that a request is held; unset, reads wait 20 s for busy brokers
   on_timeout: error                       # then: error (retriable) | freshest | stale | close
   stall_limit_ms: 100                     # maximum time that produce and fetch wait behind a held request; null: no limit
   write_barrier: auto                     # who waits for a write: none | visible | effective | on_use | auto

@@ -6,7 +6,7 @@ The driver (`sidecar.net.driver`) has to:
 - send a `Tick` at `wakeup_ms` at the latest;
 - forward plain requests on their own connection (`ClientConnection.forward`), and try `fast_path` for gated reads and
   their responses: only what that declines is an event;
-- hold back a request that `Sidecar.delays_use`, and report `UseRequested`;
+- show `Uses` the requests that it `watches`, hold back those that have to wait, and report `UseRequested`;
 - stop reading from a client while `ClientConnection.room` is 0.
 
 What an event tells of the brokers goes first to `Cluster`, then to `Gate`, which has everything that waits for them and
@@ -51,6 +51,7 @@ from tidegate.sidecar.core.exchanges.events import (
     IdentityChanged,
     IdentityGone,
     LeaderChanged,
+    ProgramEnded,
     RequestReceived,
     ResponseBlocked,
     ResponseBuilt,
@@ -105,9 +106,11 @@ class Sidecar:
         self.turn = Turn()
         self.cluster = Cluster(self.turn, pace or Pace())
         self.sessions = Sessions(sessions_max, session_idle_ms)
-        self.gate = Gate(settings, self.cluster, self.sessions, self.turn)
-        self.fast_path = FastPath(self.gate.requirements, self.cluster, self.sessions, self.turn, self.gate.recent)
         self.connections: dict[int, ClientConnection] = {}
+        self.gate = Gate(settings, self.cluster, self.sessions, self.turn, self.connections.values())
+        self.fast_path = FastPath(
+            self.gate.requirements, self.gate.uses, self.cluster, self.sessions, self.turn, self.gate.recent
+        )
         self._clients_of: Counter[NodeId] = Counter()
         self._wanted_probes = self.gate.wanted_probes()
         self._promised_nothing = False
@@ -162,10 +165,6 @@ class Sidecar:
         connection = self.connections[self._last_id] = ClientConnection(self._last_id, node_id, identity)
         return connection
 
-    def delays_use(self, connection: ClientConnection, api_key: int) -> bool:
-        """Returns whether a request that is not gated has to wait for writes that were acknowledged at once."""
-        return self.gate.barrier.pending.delays(connection, api_key, self.connections.values())
-
     def handle(self, event: Event, now_ms: float) -> list[Action]:
         """Handles one event; returns the resulting actions."""
         turn, cluster, gate = self.turn, self.cluster, self.gate
@@ -212,9 +211,9 @@ class Sidecar:
                     # The barrier has to know all live brokers by the time the response arrives.
                     self.cluster.idling.brokers_needed()
                 gate.request(connection, request, correlation_id)
-            case UseRequested(connection, api_key):
+            case UseRequested(connection, api_key, use):
                 if not connection.closed:
-                    gate.barrier.pending.hold(connection, api_key)
+                    gate.uses.hold(connection, api_key, use)
             case ResponseReceived():
                 self._response(event)
             case LeaderChanged(exchange, state):
@@ -228,6 +227,8 @@ class Sidecar:
                 TokenRequest(gate.purgatory, self.sessions, event).begin()
             case StateRequested():
                 self.cluster.idling.looked()
+            case ProgramEnded():
+                gate.barrier.final_wait.begin()
             case UpstreamOpened():
                 self._upstream_opened(event)
             case UpstreamClosed():

@@ -355,9 +355,8 @@ class Driver:
             case AskBroker():
                 self.links.execute(action)
             case WatchUses():
-                for connection, client in self._clients.items():
-                    if not connection.is_running:
-                        client.watch_uses()
+                for client in self._clients.values():
+                    client.watch_uses()
             case ResumeClient(connection):
                 if (client := self._clients.get(connection)) is not None:
                     client.resume_use()

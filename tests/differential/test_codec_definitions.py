@@ -20,6 +20,7 @@ from tidegate.codec.registry import (
 )
 from tidegate.codec.schema import Message
 from tidegate.codec.timeouts import ERROR_CODE
+from tidegate.codec.use_requests import BEGINNINGS
 from tidegate.sidecar.core.sessions.apis import TRAITS
 
 pytestmark = pytest.mark.kafka
@@ -156,3 +157,18 @@ def table_of(definition: Definition) -> Message | None:
     if key is None or known_versions(key) is None:
         return None
     return request_table(key) if definition["type"] == "request" else response_table(key)
+
+
+def test_the_beginnings_of_uses_are_those_of_kafka(kafka_jars: Locate) -> None:
+    def layout(shapes):
+        return [(each.name, each.type, each.nullable, layout(each.parts)) for each in shapes]
+
+    requests = {d["apiKey"]: d for d in definitions(kafka_jars("4.4.0"), "4.4.0") if d["type"] == "request"}
+    for api_key, table in BEGINNINGS.items():
+        definition = requests[api_key]
+        valid, flexible = versions_of(definition["validVersions"]), versions_of(definition["flexibleVersions"])
+        assert table.versions == valid or api_key == ApiKey.ADD_PARTITIONS_TO_TXN, definition["name"]
+        for version in range(table.versions.first, table.versions.last + 1):
+            ours = layout(our_shapes(table.body.fields, version))
+            assert ours == layout(kafkas_shapes(definition, definition, version))[: len(ours)], (api_key, version)
+            assert table.is_flexible(version) == (flexible is not None and version in flexible), (api_key, version)

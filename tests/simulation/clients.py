@@ -18,11 +18,14 @@ from tidegate.sidecar.core.exchanges.events import (
     UseRequested,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.names import EVERYTHING
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 
 if TYPE_CHECKING:
     from tests.simulation.driver import Driver
+
+USES = (ApiKey.PRODUCE, ApiKey.FIND_COORDINATOR)
 
 
 class Client:
@@ -55,7 +58,7 @@ class Client:
         self.routed_reads: dict[Exchange, Channel] = {}
         self.floor: dict[tuple[int, str], Seen] = {}
         self.flexible = driver.world.scenario.carries_state and driver.world.state_random.random() < 0.8
-        self.closed = self.has_produced = False
+        self.closed = self.has_produced = self.has_produced_before_writes = False
         self._held_use: tuple[PlannedRequest, int, int] | None = None
         self._count = 0
         self._unsent: list[tuple[Exchange, Work]] = []
@@ -89,12 +92,13 @@ class Client:
         driver, connection = self.driver, self.connection
         planned = driver.world.varied(driver.world.with_token(planned) if self.flexible else planned)
         use = planned, driver.acknowledged.visible, driver.acknowledged.effective
-        if planned.api_key in (ApiKey.PRODUCE, ApiKey.FIND_COORDINATOR) and driver.core.delays_use(
-            connection, planned.api_key
-        ):
-            use_invariants.running_clients_are_not_held(connection)
+        uses = driver.core.gate.uses
+        is_watched = planned.api_key in USES and uses.watches(connection, planned.api_key)
+        # These requests name everything; `tests.simulation.jobs` has those with names.
+        if is_watched and (delayed := uses.look_at(connection, planned.api_key, EVERYTHING)) is not None:
+            use_invariants.running_clients_are_not_held(self)
             self._held_use = use
-            driver.handle(UseRequested(connection, planned.api_key))
+            driver.handle(UseRequested(connection, planned.api_key, delayed))
         else:
             self._pass_on(*use)
 
@@ -107,15 +111,17 @@ class Client:
 
     def _pass_on(self, planned: PlannedRequest, visible: int, effective: int) -> None:
         driver, connection = self.driver, self.connection
-        if planned.api_key in (ApiKey.PRODUCE, ApiKey.FIND_COORDINATOR) and not self.has_produced:
+        if planned.api_key in USES and not self.has_produced:
             use_invariants.a_first_use_finds_all_writes_in_effect(driver, connection, visible, effective)
-            connection.is_running = self.has_produced = planned.api_key is ApiKey.PRODUCE
+            self.has_produced = planned.api_key is ApiKey.PRODUCE
+            self.has_produced_before_writes = self.has_produced and not driver.core.gate.barrier.pending.is_waiting
         self._count += 1
         note = Note(self, planned, self._count, driver.world.log.committed, driver.world.generation)
         request = request_of(note)
         self.expected.append(note)
         if request.kind is Kind.PLAIN:
             order_invariants.nothing_overtakes_a_waiting_write(self, note)
+            connection.forwards(request, driver.core.turn.seq)
             exchange = connection.forward(request, 0, driver.clock.now_ms)
             self.send(exchange, driver.world.work_of(exchange, read_only=False))
         else:

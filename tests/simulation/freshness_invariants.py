@@ -26,22 +26,24 @@ PROVEN = ("forward", "route")
 def proven_reads_are_fresh(world: "World", exchange: Exchange, note: Note, response: BrokerResponse) -> None:
     """A read that was routed as proven shows all that its session had seen when it became eligible.
 
-    With `linearizable`, all that was committed when it arrived. If the response shows what is effective, or the session
-    has changed ACLs, that was effective on the broker. Metadata requests that create topics are checked too.
+    With `linearizable`, all that was committed when it arrived. If the session has changed ACLs, that was effective on
+    the broker. If the response shows what is effective, so was all that is required, except what was only read from an
+    image. Metadata requests that create topics are checked too.
     """
     if not world.scenario.fresh or note.decision not in PROVEN or note.generation != world.generation:
         return
     level = world.scenario.level
     if level is Level.EVENTUAL:
         return
-    required = note.required
+    applied = note.seen.written if note.without_head else max(note.seen.written, note.seen.applied)
     if level is Level.LINEARIZABLE and exchange.kind is Kind.READ:
-        required = max(required, note.committed)
+        applied = max(applied, note.committed)
     if note.token is not None and not note.planned.other_cluster:
-        required = max(required, note.token.consistency_token)
+        applied = max(applied, note.token.consistency_token)
+    required = max(note.required, applied)
     if response.visible < required:
         raise Violation("proven_reads_are_fresh", f"{note} shows {response.visible}, its session had seen {required}")
-    from_effective = max(note.seen.effective, required) if exchange.request.effective else note.seen.effective
+    from_effective = max(note.seen.effective, applied) if exchange.request.effective else note.seen.effective
     if response.effective < from_effective:
         raise Violation(
             "proven_reads_are_fresh",

@@ -81,16 +81,21 @@ class Seen:
         visible: the highest offset that it was shown, or whose write was acknowledged.
         effective: the highest offset of an acknowledged ACL change.
         written: the highest offset of an acknowledged write.
+        applied: what reads of the authorizer must show besides: an earlier one, a token, all before the session.
     """
 
     visible: int = -1
     effective: int = -1
     written: int = -1
+    applied: int = -1
 
     def merged(self, other: "Seen") -> "Seen":
         """Returns the maximum of both."""
         return Seen(
-            max(self.visible, other.visible), max(self.effective, other.effective), max(self.written, other.written)
+            max(self.visible, other.visible),
+            max(self.effective, other.effective),
+            max(self.written, other.written),
+            max(self.applied, other.applied),
         )
 
 
@@ -214,7 +219,9 @@ def seen_in(exchange: Exchange, response: BrokerResponse) -> Seen:
         return Seen(response.offset)
     if api_key in WRITES:
         return Seen(response.offset, written=response.offset)
-    # Responses of the authorizer show only what is effective.
+    if api_key is ApiKey.DESCRIBE_ACLS:
+        return Seen(response.effective, applied=response.effective)
+    # Log directories, too, show only what is effective.
     return Seen(response.effective if exchange.request.effective else response.visible)
 
 
@@ -230,6 +237,7 @@ def request_of(note: Note) -> NotedRequest:
         session_effect=traits.session_effect,
         pinned=traits.pinned or planned.pinned,
         effective=traits.effective,
+        shows_shared_effects=traits.shows_shared_effects,
         topics_end=int(planned.may_create),
         is_data=planned.api_key in apis.DATA,
         payload=b"" if traits.kind is Kind.PLAIN else b"request" * (1 + note.number % 3),

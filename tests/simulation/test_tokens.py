@@ -56,7 +56,9 @@ class AskingWorld(World):
         )
         if not required <= result <= self.log.committed:
             raise Violation("tokens_are_correct", f"{result}, with {required} seen and {self.log.committed} committed")
-        self._seen[request.session_name] = self.seen(request.session_name).merged(Seen(request.merged))
+        self._seen[request.session_name] = self.seen(request.session_name).merged(
+            Seen(request.merged, applied=request.merged)
+        )
 
 
 def run(seeds: int) -> Counter[str]:

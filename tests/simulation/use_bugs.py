@@ -4,7 +4,8 @@ from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
 from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
 from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
-from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
+from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite, PendingWrites
+from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.sessions.bounds import Bound
 
 USE = "a_first_use_finds_all_writes_in_effect"
@@ -12,7 +13,7 @@ USE = "a_first_use_finds_all_writes_in_effect"
 
 @bug("own", "a first use does not wait", Kind.LAG, USE)
 def _not_held(patch):
-    patch.setattr(PendingWrites, "delays", lambda self, connection, api_key, others: False)
+    patch.setattr(PendingWrite, "delays", lambda self, use: False)
 
 
 @bug("own", "a first use waits until its broker shows the writes, not for their effect", Kind.CALM, USE)
@@ -26,7 +27,7 @@ def _first_broker(patch):
 
     def end_early(self, woken_by):
         if any(map(self.bound.is_met_by, self.late.awaited)):
-            self._purgatory.remove(self)
+            self._end()
         else:
             try_complete(self, woken_by)
 
@@ -35,12 +36,13 @@ def _first_broker(patch):
 
 @bug("own", "a running producer waits for pending writes", Kind.LAG, "running_clients_are_not_held")
 def _running(patch):
-    patch.setattr(PendingWrites, "delays", lambda self, connection, api_key, others: self.is_waiting)
+    patch.setattr(Uses, "may_delay_records", lambda self, connection: True)
+    patch.setattr(PendingWrite, "delays", lambda self, use: True)
 
 
 @bug("own", "reads ignore the pending writes of other sessions", Kind.LAG, "reads_show_the_writes_of_all_sessions")
 def _other_sessions(patch):
-    patch.setattr(PendingWrites, "required_of_reads", lambda self, connection: None)
+    patch.setattr(PendingWrites, "required_of_reads", lambda self, connection, names_them=False: None)
 
 
 @bug("own", "a topic is created again at once after its deletion", Kind.LAG, "no_broker_has_the_former_topic")

@@ -51,10 +51,10 @@ def a_first_use_finds_all_writes_in_effect(driver, connection, visible, effectiv
             raise Violation("a_first_use_finds_all_writes_in_effect", f"{has}, acknowledged {visible}/{effective}")
 
 
-def running_clients_are_not_held(connection):
-    """No request of a connection that has produced waits for pending writes."""
-    if connection.carries_data:
-        raise Violation("running_clients_are_not_held", f"connection {connection.connection_id}")
+def running_clients_are_not_held(client):
+    """No request waits for pending writes on a connection that began to produce while none was pending."""
+    if client.has_produced_before_writes:
+        raise Violation("running_clients_are_not_held", f"connection {client.connection.connection_id}")
 
 
 def reads_show_the_writes_of_all_sessions(driver, exchange, response):

@@ -195,8 +195,8 @@ class World:
     def forget_effects(self) -> None:
         """For sessions that the sidecar has evicted, it does not know what they wrote, or what must be effective."""
         for name, seen in self._seen.items():
-            if max(seen.effective, seen.written) >= 0 and name not in self.driver.core.sessions._sessions:
-                self._seen[name] = Seen(seen.visible)
+            if name not in self.driver.core.sessions._sessions:
+                self._seen[name] = Seen(seen.visible, applied=seen.visible)
 
     def seen(self, session_name: str) -> Seen:
         """Returns what a session has seen so far in the present log."""

@@ -9,6 +9,7 @@ from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 from tidegate.free_ports import LOOPBACK, free_ports
 from tidegate.sidecar.app import App, StartError
+from tidegate.sidecar.core.exchanges.events import ProgramEnded
 
 PORTS: Final = 101
 """For clients, for the admin listener, and for as many brokers as by default."""
@@ -64,6 +65,11 @@ async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Tas
         drain_ms: how long clients that outlive the program are still served.
     """
     await asyncio.wait((ended, running), return_when=asyncio.FIRST_COMPLETED)
+    if not running.done():
+        app.driver.handle(ProgramEnded())
+    # The core limits this wait.
+    while app.driver.core.gate.barrier.final_wait.is_waiting and not running.done():
+        await asyncio.wait((running,), timeout=READY_INTERVAL_S)
     app.stop(timeout_ms=drain_ms)
     await running
 

@@ -98,9 +98,17 @@ class KnownTopics:
     def __init__(self) -> None:
         self.revision = 0
         self._topics: dict[str, KnownTopic] = {}
+        self._names: dict[bytes, str] = {}
         self._missing: set[str] = set()
         self._known_lists: set[int] = set()
         self._deleted: deque[tuple[str, KnownTopic]] = deque()
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._topics
+
+    def name_of(self, topic_id: bytes) -> str | None:
+        """Returns the name of a known topic."""
+        return self._names.get(topic_id)
 
     def find_new(self, payload: bytes, api_version: int) -> Pausing[NewTopics | None]:
         """Returns what is new in a Metadata response, and notes what is missing in it.
@@ -142,7 +150,12 @@ class KnownTopics:
         """No response waits for the leaders of these topics again."""
         if len(self._topics) + len(new.topics) > TOPICS_MAX:
             self._topics.clear()
-        self._topics |= new.topics
+            self._names.clear()
+        for name, topic in new.topics.items():
+            self._forget(name)
+            self._topics[name] = topic
+            if topic.topic_id:
+                self._names[topic.topic_id] = name
         if appeared := self._missing & new.topics.keys():
             self._missing -= appeared
             self._revise()
@@ -153,7 +166,12 @@ class KnownTopics:
         while len(self._deleted) > DELETED_MAX:
             name, deleted = self._deleted.popleft()
             if self._topics.get(name) is deleted:
-                del self._topics[name]
+                self._forget(name)
+
+    def _forget(self, name: str) -> bool:
+        if (topic := self._topics.pop(name, None)) is not None:
+            self._names.pop(topic.topic_id, None)
+        return topic is not None
 
     def _is_known(self, topic: ListedTopic) -> bool:
         known = self._topics.get(topic.name)
@@ -174,7 +192,7 @@ class KnownTopics:
         if len(self._missing) >= _MISSING_MAX:
             self._missing.pop()
         self._missing.add(name)
-        if self._topics.pop(name, None) is not None:
+        if self._forget(name):
             self._revise()
 
     def _revise(self) -> None:

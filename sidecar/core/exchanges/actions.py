@@ -98,7 +98,7 @@ class AskBroker:
 
 @dataclass(frozen=True, slots=True)
 class WatchUses:
-    """Writes are pending: from now on, ask `PendingWrites.delays` before forwarding a request that it `watches`."""
+    """Have the relay show the next request of each kind on every connection, so that `Uses.watches` is asked."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.exchange import (
@@ -39,7 +40,7 @@ from tidegate.sidecar.core.exchanges.exchange import (
     Exchange,
     Request,
 )
-from tidegate.sidecar.core.sessions.apis import Kind
+from tidegate.sidecar.core.sessions.apis import RECORDS, Kind
 from tidegate.sidecar.core.sessions.session import Session
 
 WAITING_REQUEST_BYTES_MAX: Final = 4_194_304
@@ -76,9 +77,11 @@ class ClientConnection:
         session_name: see `sidecar.core.sessions.session.session_name`; set by the driver before the first request.
         in_flight_max, waiting_bytes_max: limits of `in_flight` and `waiting_bytes`; set by the driver.
         carries_data: a producer or a consumer uses it.
-        is_running: the same, also with ``acks=0`` or commits alone: its requests never wait for pending writes.
-        has_committed, client_id: set by the driver, the latter with the first commit or request for data.
-        used_after: the last pending write that a request has waited for.
+        is_running: the same, also with ``acks=0``.
+        has_committed, records_since: whether it has had a commit, and the event after which it first had a produce or
+            fetch; see `forwards`.
+        client_id: for reports; set by the driver with the first commit or request for data.
+        named_since: when it first named what it has named since it is running, by the hash of the name.
         end_cause: why it is closing: its broker is gone, and responses that wait are still delivered; empty before.
         waiting_bytes: total size of the responses that wait for an earlier one.
         waiting_request_bytes: total size of the gated requests that wait, or were sent to other brokers.
@@ -104,7 +107,8 @@ class ClientConnection:
     is_running: bool = False
     has_committed: bool = False
     client_id: str | None = None
-    used_after: Seq = NEVER
+    records_since: Seq = NEVER
+    named_since: dict[int, Seq] = field(default_factory=dict)
     waiting_bytes: int = 0
     waiting_request_bytes: int = 0
     left_with_broker: Exchange | None = None
@@ -129,6 +133,13 @@ class ClientConnection:
             return 0
         return self.in_flight_max - len(self.exchanges) - self.relayed.count
 
+    def forwards(self, request: Request, seq: Seq) -> None:
+        """Notes that the first plain request of a kind is forwarded; the relay may forward the next ones unseen."""
+        self.is_running |= request.is_data
+        self.has_committed |= request.api_key == ApiKey.OFFSET_COMMIT
+        if request.api_key in RECORDS and self.records_since == NEVER:
+            self.records_since = seq
+
     def forward(self, request: Request, correlation_id: int, now_ms: float) -> Exchange:
         """Adds the exchange of a plain request that is sent upstream."""
         exchange = Exchange(self, request, correlation_id, NEVER, now_ms, FORWARDED)
@@ -140,6 +151,19 @@ class ClientConnection:
         if request.is_data:
             self.carries_data = True
         return exchange
+
+    def forward_again(self, exchange: Exchange, now_ms: float) -> bool:
+        """Records that a plain request whose response was dropped is sent upstream again; False if it may not be.
+
+        It may not behind a write, which may be a login: in the middle of one, a broker accepts no other request.
+        """
+        if self.upstream is None or any(each.kind is Kind.WRITE for each in self.exchanges):
+            return False
+        self._track_relayed()
+        exchange.sent_ms = now_ms
+        self.upstream_in_flight.append(exchange)
+        self.upstream.load.in_flight += 1
+        return True
 
     def _track_relayed(self) -> None:
         """Gives exchanges to the relayed requests, so that another can be ordered behind them."""

@@ -13,6 +13,7 @@ from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.exchanges.names import Use
 
 # Clients
 
@@ -80,6 +81,7 @@ class UseRequested:
 
     connection: ClientConnection
     api_key: int
+    use: Use
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,6 +178,11 @@ class StateRequested:
     """Somebody looks at the brokers' positions or the head; scrapes and health checks do not count."""
 
 
+@dataclass(frozen=True, slots=True)
+class ProgramEnded:
+    """The program has ended that this sidecar was started for; the sidecar ends once `FinalWait` has."""
+
+
 # Time
 
 
@@ -199,6 +206,7 @@ Event = (
     | BrokerAnswered
     | TokenRequested
     | StateRequested
+    | ProgramEnded
     | ResponseBlocked
     | ChannelThrottled
     | ChannelCongested

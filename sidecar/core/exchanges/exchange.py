@@ -12,6 +12,7 @@ from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, position_covers
 
@@ -29,7 +30,8 @@ class Request:
         session_effect: what its response adds to the session.
         pinned: only the client's own broker may respond.
         effective: the response shows what is effective on the broker, not only what its image has.
-        mixed: part of the response shows what is effective, another part what the image has.
+        shows_shared_effects: some of that is in effect on other brokers too, and must not go back there.
+        mixed: part of the response shows that, and another part something else.
         topics_end: of a Metadata request that creates the topics it does not find: where in ``payload`` the topics end;
             0: it creates none.
         lists_all_topics: a Metadata request that names none, and gets all.
@@ -40,6 +42,7 @@ class Request:
         client_id: of a gated request, for reports; its beginning if it is long.
         timeout_ms: the timeout in a write; 0 or less: it says nothing of how long its client waits.
         validate_only: a write that is only checked.
+        names: what a write changes, or the topics of a Metadata request.
     """
 
     api_key: int
@@ -48,6 +51,7 @@ class Request:
     session_effect: SessionEffect
     pinned: bool = False
     effective: bool = False
+    shows_shared_effects: bool = False
     mixed: bool = False
     topics_end: int = 0
     lists_all_topics: bool = False
@@ -58,6 +62,7 @@ class Request:
     client_id: str = ""
     timeout_ms: int = 0
     validate_only: bool = False
+    names: Names = EVERYTHING
 
 
 class State(IntEnum):
@@ -116,6 +121,8 @@ class Exchange:
         stamp: the ConsistencyState that the sidecar put into its header; None: none.
         token: the offset in the ConsistencyState of its response, if valid; -1: none.
         new_topics: those in its response whose leaders may not be ready.
+        use: a Metadata request that is the first to name the topics of pending writes.
+        is_refresh: a Metadata request of a running client that names only topics which it knows.
         rejection: why an earlier response of a broker was not delivered.
         stalled: it has delayed produce or fetch responses up to the limit: it is not held again.
         pinned: another broker did not respond in time: from now on only the client's own may.
@@ -137,6 +144,7 @@ class Exchange:
         "eligible_ms",
         "held_or_upstream_ms",
         "incarnation",
+        "is_refresh",
         "kind",
         "missing",
         "new_topics",
@@ -156,6 +164,7 @@ class Exchange:
         "stamp",
         "state",
         "token",
+        "use",
     )
 
     def __init__(
@@ -194,7 +203,8 @@ class Exchange:
         self.new_topics: NewTopics | None = None
         self.rejection: Rejection | None = None
         self.recent: RecentRead | None = None
-        self.creates = self.stalled = self.pinned = self.overtaken = False
+        self.use: Use | None = None
+        self.is_refresh = self.creates = self.stalled = self.pinned = self.overtaken = False
 
     def enter(self, state: State) -> None:
         """Changes the state, as `TRANSITIONS` allows."""

@@ -17,6 +17,8 @@ from tidegate.codec.pausing import Pausing, finish
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table
 from tidegate.sidecar.core.exchanges.exchange import Request
+from tidegate.sidecar.core.exchanges.names import Name, Names, Resource
+from tidegate.sidecar.core.messages.named import ELEMENTS_MAX, WrittenNames
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, SessionEffect
 
 BROKER_RESOURCES: Final = frozenset({4, 8})
@@ -61,6 +63,7 @@ def _read_request(payload: bytes) -> Pausing[Request]:
         session_effect=traits.session_effect,
         pinned=traits.pinned,
         effective=traits.effective,
+        shows_shared_effects=traits.shows_shared_effects,
         payload=payload,
     )
     with suppress(CodecError):
@@ -68,8 +71,7 @@ def _read_request(payload: bytes) -> Pausing[Request]:
     if traits.kind is Kind.READ:
         yield from _read_body(request)
         request.state = request_state(payload)
-    elif traits.session_effect is SessionEffect.HEAD:
-        # Logins and changes of access have neither a timeout nor validate_only.
+    elif traits.session_effect is not SessionEffect.NONE:
         with suppress(CodecError):
             yield from _read_write(request)
     return request
@@ -79,19 +81,25 @@ def _read_body(request: Request) -> Pausing[None]:
     """Sets the attributes that depend on the body of a gated read."""
     api_key, api_version, payload = request.api_key, request.api_version, request.payload
     names_topics = False
-    shows_effective: set[bool] = set()
+    shows_shared: set[bool] = set()
+    topics: set[Name] = set()
 
     def see(element: Any) -> None:
         nonlocal names_topics
         if api_key == ApiKey.METADATA:
             # Version 0 has no null: an empty list means all topics. Neither that nor a topic id creates any.
             names_topics = names_topics or element["name"] is not None
+            name = element["name"]
+            if len(topics) <= ELEMENTS_MAX:
+                topics.add((Resource.TOPIC, name) if name else (Resource.TOPIC_ID, element.get("topic_id", b"").hex()))
         elif api_key == ApiKey.DESCRIBE_CONFIGS:
             is_broker = element["resource_type"] in BROKER_RESOURCES
             request.pinned = request.pinned or is_broker
-            shows_effective.add(is_broker)
+            request.effective = request.effective or is_broker
+            # The broker without a name stands for the defaults of the cluster.
+            shows_shared.add(is_broker and not element["resource_name"])
         elif api_key == ApiKey.LIST_CONFIG_RESOURCES:
-            shows_effective.add(element in MANAGED_RESOURCES)
+            shows_shared.add(element in MANAGED_RESOURCES)
 
     start = request_body_offset(payload)
     body, _ = yield from read_piecewise(payload, start, request_table(api_key), api_version, see)
@@ -100,23 +108,29 @@ def _read_body(request: Request) -> Pausing[None]:
     if api_key == ApiKey.METADATA:
         count, _ = fields_of(request_table(api_key), api_version)["topics"].read_count(payload, start)
         request.lists_all_topics = count < 0 or count == api_version == 0
-    if api_key == ApiKey.LIST_CONFIG_RESOURCES and not shows_effective:
+        if not request.lists_all_topics and len(topics) <= ELEMENTS_MAX:
+            request.names = Names(frozenset(topics))
+    if api_key == ApiKey.LIST_CONFIG_RESOURCES and not shows_shared:
         # Version 0 lists client metrics; later versions list all types.
-        shows_effective = {True} if api_version == 0 else {True, False}
-    request.effective = request.effective or True in shows_effective
-    request.mixed = len(shows_effective) > 1
+        shows_shared = {True} if api_version == 0 else {True, False}
+    request.shows_shared_effects = request.shows_shared_effects or True in shows_shared
+    request.effective = request.effective or request.shows_shared_effects
+    request.mixed = len(shows_shared) > 1
 
 
 def _read_write(request: Request) -> Pausing[None]:
     """Sets the attributes that depend on the body of a metadata write."""
+    names = WrittenNames(request.api_key)
 
     def see(element: Any) -> None:
+        names.see(element)
         if request.api_key in _ALTER_CONFIGS and element["resource_type"] in BROKER_RESOURCES:
             # Topics show the defaults of brokers once these are effective.
             request.session_effect = SessionEffect.HEAD_EFFECTIVE
 
     payload, table = request.payload, request_table(request.api_key)
     body, _ = yield from read_piecewise(payload, request_body_offset(payload), table, request.api_version, see)
+    request.names = names.result()
     request.timeout_ms = body.get("timeout_ms", 0)
     request.validate_only = body.get("validate_only", False)
 

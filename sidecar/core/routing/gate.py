@@ -10,7 +10,8 @@ adds its actions to it. Whatever waits does so in the `purgatory`, which the gat
     leader_waits       a Metadata response, for the leaders of its new topics
     coordinator_waits  a FindCoordinator response, for the coordinators of a new internal topic
     write_barrier      the response to a write, for all brokers
-    pending_writes     a use of metadata, for writes that were acknowledged at once
+    uses               a use of metadata, for the `pending_writes` that name it
+    final_wait         the end of the sidecar, for the writes that it has acknowledged without a proof
     token_requests     a request for the token of a session, for the head
 
 Three things end the wait of a read without a proof: its deadline (``wait_timeout_ms``), the limit for the produce and
@@ -18,11 +19,12 @@ fetch responses behind it (`stalls`), and a broker that hangs with routed reads 
 sent to a broker that may be behind (`fallback`), or ends with an error.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq
+from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges import head_of_line
@@ -50,7 +52,9 @@ from tidegate.sidecar.core.routing.writes.coordinator_waits import CoordinatorWa
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.routing.writes.leader_waits import HeldMetadata, LeaderWaits
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
+from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
+from tidegate.sidecar.core.routing.writes.write_series import WriteSeries
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
@@ -65,7 +69,14 @@ class Gate:
         held: the held reads by exchange, the oldest first.
     """
 
-    def __init__(self, settings: GateSettings, cluster: Cluster, sessions: Sessions, turn: Turn) -> None:
+    def __init__(
+        self,
+        settings: GateSettings,
+        cluster: Cluster,
+        sessions: Sessions,
+        turn: Turn,
+        connections: Collection[ClientConnection],
+    ) -> None:
         self.settings = settings
         self.purgatory = Purgatory(settings, cluster, turn)
         self.held: dict[Exchange, HeldRead] = self.purgatory.of_kind(HeldRead)
@@ -73,10 +84,11 @@ class Gate:
         self.channels = Channels(cluster, turn)
         self.checks = BrokerChecks(self.purgatory, self.channels)
         self.late = LateBrokers(self.purgatory)
-        pending = PendingWrites(self.purgatory, self.late)
+        pending, known = PendingWrites(self.checks, self.late), KnownTopics()
+        self.uses = Uses(self.purgatory, pending, WriteSeries(turn), known, connections)
         self.requirements = Requirements(settings.level, cluster, sessions, pending, turn)
-        self.leader_waits = LeaderWaits(self.checks, self.late)
-        self.barrier = WriteBarrier(self.checks, self.late, self.requirements, self.leader_waits.known)
+        self.leader_waits = LeaderWaits(self.checks, self.late, known, self.uses)
+        self.barrier = WriteBarrier(self.checks, self.late, self.requirements, known, self.uses)
         self.coordinator_waits = CoordinatorWaits(self.checks, self.late)
         self.creation = TopicCreation(self.purgatory, self)
         self.prevented = PreventedReads(turn)
@@ -102,6 +114,8 @@ class Gate:
         if not connection.awaits_login:
             self.requirements.join(connection)
         exchange = connection.enqueue(request, correlation_id, self._turn.seq, self._turn.now_ms)
+        if request.api_key == ApiKey.METADATA:
+            exchange.use, exchange.is_refresh = self.uses.look_at_metadata(connection, request)
         self._advance(connection)
         if exchange.kind is Kind.WRITE and exchange.channel is None:
             # Until the write has been sent, no more requests are read from the client.
@@ -322,6 +336,7 @@ class Gate:
             self._give_up_promises(broker.node_id, broker.incarnation, before.visible)
         self.prevented.broker_changed(broker)
         self.late.broker_changed(broker)
+        self.barrier.final_wait.broker_changed(before, broker)
         self.purgatory.broker_changed(before, broker)
 
     def broker_gone(self, node_id: NodeId) -> None:
@@ -332,6 +347,7 @@ class Gate:
         self._give_up_promises(node_id, GONE, UNKNOWN_OFFSET)
         self.checks.broker_gone(node_id)
         self.late.forget(node_id)
+        self.barrier.final_wait.broker_gone(node_id)
         for connection in dict.fromkeys(exchange.connection for exchange in self.barrier.writes):
             if connection.node_id == node_id:
                 self.release_responses(connection)
@@ -461,6 +477,8 @@ class Gate:
     def give_up(self, held: HeldRead) -> None:
         """Ends a held read that no broker has caught up with."""
         exchange, connection = held.exchange, held.exchange.connection
+        if exchange.is_refresh and self._turn.now_ms < self._deadline_ms(exchange) and self._end_refresh(held):
+            return
         if exchange.session_bound is not None and exchange.bound is not None:
             # The writes of other sessions make no read fail.
             exchange.bound, exchange.session_bound = exchange.session_bound, None
@@ -471,6 +489,9 @@ class Gate:
         if channel is not None:
             self._send_unproven(exchange, channel, held.bound, outcome)
             self._advance(connection)
+            return
+        if self._fallback.prolongs(held, self._turn.now_ms):
+            self.purgatory.wake(held)
             return
         has_to_deliver = connection.end_cause or head_of_line.has_delayed_acknowledgements(connection)
         closes = self.settings.on_timeout is OnTimeout.CLOSE and not has_to_deliver
@@ -487,6 +508,21 @@ class Gate:
             self._turn.add(Refuse(exchange, f"level linearizable cannot be served: {'; '.join(reasons)}"))
         else:
             self._turn.add(Refuse(exchange, explain(held, now_ms)))
+
+    def _end_refresh(self, held: HeldRead) -> bool:
+        """Sends a refresh that has waited for the stall limit; returns False if it has to end as other reads do."""
+        exchange = held.exchange
+        if exchange.connection.end_cause or held.bound.unreachable:
+            return False
+        channel = self._fallback.channel_after_stall(exchange, held.bound, held.follows, stall_is_over=True)
+        exchange.stalled, exchange.is_refresh = True, False
+        if channel is None:
+            held.deadline_ms = self._deadline_ms(exchange)
+            self.purgatory.wake(held)
+        else:
+            self._send_unproven(exchange, channel, held.bound, Outcome.STALLED)
+            self._advance(exchange.connection)
+        return True
 
     # Steps
 
@@ -565,7 +601,9 @@ class Gate:
             # Else the read is sent once that connection is open; if it fails to open, the client's is closed.
             return None
         why = reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id))
-        held = HeldRead(self, exchange, bound, why, turn.now_ms, self._deadline_ms(exchange))
+        # A producer that has one request in flight sends nothing behind its refresh, so no stall would begin.
+        deadline_ms = exchange.eligible_ms + self.settings.timeout_ms_of(delays_records=exchange.is_refresh)
+        held = HeldRead(self, exchange, bound, why, turn.now_ms, deadline_ms)
         self.purgatory.add(held, NOTHING)
         turn.add(Decided(exchange, "hold"))
         return held
@@ -584,10 +622,12 @@ class Gate:
 
         That is the effect of a change, which may take until the next record of the log; topics that it has created
         itself, for which a producer asks again anyway; and writes that were acknowledged at once, which during a
-        bulk job would delay every refresh of every producer.
+        bulk job would delay every refresh of every producer, unless it is the first to name them.
         """
         bound, connection = held.bound, held.exchange.connection
         awaits_write = (bound.head_why if bound.head_promised else bound.why) is WaitReason.OWN_WRITE
+        if held.exchange.use is not None:
+            return False
         return (
             held.is_visible or held.exchange.is_repeated or (awaits_write and self.barrier.is_only_pending(connection))
         )

@@ -63,7 +63,7 @@ class Awaited(NamedTuple):
         next_probe: the next position of one of these brokers, even an unchanged one.
         offsets: a broker reaches one of them, as visible or as effective.
         offsets_at: the brokers that count for ``offsets``; None: all.
-        key: `Purgatory.wake_group` is called for it.
+        key: `Purgatory.wake_key` is called for it.
     """
 
     probes: Probes = Probes()
@@ -304,6 +304,11 @@ class Purgatory:
             group.woken_by = self.cluster.view
             self._woken.append(group)
             self.turn.wake_by(self.turn.now_ms)
+
+    def wake_key(self, key: object) -> None:
+        """Wakes the operations that await this key."""
+        for awaited in [awaited for awaited in self._waiting if awaited.key is key]:
+            self.wake_group(awaited)
 
     def wake_all(self) -> None:
         """Something rare has happened that may concern any operation."""

@@ -32,12 +32,24 @@ class Barrier(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateSettings:
-    """The ``consistency`` and ``limits`` sections of the configuration, as far as they concern gated requests."""
+    """The ``consistency`` and ``limits`` sections of the configuration, as far as they concern gated requests.
+
+    Attributes:
+        busy_timeout_ms: how long some reads wait while no broker at all has caught up (`Fallback.prolongs`); None: as
+            long as others.
+    """
 
     level: Level = Level.SESSION
     wait_timeout_ms: int = 3000
+    busy_timeout_ms: int | None = None
     stall_limit_ms: int | None = 100
     on_timeout: OnTimeout = OnTimeout.ERROR
     write_barrier: Barrier = Barrier.NONE
     held_requests_max: int = 10_000
     held_bytes_max: int = 64 * 1024 * 1024
+
+    def timeout_ms_of(self, *, delays_records: bool) -> int:
+        """Returns how long a request waits. Behind some, a produce or fetch may wait where the core cannot see it."""
+        if delays_records and self.stall_limit_ms is not None:
+            return min(self.stall_limit_ms, self.wait_timeout_ms)
+        return self.wait_timeout_ms

@@ -47,6 +47,11 @@ class Traits:
     effective: bool = False
     pinned: bool = False
 
+    @property
+    def shows_shared_effects(self) -> bool:
+        """Whether the response shows effects that other brokers have too."""
+        return self.effective and not self.pinned
+
 
 def api_name(api_key: int) -> str:
     """Returns Kafka's name of an API, such as ``Metadata``, for log and metrics; ``Unknown`` for all unknown keys."""
@@ -194,6 +199,10 @@ DATA: Final = frozenset(
 )
 """Sent by producers and consumers, not by admin clients: on such connections no read may delay the others for long."""
 
+RECORDS: Final = frozenset({ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE})
+"""Produce and fetch, which the relay forwards without the core once a connection has had one."""
+LOGINS: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
+
 _NO_USES: Final = frozenset(
     {
         ApiKey.API_VERSIONS,
@@ -209,7 +218,7 @@ _NO_USES: Final = frozenset(
 def is_use(api_key: int) -> bool:
     """Returns whether a broker judges a request that is not gated by its own topics, ACLs or credentials."""
     is_plain = TRAITS.get(api_key, PLAIN).kind is Kind.PLAIN
-    return api_key == ApiKey.SASL_HANDSHAKE or (is_plain and api_key not in _NO_USES)
+    return api_key in LOGINS or (is_plain and api_key not in _NO_USES)
 
 
 GATED_READS: Final = frozenset(key for key, traits in TRAITS.items() if traits.kind is Kind.READ)

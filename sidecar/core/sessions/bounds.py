@@ -48,6 +48,9 @@ class AcknowledgedWrite:
 _BEST_EFFORT: Final = frozenset({WaitReason.NEW_SESSION, WaitReason.LOST_BROKER, WaitReason.EARLIER_READ})
 """Reasons that only require what earlier responses have shown, not an acknowledged write."""
 
+_ONLY_SHOWN: Final = frozenset({WaitReason.LOST_BROKER, WaitReason.EARLIER_READ})
+"""Reasons that require nothing to be in effect."""
+
 NO_PROCESSES: Final[Mapping[NodeId, int]] = {}
 
 GONE: Final = -1
@@ -90,6 +93,8 @@ class Bound:
     Attributes:
         visible: the offset that the broker's image must have.
         effective: the offset that must be effective on the broker, for every read.
+        applied: the same, only for reads that show what is effective. It covers the session's writes, its start and
+            its tokens, but not what it has only read: that has to be visible, no more.
         in_effect_on: the incarnations of brokers that need not reach ``effective``: checks have shown that they act
             upon the writes for which it is required.
         head: the latest promise on the head that is not resolved, `NEVER` if there is none.
@@ -97,6 +102,7 @@ class Bound:
         head_why: the reason of the later one of the two.
         lost: the last known position of a broker that is gone, whose promise became one on the head.
         head_effective: like `head`, for the effective offset.
+        head_applied: the latest of ``head`` and ``head_best_effort`` that raises ``applied`` too.
         brokers: the latest promise on each broker, for what its image had.
         effective_brokers: the same for what was effective, which is all that a response of its authorizer can show.
         client_token: the offset in the client's own ConsistencyState; only in the bound of one read.
@@ -110,12 +116,14 @@ class Bound:
 
     visible: Offset = UNKNOWN_OFFSET
     effective: Offset = UNKNOWN_OFFSET
+    applied: Offset = UNKNOWN_OFFSET
     in_effect_on: Mapping[NodeId, int] = field(default_factory=lambda: NO_PROCESSES)
     head: Seq = NEVER
     head_best_effort: Seq = NEVER
     lost: Offset = UNKNOWN_OFFSET
     head_why: WaitReason = WaitReason.NEW_SESSION
     head_effective: Seq = NEVER
+    head_applied: Seq = NEVER
     brokers: dict[NodeId, AfterBroker] = field(default_factory=dict)
     effective_brokers: dict[NodeId, AfterEffective] = field(default_factory=dict)
     client_token: Offset = UNKNOWN_OFFSET
@@ -132,6 +140,7 @@ class Bound:
         copy.visible, copy.effective, copy.in_effect_on = self.visible, self.effective, self.in_effect_on
         copy.head, copy.head_best_effort, copy.head_why = self.head, self.head_best_effort, self.head_why
         copy.head_effective, copy.lost = self.head_effective, self.lost
+        copy.applied, copy.head_applied = self.applied, self.head_applied
         copy.brokers, copy.effective_brokers = dict(self.brokers), dict(self.effective_brokers)
         copy.why, copy.write = self.why, self.write
         copy.change, copy.change_since = self.change, self.change_since
@@ -147,6 +156,8 @@ class Bound:
             self.head_best_effort = max(self.head_best_effort, seq)
         else:
             self.head = max(self.head, seq)
+        if why not in _ONLY_SHOWN:
+            self.head_applied = max(self.head_applied, seq)
         if effective:
             self.head_effective = max(self.head_effective, seq)
 
@@ -181,9 +192,14 @@ class Bound:
         if effective:
             self.effective = max(self.effective, offset)
 
+    def at_least_applied(self, offset: Offset) -> None:
+        """The same for the offset of a write or a token, which reads of what is effective have to show too."""
+        self.at_least(offset)
+        self.applied = max(self.applied, offset)
+
     def include(self, writes: "Bound") -> None:
         """Requires what another bound does that has only offsets, and promises on the head for writes."""
-        self.at_least(writes.visible)
+        self.at_least_applied(writes.visible)
         self.after_head(writes.head, WaitReason.OWN_WRITE)
         if writes.head_effective or writes.effective != UNKNOWN_OFFSET:
             self.effective, self.in_effect_on = max(self.effective, writes.effective), NO_PROCESSES
@@ -206,6 +222,10 @@ class Bound:
         """Resolves the promises on the head that were made before this head's probe was sent."""
         if self.head and NEVER < self.change_since < head.probe_sent:
             self.change, self.change_since = head.offset, NEVER
+        if NEVER < self.head_applied < head.probe_sent:
+            lost = self.lost if head.is_tentative else UNKNOWN_OFFSET
+            self.at_least_applied(lost)
+            self.applied, self.head_applied = max(self.applied, head.offset), NEVER
         if NEVER < self.head < head.probe_sent or NEVER < self.head_best_effort < head.probe_sent:
             if head.offset >= self.visible:
                 self.visible, self.why = head.offset, self.head_why
@@ -217,7 +237,8 @@ class Bound:
             # The head includes all that any broker had before its probe was sent.
             self.brokers = {node_id: p for node_id, p in self.brokers.items() if p.seq >= head.probe_sent}
             self.effective_brokers = {
-                node_id: p for node_id, p in self.effective_brokers.items() if p.seq >= head.probe_sent
+                node_id: replace(p, offset=head.offset) if p.offset == UNKNOWN_OFFSET and p.seq < head.probe_sent else p
+                for node_id, p in self.effective_brokers.items()
             }
         if NEVER < self.head_effective < head.probe_sent:
             self.effective = max(self.effective, head.offset)
@@ -241,13 +262,15 @@ class Bound:
         """The head is unavailable: requires the highest position instead, except for acknowledged writes."""
         if self.head_best_effort:
             self.at_least(max(offset, self.lost))
+            if self.head_applied > self.head:
+                self.applied, self.head_applied = max(self.applied, offset, self.lost), self.head
             self.head_best_effort, self.lost = NEVER, UNKNOWN_OFFSET
 
     def _check_client_token(self, head: Head) -> None:
         if head.offset >= self.client_token:
             if self.client_token > self.visible:
                 self.visible, self.why = self.client_token, WaitReason.CLIENT_STATE
-            self.client_token_since = NEVER
+            self.applied, self.client_token_since = max(self.applied, self.client_token), NEVER
         elif self.client_token_since < head.probe_sent and head.leader_epoch >= 0 and not head.is_tentative:
             self.unreachable = True
 
@@ -286,7 +309,8 @@ class Bound:
         if from_effective is not None and from_effective.incarnation != incarnation:
             if from_effective.offset == UNKNOWN_OFFSET:
                 self.after_head(from_effective.seq, WaitReason.LOST_BROKER)
-            self.at_least(from_effective.offset)
+                self.head_applied, self.lost = max(self.head_applied, from_effective.seq), max(self.lost, position)
+            self.at_least_applied(from_effective.offset)
             del self.effective_brokers[node_id]
 
     # Comparing it with a position
@@ -353,17 +377,16 @@ def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool
     """Returns whether a response on ``channel`` is certain to satisfy ``bound``.
 
     Args:
-        effective: the response shows what is effective, so all that is required must be effective.
+        effective: the response shows what is effective, so `Bound.applied` must be, and what earlier ones showed.
     """
-    if not is_visible(bound, broker, channel) or (effective and bound.brokers):
-        # What a broker's image had need not have been effective there.
+    if not is_visible(bound, broker, channel):
         return False
     covered = position_covers(broker, channel)
     required = bound.effective
     if covered and required != UNKNOWN_OFFSET and bound.is_effective_on(broker):
         required = UNKNOWN_OFFSET
     if effective:
-        required = max(required, bound.visible, _effective_elsewhere(bound, broker, covered=covered) or UNKNOWN_OFFSET)
+        required = max(required, bound.applied, _effective_elsewhere(bound, broker, covered=covered) or UNKNOWN_OFFSET)
     return required == UNKNOWN_OFFSET or (covered and broker.effective >= required)
 
 

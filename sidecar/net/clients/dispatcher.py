@@ -32,6 +32,7 @@ from tidegate.sidecar.core.messages.disposition import (
     plain_request,
 )
 from tidegate.sidecar.core.messages.login_refusal import refuse_login
+from tidegate.sidecar.core.messages.named import named_by_use
 from tidegate.sidecar.core.messages.raw_tokens import is_challenge, is_request, is_response, pass_tokens, takes_tokens
 from tidegate.sidecar.core.messages.requests import CLIENT_ID_CHARS_MAX, payload_to_send, read_request
 from tidegate.sidecar.core.messages.versions import unsupported_api_versions
@@ -121,8 +122,8 @@ class Dispatcher:
             self._client.first_request_id = correlation_id
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
-        if self._holds_use(api_key):
-            return self._wait(data, position, 0)
+        if (wanted_bytes := self._look_at_use(api_key, data, start, end)) is not None:
+            return self._wait(data, position, wanted_bytes)
         if disposition in (Disposition.PLAIN, Disposition.SILENT):
             known = self._learn(api, data, start, end, is_silent=disposition is Disposition.SILENT)
         elif disposition is Disposition.GATED and self._is_exempt(api_key, data, start, end):
@@ -176,14 +177,24 @@ class Dispatcher:
         """Reading from the client may have to pause, or its last request has arrived."""
         self._client.requests_read()
 
-    def _holds_use(self, api_key: int) -> bool:
-        """Stops at a request that has to wait for pending writes, until `resume_use`."""
+    def _look_at_use(self, api_key: int, data: bytes, start: int, end: int) -> int | None:
+        """Stops at a request that has to wait for pending writes, until `resume_use`.
+
+        Returns:
+            None if the request goes on; else how many of its bytes are needed first.
+        """
+        connection, uses = self._connection, self._driver.core.gate.uses
         has_waited, self._use_has_waited = self._use_has_waited, False
-        if has_waited or not self._driver.core.delays_use(self._connection, api_key):
-            return False
+        if has_waited or not uses.watches(connection, api_key):
+            return None
+        # Only a request that may have to wait is worth buffering; of any other, what has not arrived names everything.
+        if end > len(data) and end - start <= GATED_BYTES_MAX and uses.may_delay_records(connection):
+            return SIZE_BYTES + end - start
+        if (use := uses.look_at(connection, api_key, named_by_use(data[start:end]))) is None:
+            return None
         self._relay.suspended = True
-        self._driver.handle(UseRequested(self._connection, api_key))
-        return True
+        self._driver.handle(UseRequested(connection, api_key, use))
+        return 0
 
     def resume_use(self) -> None:
         """Lets that request pass, whatever has been written since."""
@@ -232,8 +243,7 @@ class Dispatcher:
             self._client.software = software_of(data[start:end])
         self._client.has_unacknowledged |= is_silent
         connection.carries_data |= request.is_data and not is_silent
-        connection.is_running |= request.is_data
-        connection.has_committed |= request.api_key == ApiKey.OFFSET_COMMIT
+        connection.forwards(request, self._driver.core.turn.seq)
         if connection.client_id is None and (connection.is_running or connection.has_committed):
             with suppress(CodecError):
                 client_id = client_id_of(data[start : min(end, start + PAUSE_BYTES)])
@@ -243,7 +253,7 @@ class Dispatcher:
             # Its response does not say what was looked for.
             request, decisive = replace(request, payload=data[start:end]), data[start + _HEADER_BYTES_MIN : end]
         known = Known(request, decisive or b"", is_silent)
-        if decisive is not None and not self._driver.core.gate.barrier.pending.watches(connection, request.api_key):
+        if decisive is not None and not self._driver.core.gate.uses.watches(connection, request.api_key):
             self._relay.remember(api, known)
         return known
 

@@ -1,5 +1,6 @@
 """Walks through a parsed configuration, and through the schema of one."""
 
+import re
 from collections.abc import Iterator
 
 from pydantic import BaseModel
@@ -39,3 +40,8 @@ def schema_leaves(schema: Schema, at: Pattern = ()) -> Iterator[tuple[str, Schem
         yield from schema_leaves(schema["items"], (*at, ANY))
     else:
         yield format_pattern(at), schema
+
+
+def with_all_keys(example):
+    """Returns the text of an example file, also with the keys that are comments because setting them has an effect."""
+    return re.sub(r"(?m)^( +)# (\w+: \d+ +#)", r"\1\2", example.read_text())

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from tests.unit.config.documented_keys import MODELS, PAGES, documented_table, table
-from tests.unit.config.documents import schema_leaves
+from tests.unit.config.documents import schema_leaves, with_all_keys
 from tidegate.config.document import read_document
 from tidegate.config.keys import Key, Pattern, key_at, keys_of
 from tidegate.config.schema import backend_schema, sidecar_schema
@@ -23,7 +23,7 @@ def values_of(mark: str) -> list[Key]:
 
 
 def test_keys_of_the_example_have_comments(mark: str) -> None:
-    text = (Path(__file__).parents[3] / "config/examples" / EXAMPLES[mark]).read_text()
+    text = with_all_keys(Path(__file__).parents[3] / "config/examples" / EXAMPLES[mark])
     first: dict[Pattern, int] = {}
     for path, number in read_document(text, "", {}).lines.items():
         if (key := key_at(MODELS[mark], path)) is not None:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from tests.unit.config.documents import children, leaves, schema_leaves
+from tests.unit.config.documents import children, leaves, schema_leaves, with_all_keys
 from tidegate.config.document import Plain, read_document
 from tidegate.config.faults import KeyPath
 from tidegate.config.keys import keys_of
@@ -116,10 +116,11 @@ def test_models_have_all_keys_and_defaults() -> None:
 
 
 def test_example_has_all_keys_and_defaults() -> None:
-    document = read_document(EXAMPLE.read_text(), "sidecar.yaml", {})
+    document = read_document(with_all_keys(EXAMPLE), "sidecar.yaml", {})
     assert document.faults == ()
     assert dict(leaves(SidecarConfig, document.value)) == INTERFACE
     assert load_sidecar(EXAMPLE) == parse_sidecar('cluster: {bootstrap_servers: "127.0.0.1:9092"}', "f", {})
+    assert "wait_timeout_ms" not in load_sidecar(EXAMPLE).consistency.model_fields_set
 
 
 def test_schema_accepts_the_same_values_as_the_models() -> None:

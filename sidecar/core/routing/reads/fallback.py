@@ -6,9 +6,10 @@ sends the read.
 """
 
 from dataclasses import replace
+from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import NEVER, Offset, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.actions import Outcome
@@ -19,6 +20,9 @@ from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
 from tidegate.sidecar.core.sessions.levels import Level
+
+PROLONGED_BY_MS: Final = 250
+"""A read that waits for busy brokers finds out this often whether they still answer probes."""
 
 
 class Fallback:
@@ -119,6 +123,31 @@ class Fallback:
     def has_produce_or_fetch_in_flight(self, exchange: Exchange) -> bool:
         """Returns whether any response to this read is better than closing, which would lose Produce responses."""
         return self.settings.stall_limit_ms is not None and exchange.connection.awaits_data
+
+    def prolongs(self, held: HeldRead, now_ms: float) -> bool:
+        """Moves the deadline of a read that is about to fail, if a retry could do no better; returns whether it has.
+
+        That is so while brokers answer probes, and none has caught up. The first that does starts one more timeout,
+        because the read may need another. A running client is better off with an error: it keeps what it knows.
+        """
+        exchange, bound, settings = held.exchange, held.bound, self.settings
+        if settings.busy_timeout_ms is None or settings.on_timeout not in (OnTimeout.ERROR, OnTimeout.CLOSE):
+            return False
+        connection, end_ms = exchange.connection, exchange.eligible_ms + settings.busy_timeout_ms
+        if now_ms >= end_ms or connection.is_running or connection.end_cause or exchange.rejection:
+            return False
+        brokers = [broker for broker in self._cluster.view.brokers.values() if _can_prove(broker)]
+        may_answer = [each for each in brokers if each.node_id == connection.node_id or not exchange.is_pinned]
+        if not may_answer or bound.head_promised or bound.unreachable or self.withholds_reads:
+            return False
+        applied = bound.applied if exchange.request.effective else UNKNOWN_OFFSET
+        was_prolonged = held.is_prolonged
+        held.is_prolonged = not any(bound.is_met_by(each) and each.effective >= applied for each in brokers)
+        if held.is_prolonged or was_prolonged:
+            held.deadline_ms = min(
+                end_ms, now_ms + (PROLONGED_BY_MS if held.is_prolonged else settings.wait_timeout_ms)
+            )
+        return held.deadline_ms > now_ms
 
     def after_timeout(self, held: HeldRead) -> tuple[Channel | None, Outcome]:
         """Returns where to send a read that timed out (None: respond with an error or close), and the outcome."""

@@ -10,6 +10,7 @@ The result for a connection can change only with an event. So it is cached as an
 test compares both paths (`tests/unit/sidecar/core/routing/test_fast_path.py`).
 """
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -18,6 +19,7 @@ from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.reads.decide import has_less_loaded_broker, upstream_may_answer
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
+from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.bounds import Bound
 from tidegate.sidecar.core.sessions.levels import Level
@@ -47,10 +49,17 @@ class FastPath:
     """Lets reads be sent upstream, and their responses be delivered, without an event."""
 
     def __init__(
-        self, requirements: Requirements, cluster: Cluster, sessions: Sessions, turn: Turn, recent: RecentReads
+        self,
+        requirements: Requirements,
+        uses: Uses,
+        cluster: Cluster,
+        sessions: Sessions,
+        turn: Turn,
+        recent: RecentReads,
     ) -> None:
         self._recent = recent
         self._requirements = requirements
+        self._uses = uses
         self._cluster = cluster
         self._sessions = sessions
         self._turn = turn
@@ -93,6 +102,7 @@ class FastPath:
         if (
             route is None
             or exchange.stamp is not None
+            or exchange.use is not None
             or exchange.request.mixed
             or exchange.incarnation != route.broker.incarnation
         ):
@@ -107,8 +117,8 @@ class FastPath:
         request, session, seq = exchange.request, route.session, self._turn.skip_event()
         self._sessions.seen(session, now_ms)
         self._recent.answered(exchange, session.bound, route.broker, now_ms)
-        if request.effective or not session.bound.renew_broker(route.broker, seq):
-            self._sessions.require_broker(session, route.broker, seq, from_effective=request.effective)
+        if request.shows_shared_effects or not session.bound.renew_broker(route.broker, seq):
+            self._sessions.require_broker(session, route.broker, seq, from_effective=request.shows_shared_effects)
             # A new promise may exclude brokers of other clients, and reads of what is effective.
             self.invalidate()
         route.connection.read_completed(exchange)
@@ -118,7 +128,13 @@ class FastPath:
             request.kind is Kind.READ
             and request.state is None
             and self._requirements.level is Level.SESSION
+            and not self._requirements.pending.required_of_reads(
+                route.connection, names_them=bool(request.names.prefixes)
+            )
             and upstream_may_answer(request, route.session.bound, route.broker, route.upstream, self._cluster.loads)
+            and (
+                request.api_key != ApiKey.METADATA or self._uses.look_at_metadata(route.connection, request)[0] is None
+            )
         )
 
     def _find_route(self, connection: ClientConnection) -> UpstreamRoute | None:
@@ -128,9 +144,7 @@ class FastPath:
         broker = cluster.view.brokers.get(upstream.node_id)
         if broker is None or not broker.positions or broker.carries_state or cluster.head_is_refused:
             return None
-        if not _is_same_process(session.bound, broker) or self._requirements.pending.required_of_reads(connection):
-            return None
-        if connection in self._requirements.unacknowledged:
+        if not _is_same_process(session.bound, broker) or connection in self._requirements.unacknowledged:
             return None
         route = self._routes[connection] = UpstreamRoute(connection, session, upstream, broker)
         return route

@@ -9,8 +9,8 @@ from typing import Protocol
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.reads.decide import Candidates
 from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Progress
+from tidegate.sidecar.core.routing.reads.decide import Candidates
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason, position_covers
 
 
@@ -30,9 +30,10 @@ class HeldRead(DelayedOperation):
     Attributes:
         follows: the only channel that it may be sent on, behind an earlier read of its connection; None: any.
         is_visible: a broker's image has all that is required, but it is not known to be effective there.
+        is_prolonged: its deadline was moved because no broker at all had caught up.
     """
 
-    __slots__ = ("_router", "bound", "follows", "is_visible")
+    __slots__ = ("_router", "bound", "follows", "is_prolonged", "is_visible")
     exchange: Exchange
     why: WaitReason
 
@@ -42,7 +43,7 @@ class HeldRead(DelayedOperation):
         super().__init__(since_ms, deadline_ms, why, exchange, len(exchange.request.payload))
         self.bound = bound
         self.follows: Channel | None = None
-        self.is_visible = False
+        self.is_visible = self.is_prolonged = False
         self._router = router
 
     def try_complete(self, woken_by: View) -> None:
@@ -78,7 +79,8 @@ class HeldRead(DelayedOperation):
             broker = None if channel is None else view.brokers.get(channel.node_id)
             if channel is not None and broker is not None and not position_covers(broker, channel):
                 next_probe.add(channel.node_id)
-        offsets = {bound.visible, bound.effective, bound.change, *(p.offset for p in bound.effective_brokers.values())}
+        offsets = {bound.visible, bound.effective, bound.applied, bound.change}
+        offsets.update(promise.offset for promise in bound.effective_brokers.values())
         only = own if self.exchange.is_pinned else None if self.follows is None else self.follows.node_id
         probes = Probes(brokers=promised, nearest=own) if only is None else Probes(brokers=promised | {only})
         return Awaited(

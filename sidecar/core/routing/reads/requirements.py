@@ -72,7 +72,8 @@ class Requirements:
         if (head := self._cluster.view.head) is not None:
             # The log may have been replaced since.
             bound.at_least(min(exchange.created_by, head.offset))
-        if (writes := self.pending.required_of_reads(exchange.connection)) is not None:
+        names_them = exchange.use is not None or bool(exchange.request.names.prefixes)
+        if (writes := self.pending.required_of_reads(exchange.connection, names_them=names_them)) is not None:
             exchange.session_bound = copy(bound)
             bound.brokers, bound.effective_brokers = dict(bound.brokers), dict(bound.effective_brokers)
             bound.include(writes)
@@ -145,7 +146,7 @@ class Requirements:
         if effect is SessionEffect.NONE or channel is None:
             return
         session = self.join(exchange.connection)
-        from_effective = exchange.kind is Kind.READ and request.effective
+        from_effective = exchange.kind is Kind.READ and request.shows_shared_effects
         if effect is SessionEffect.BROKER:
             if exchange.kind is Kind.READ and exchange.token != UNKNOWN_OFFSET and not from_effective:
                 # The broker read its position after it had built the response, so no promise is needed.
@@ -156,6 +157,8 @@ class Requirements:
             if broker is None or broker.incarnation != incarnation:
                 # The process that responded may be gone: only the head is certain to include what it had.
                 self._sessions.require_head(session, received, WaitReason.LOST_BROKER)
+                if from_effective:
+                    session.bound.head_applied = max(session.bound.head_applied, received)
             elif broker.positions:
                 if from_effective:
                     self._sessions.require_broker(session, broker, received, from_effective=True)

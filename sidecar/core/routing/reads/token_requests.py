@@ -64,7 +64,7 @@ class TokenRequest(DelayedOperation):
             return None
         # If the session was evicted, the next one of that name starts with the head, which includes this.
         if (session := self._sessions.find(self.request.session_name)) is not None:
-            session.bound.at_least(merged)
+            session.bound.at_least_applied(merged)
         return max(bound.visible, bound.effective)
 
     def on_expiration(self) -> None:

@@ -6,6 +6,9 @@ that one responds NOT_COORDINATOR until it has made the logs and loaded them, an
 So the response waits until the coordinator describes the group or the transactional id without such an error. Where it
 may not be asked, the response waits until the topic is effective there. Share groups use the coordinator of groups.
 
+A broker that is late finds no coordinator at all, and some clients retry only twice. So such a request is repeated, for
+`REPEAT_MS_MAX` at most: the topic may never be made, as on a single broker with the default replication factor.
+
 A topic counts as new for `NEW_MS` after a response without a coordinator. Another client may have got that one, so the
 first response after the sidecar's start is checked too; if its coordinator is ready, no later one is. That happens once
 for a cluster: later responses without a coordinator mean that a broker restarts, and no consumer may wait longer then.
@@ -25,16 +28,18 @@ from tidegate.codec.splice import replace_coordinators
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.cluster.write_checks import Check, CheckResult, Describe
-from tidegate.sidecar.core.exchanges.actions import Outcome
+from tidegate.sidecar.core.exchanges.actions import Outcome, Send
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.requests import request_body
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, awaited_at
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Purgatory, awaited_at
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 NEW_MS: Final = 30_000
+REPEAT_MS_MAX: Final = 3000
+REPEAT_AFTER_MS: Final = 100
 ASKING_MAX: Final = 64
 """Probes wait behind the checks, so further responses only wait until the topic is effective."""
 _DESCRIBED_BY: Final = {
@@ -55,11 +60,13 @@ class _InternalTopic:
     Attributes:
         was_missing: a response had no coordinator, or one was not ready, before any was found ready.
         new_until_ms: until when responses are checked.
+        repeats_until_ms: until when requests are repeated that find nobody; None before the first of them.
         bound: includes its creation; None until a coordinator is named after it was missing.
     """
 
     was_missing: bool = False
     new_until_ms: float = NEVER_MS
+    repeats_until_ms: float | None = None
     bound: Bound | None = None
 
 
@@ -92,10 +99,14 @@ class CoordinatorWaits:
         except CodecError:
             return False
         keys: dict[NodeId, list[str]] = {}
+        is_missing = False
         for found in body["coordinators"] if "coordinators" in body else [{"key": asked["key"], **body}]:
-            topic.was_missing |= found["error_code"] == ErrorCode.COORDINATOR_NOT_AVAILABLE
+            is_missing |= found["error_code"] == ErrorCode.COORDINATOR_NOT_AVAILABLE
             if not found["error_code"]:
                 keys.setdefault(found["node_id"], []).append(found["key"])
+        topic.was_missing |= is_missing
+        if is_missing and key_type in _DESCRIBED_BY and self._repeats(exchange, payload, topic):
+            return True
         if not keys:
             return False
         if topic.was_missing and topic.bound is None:
@@ -106,6 +117,38 @@ class CoordinatorWaits:
             return False
         checks = {node_id: _check(key_type, its_keys) if may_ask else None for node_id, its_keys in keys.items()}
         return purgatory.add(HeldCoordinators(self, exchange, payload, topic, checks))
+
+    def _repeats(self, exchange: Exchange, payload: bytes, topic: _InternalTopic) -> bool:
+        purgatory = self.questions.purgatory
+        if topic.repeats_until_ms is None:
+            topic.repeats_until_ms = purgatory.turn.now_ms + NEW_MS
+        end_ms = exchange.arrived_ms + min(REPEAT_MS_MAX, purgatory.settings.wait_timeout_ms)
+        if exchange.stalled or purgatory.turn.now_ms + REPEAT_AFTER_MS > min(end_ms, topic.repeats_until_ms):
+            return False
+        return purgatory.add(MissingCoordinator(purgatory, exchange, payload), NOTHING)
+
+
+class MissingCoordinator(HeldResponse):
+    """A response that names no coordinator. It is dropped after a pause, and its request is sent again."""
+
+    def __init__(self, purgatory: Purgatory, exchange: Exchange, payload: bytes) -> None:
+        super().__init__(purgatory, WaitReason.NEW_COORDINATOR, exchange, payload)
+        self.deadline_ms = self.since_ms + REPEAT_AFTER_MS
+
+    def try_complete(self, woken_by: View) -> None:
+        """Nothing but time ends it."""
+
+    def on_expiration(self) -> None:
+        """Sends the request again, or lets the response leave if that may not be."""
+        exchange, turn = self.exchange, self._purgatory.turn
+        upstream = exchange.connection.upstream
+        if upstream is None or not exchange.connection.forward_again(exchange, turn.now_ms):
+            super().on_expiration()
+            return
+        # Only the last response of a request is counted.
+        self._purgatory.remove(self)
+        exchange.held_or_upstream_ms += turn.now_ms - self.since_ms
+        turn.add(Send(exchange, upstream))
 
 
 class HeldCoordinators(HeldResponse):

@@ -11,7 +11,8 @@ The last keeps the first look at a thousand old topics from waiting for the next
 its leader is asked only once it has caught up: until then it may serve an earlier topic of that name.
 
 The response is recorded in its session before it is held, and leaves unchanged, at the deadline of its read or the
-stall limit at the latest. Responses that list the same topics share one wait.
+stall limit at the latest. Responses that list the same topics share one wait. After that, a response also waits for
+the pending writes that name its topics, if its client may go on to use them without a wait of their own (`uses`).
 """
 
 from typing import Final
@@ -27,6 +28,7 @@ from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.uses import AwaitedWrites, Uses
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 WAITS_MAX: Final = 256
@@ -41,8 +43,9 @@ class LeaderWaits:
         waits: by the checksum of their topics.
     """
 
-    def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
-        self.known = KnownTopics()
+    def __init__(self, questions: BrokerChecks, late: LateBrokers, known: KnownTopics, uses: Uses) -> None:
+        self.known = known
+        self._uses = uses
         self.waits: dict[int, LeaderWait] = {}
         self.questions = questions
         self.late = late
@@ -55,15 +58,19 @@ class LeaderWaits:
 
     def hold(self, exchange: Exchange, payload: bytes) -> bool:
         """Holds a response that has just arrived; returns False if it has to be delivered instead."""
-        if (new := exchange.new_topics) is None:
+        new, purgatory = exchange.new_topics, self._purgatory
+        if exchange.stalled:
             return False
-        purgatory, wait = self._purgatory, self.waits.get(new.checksum)
-        if exchange.stalled or (wait is None and len(self.waits) >= WAITS_MAX):
+        wait = None if new is None else self.waits.get(new.checksum)
+        if wait is None and new is not None and len(self.waits) < WAITS_MAX:
+            wait = LeaderWait(self, exchange, new)
+        writes = self._uses.awaited_by_metadata(exchange)
+        if wait is None and writes is None:
             return False
-        wait = wait or LeaderWait(self, exchange, new)
-        if not purgatory.add(HeldMetadata(purgatory, exchange, payload, wait), Awaited(key=wait)):
+        held = HeldMetadata(purgatory, exchange, payload, wait, writes)
+        if not purgatory.add(held, None if wait is None else Awaited(key=wait)):
             return False
-        if not wait.is_waiting:
+        if wait is not None and new is not None and not wait.is_waiting:
             self.waits[new.checksum] = wait
             purgatory.add(wait)
         return True
@@ -153,18 +160,38 @@ class LeaderWait(DelayedOperation):
         self._asking.clear()
         del self._waits.waits[self._new.checksum]
         self._waits.known.add(self._new)
-        self._purgatory.wake_group(Awaited(key=self))
+        self._purgatory.wake_key(self)
 
 
 class HeldMetadata(HeldResponse):
-    """A response that waits for the leaders of its new topics."""
+    """A response that waits for the leaders of its new topics, and for pending writes."""
 
-    def __init__(self, purgatory: Purgatory, exchange: Exchange, payload: bytes, wait: LeaderWait) -> None:
-        super().__init__(purgatory, WaitReason.NEW_TOPIC, exchange, payload)
-        self.deadline_ms = min(wait.deadline_ms, exchange.eligible_ms + purgatory.settings.wait_timeout_ms)
+    def __init__(
+        self,
+        purgatory: Purgatory,
+        exchange: Exchange,
+        payload: bytes,
+        wait: LeaderWait | None,
+        writes: AwaitedWrites | None,
+    ) -> None:
+        super().__init__(purgatory, WaitReason.FIRST_USE if wait is None else WaitReason.NEW_TOPIC, exchange, payload)
+        timeout_ms = purgatory.settings.timeout_ms_of(delays_records=exchange.is_refresh)
+        self.deadline_ms = min(exchange.eligible_ms + timeout_ms, (wait or self).deadline_ms)
         self._wait = wait
+        self._writes = writes
 
     def try_complete(self, woken_by: View) -> None:
-        """Lets the response leave once its wait has ended."""
-        if not self._wait.is_waiting:
-            self._purgatory.complete(self, Outcome.GIVEN_UP if self._wait.leaders else Outcome.PROVEN)
+        """Lets the response leave once both waits have ended."""
+        wait, writes = self._wait, self._writes
+        if wait is not None and wait.is_waiting:
+            return
+        if writes is not None and (awaited := writes.next()) is not None:
+            self._purgatory.watch(self, awaited)
+            return
+        is_proven = not (wait and wait.leaders) and (writes is None or writes.is_proven)
+        self._purgatory.complete(self, Outcome.PROVEN if is_proven else Outcome.GIVEN_UP)
+
+    def on_reset(self) -> None:
+        """Its writes require the head of the new log."""
+        for write in self._writes.writes if self._writes else ():
+            write.on_reset()

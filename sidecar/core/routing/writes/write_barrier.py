@@ -8,8 +8,8 @@ half a second on an idle cluster. Some writes are proven earlier: a broker refus
 as it shows the deletion, and whether it serves a topic, enforces an ACL or knows a credential can be asked
 (`broker_checks`). Where there is no head, or a broker has no position, `write_searches` takes their place.
 
-With `on_use`, and with `auto` during a bulk job (`write_series`), a response is not held: `pending_writes` makes the
-next use of metadata wait instead.
+With `on_use`, and with `auto` during a bulk job (`write_series`), a response is not held: it becomes one of the
+`pending_writes`, and its `uses` wait instead.
 
 No write may fail because it is held. A broker that is later than ``wait_timeout_ms`` is given up (`late_brokers`), a
 response leaves before the timeout in its request, and that to a write which changed nothing is not held at all.
@@ -36,9 +36,11 @@ from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.access_writes import ACCESS_WRITES_MAX, AccessWrite
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks, EffectChecks, WriteChecks
 from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
+from tidegate.sidecar.core.routing.writes.final_wait import FinalWait
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.routing.writes.write_searches import WriteSearch
-from tidegate.sidecar.core.routing.writes.write_series import BULK_MS, WriteSeries
+from tidegate.sidecar.core.routing.writes.write_series import BULK_MS
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -89,7 +91,7 @@ class WriteBarrier:
     """
 
     def __init__(
-        self, questions: BrokerChecks, late: LateBrokers, requirements: Requirements, known: KnownTopics
+        self, questions: BrokerChecks, late: LateBrokers, requirements: Requirements, known: KnownTopics, uses: Uses
     ) -> None:
         self.questions = questions
         self.requirements = requirements
@@ -98,7 +100,9 @@ class WriteBarrier:
         self.late = late
         self.pending = requirements.pending
         self.deleted = DeletedTopics(known)
-        self.series = WriteSeries(self.purgatory.turn)
+        self.uses = uses
+        self.series = uses.series
+        self.final_wait = FinalWait(self.purgatory, self.pending)
         self.recent = RecentWrites()
         self._logged: set[str] = set()
 
@@ -122,14 +126,25 @@ class WriteBarrier:
         else:
             self.requirements.acknowledge(exchange)
             if has_changed:
-                self.pending.add(exchange)
+                self.leave_to_uses(exchange, payload)
             self._check_effect(exchange, payload, has_changed=has_changed)
             self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
         # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
         self._watch_timeout(exchange)
         if not is_held and self.series.is_bulk(exchange):
-            self.series.released(exchange, purgatory.turn.now_ms)
+            self._add_to_series(exchange, purgatory.turn.now_ms)
+        if not is_held:
+            self.uses.written()
         return is_held
+
+    def leave_to_uses(self, exchange: Exchange, payload: bytes) -> None:
+        """The response to a write leaves without a proof, so that its uses have to wait."""
+        self.pending.add(exchange, payload, self.uses.by_name(exchange.request.names))
+        self.final_wait.add(effective=self.pending.writes[-1].needs_effect)
+
+    def _add_to_series(self, exchange: Exchange, since_ms: float) -> None:
+        is_auto = self.purgatory.settings.write_barrier is Barrier.AUTO
+        self.series.released(exchange, since_ms, self.uses.by_name(exchange.request.names) if is_auto else None)
 
     def _check_effect(self, exchange: Exchange, payload: bytes, *, has_changed: bool) -> None:
         """Finds out early which brokers act upon a write that is not held, if reads of its session wait for that."""
@@ -159,11 +174,13 @@ class WriteBarrier:
         self.late.head_confirmed(head.offset)
         self.pending.head_confirmed(head)
         self.deleted.head_confirmed(head)
+        self.final_wait.head_confirmed(head)
 
     def reset(self) -> None:
         """The log is another one."""
         self.late.reset()
         self.deleted.reset()
+        self.final_wait.forget_writes()
 
     def _watch_timeout(self, exchange: Exchange) -> None:
         timeout_ms, now_ms = exchange.request.timeout_ms, self.purgatory.turn.now_ms
@@ -208,7 +225,8 @@ class WriteBarrier:
 
     def removed(self, write: "HeldWrite") -> None:
         """Wakes the writes whose turn has come: to leave, or to ask brokers."""
-        self.series.released(write.exchange, write.since_ms)
+        self._add_to_series(write.exchange, write.since_ms)
+        self.uses.written()
         next_to_ask = next(islice(self.writes.values(), ASKING_MAX - 1, None), None)
         for other in (self.first_of(write.exchange.connection), next_to_ask):
             if other is not None:
@@ -240,13 +258,16 @@ class HeldWrite(HeldResponse):
         self._measured_revision = barrier.purgatory.cluster.revision
         self.on_reset()
 
+    @property
+    def _needs_effect(self) -> bool:
+        awaits_effect = self._purgatory.settings.write_barrier.awaits_effect
+        return awaits_effect and self.exchange.request.api_key not in _EFFECTIVE_IF_SHOWN
+
     def on_reset(self) -> None:
         """Requires the present head."""
-        awaits_effect = self._purgatory.settings.write_barrier.awaits_effect
-        effective = awaits_effect and self.exchange.request.api_key not in _EFFECTIVE_IF_SHOWN
         self._head: Head | None = None
         self.bound = Bound()
-        self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=effective)
+        self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=self._needs_effect)
         self._effect.clear()
         self._lacking_for: tuple[object, ...] = ()
         self._end_search()
@@ -431,7 +452,9 @@ class HeldWrite(HeldResponse):
             purgatory.settings.write_barrier in (Barrier.ON_USE, Barrier.AUTO) and self._barrier.pending.is_possible
         )
         if on_use and purgatory.turn.now_ms < self.deadline_ms and not all(map(self._has, self._late.awaited)):
-            self._barrier.pending.add(self.exchange)
+            self._barrier.leave_to_uses(self.exchange, self.payload)
+        elif outcome is not Outcome.PROVEN:
+            self._barrier.final_wait.add(effective=self._needs_effect)
         if session is not None and self.exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE:
             brokers = self._late.with_position
             proven = [b for b in brokers if self._effect.has_passed(b) or (self._has(b) and self.bound.effective >= 0)]

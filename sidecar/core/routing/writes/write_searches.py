@@ -14,9 +14,9 @@ from tidegate.sidecar.core.cluster.ids import NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks, WriteChecks
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker
 
@@ -135,5 +135,6 @@ class WriteSearch(DelayedOperation):
                     # For reads at the brokers that are given up.
                     effective = self._write.request.session_effect is SessionEffect.HEAD_EFFECTIVE
                     session.bound.at_least(self.offset, effective=effective)
+                    session.bound.at_least_applied(self.offset)
                 self._purgatory.wake(self._held)
                 return

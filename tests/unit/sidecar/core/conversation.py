@@ -9,6 +9,7 @@ from tidegate.codec import decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
+from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
@@ -70,6 +71,9 @@ from tidegate.sidecar.core.exchanges.events import (
     UseRequested,
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource
+from tidegate.sidecar.core.messages.disposition import plain_request
+from tidegate.sidecar.core.messages.requests import read_request
 from tidegate.sidecar.core.routing.reads.channels import REOPEN_MS
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions import apis
@@ -83,6 +87,11 @@ PACE = Pace(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=5000)
 def address(node_id: int, *, port: int = 9092) -> Address:
     """The address of a broker."""
     return Address(NodeId(node_id), f"broker-{node_id}", port)
+
+
+def topics(*names: str) -> Names:
+    """These topics, as a request names them."""
+    return Names(frozenset((Resource.TOPIC, name) for name in names))
 
 
 def quorum(offset: int, *, epoch: int = 5, fetched_ms_ago: int = -WAKING_MS) -> QuorumDescription:
@@ -291,6 +300,7 @@ class Conversation:
         payload: bytes = b"request",
         api_version: int = 1,
         state: ConsistencyState | None = None,
+        names: Names = EVERYTHING,
     ) -> list[str]:
         """A client sends a gated read or a write; its exchange is then the last of `last`."""
         traits = apis.TRAITS[api_key]
@@ -301,9 +311,11 @@ class Conversation:
             session_effect=traits.session_effect,
             pinned=traits.pinned,
             effective=traits.effective,
+            shows_shared_effects=traits.shows_shared_effects,
             topics_end=int(may_create),
             payload=payload,
             state=state,
+            names=names,
         )
         if self.fast and (route := self.core.fast_path.route_of_request(client, request, self.now_ms)):
             self.core.fast_path.sent(route, request, 0, self.now_ms)
@@ -343,13 +355,18 @@ class Conversation:
         header = encode_request_header(
             RequestHeader(api_key=api_key, api_version=version, correlation_id=0, client_id="")
         )
-        self.request(client, api_key, payload=header + encode_request(api_key, version, request), api_version=version)
+        payload = header + encode_request(api_key, version, request)
+        self.request(client, api_key, payload=payload, api_version=version, names=finish(read_request(payload)).names)
         self.last[-1].request.client_id = client_id
         return self.respond(self.last[-1], payload=response_of(api_key, version, response))
 
-    def uses(self, client: ClientConnection, api_key: ApiKey) -> list[str] | None:
+    def uses(self, client: ClientConnection, api_key: ApiKey, names: Names = EVERYTHING) -> list[str] | None:
         """A client sends a request that is not gated; None: it is forwarded at once."""
-        return self(UseRequested(client, api_key)) if self.core.delays_use(client, api_key) else None
+        uses = self.core.gate.uses
+        use = uses.look_at(client, api_key, names) if uses.watches(client, api_key) else None
+        if use is None:
+            client.forwards(plain_request(api_key, 0), self.core.turn.seq)
+        return None if use is None else self(UseRequested(client, api_key, use))
 
     def reject(self, exchange: Exchange, rejection: Rejection) -> list[str]:
         """The broker rejects a read because of its stamp."""

@@ -402,7 +402,7 @@ def test_a_mixed_response_promises_visible_and_effective_offsets() -> None:
     request = Request(
         api_key=ApiKey.DESCRIBE_CONFIGS, api_version=4, kind=Kind.READ, session_effect=SessionEffect.BROKER
     )
-    request.effective = request.mixed = True
+    request.effective = request.shows_shared_effects = request.mixed = True
     assert talk(RequestReceived(client, request)) == ["send DescribeConfigs upstream"]
     talk.respond(client.exchanges[0])
     other = talk.client(2)

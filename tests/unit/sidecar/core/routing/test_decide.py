@@ -11,7 +11,14 @@ from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Request
-from tidegate.sidecar.core.routing.reads.decide import Candidates, Forward, Hold, _among_all, decide, upstream_may_answer
+from tidegate.sidecar.core.routing.reads.decide import (
+    Candidates,
+    Forward,
+    Hold,
+    _among_all,
+    decide,
+    upstream_may_answer,
+)
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker, Bound, WaitReason
 
@@ -37,7 +44,7 @@ class Scene:
             for n in (1, 2, 3)
         }
         self.bound = Bound()
-        self.bound.visible = at
+        self.bound.at_least_applied(at)
 
     def find(self, *, upstream: bool = True, roams: bool = True, effective: bool = False) -> Candidates:
         request = Request(

@@ -164,16 +164,23 @@ def test_an_acl_change_must_be_effective_before_any_read() -> None:
     assert talk.shows(1, 12) == ["release Metadata: proven (own write)", "send Metadata upstream"]
 
 
-def test_describe_acls_waits_until_earlier_reads_are_effective() -> None:
+def test_describe_acls_waits_until_the_start_of_the_session_is_effective() -> None:
     talk = Conversation(brokers=1)
     at_rest(talk, 1)
     client = talk.client(1)
-    talk.shows(1, 11)
-    talk.request(client, METADATA)
-    talk.respond(talk.last[-1])
-    assert talk.request(client, ApiKey.DESCRIBE_ACLS) == [], "broker 1 showed it, and need not have acted upon it"
-    assert talk.shows(1, 11) == []
-    assert talk.shows(1, 12) == ["release DescribeAcls: proven (earlier read)", "send DescribeAcls upstream"]
+    assert talk.request(client, ApiKey.DESCRIBE_ACLS) == [], "broker 1 shows it, and need not have acted upon it"
+    assert talk.shows(1, 11) == ["release DescribeAcls: proven (not effective)", "send DescribeAcls upstream"]
+
+
+def test_describe_acls_does_not_wait_for_the_effect_of_what_was_only_read() -> None:
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    client = talk.client(1)
+    for offset in (11, 12):
+        talk.shows(1, offset)
+        for api_key in (METADATA, ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_LOG_DIRS):
+            assert talk.request(client, api_key)[0].endswith("upstream")
+            talk.respond(talk.last[-1])
 
 
 def test_a_read_is_refused_if_no_later_record_comes() -> None:

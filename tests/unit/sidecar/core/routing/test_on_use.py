@@ -2,17 +2,28 @@
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import quorum
+from tests.unit.sidecar.core.conversation import quorum, topics
 from tests.unit.sidecar.core.routing.test_gate import METADATA
 from tests.unit.sidecar.core.routing.test_harmless_barrier import creates, recorded
-from tests.unit.sidecar.core.routing.test_write_barrier import CONFIGS, conversation, grants, writes
+from tests.unit.sidecar.core.routing.test_leader_waits import find_new, topic
+from tests.unit.sidecar.core.routing.test_write_barrier import (
+    CONFIGS,
+    conversation,
+    grants,
+    serves_topic,
+    shows_topic,
+    writes,
+)
 from tests.unit.sidecar.core.routing.test_write_searches import cluster_at
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
-from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource
 from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes import pending_writes
+from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
 
 PRODUCE, COMMIT = ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT
+ORDERS, OLD = topics("orders"), topics("old")
 
 
 def resumed(outcome="proven", api="Produce"):
@@ -31,7 +42,7 @@ def test_a_first_use_waits_until_its_own_broker_acts_upon_the_write():
     talk = pending()
     client = talk.client(2, session="another")
     assert talk.uses(client, PRODUCE) == []
-    assert talk.shows(2, 11) == []
+    assert talk.shows(2, 11) == ["ask 2: Metadata"]
     assert talk.shows(2, 12) == resumed()
     assert talk.uses(client, ApiKey.FETCH) is talk.uses(talk.client(2), PRODUCE) is None
     assert talk.uses(talk.client(1), PRODUCE) == []
@@ -42,7 +53,7 @@ def test_later_writes_do_not_make_a_use_wait_longer():
     talk.uses(talk.client(2), PRODUCE)
     writes(talk, talk.client(1))
     talk.head(quorum(20))
-    assert talk.shows(2, 11) + talk.shows(2, 12) == resumed()
+    assert talk.shows(2, 11) + talk.shows(2, 12) == ["ask 2: Metadata", *resumed()]
 
 
 def test_brokers_are_probed_only_for_a_use_or_once_the_writes_have_paused():
@@ -82,13 +93,94 @@ def test_what_is_no_first_use():
     assert talk.uses(new, ApiKey.SASL_HANDSHAKE) == []
 
 
-@pytest.mark.parametrize(("fetching", "waits"), [("consumer-1", False), ("another", True)])
-def test_repeated_commits_do_not_wait_if_their_client_fetches(fetching, waits):
+def configures(talk, client, name="orders"):
+    return talk.write(client, CONFIGS, {"resources": [{"resource_type": 2, "resource_name": name}]}, {})
+
+
+def test_a_use_waits_for_no_write_that_names_something_else():
     talk = pending()
-    fetcher, committer = talk.client(2), talk.client(1)
-    fetcher.is_running, fetcher.client_id = True, fetching
-    committer.has_committed, committer.client_id = True, "consumer-1"
-    assert (talk.uses(committer, COMMIT) is not None) == waits
+    assert talk.uses(talk.client(2), PRODUCE, OLD) is None
+    assert talk.uses(talk.client(2), PRODUCE, OLD | ORDERS) == []
+
+
+def test_a_use_ends_by_the_checks_of_the_barrier():
+    talk = pending()
+    talk.uses(talk.client(2), PRODUCE, ORDERS)
+    assert talk.shows(2, 11) + shows_topic(talk, 2) == ["ask 2: Metadata", "ask 2: ListOffsets"]
+    assert serves_topic(talk) == resumed()
+    assert talk.uses(talk.client(2), PRODUCE, ORDERS) is None, "and the next one does not ask again"
+
+
+@pytest.mark.parametrize(("write", "waits"), [(configures, False), (writes, True)])
+def test_a_repeated_commit_waits_only_for_new_partitions(write, waits):
+    talk = conversation(Barrier.ON_USE)
+    consumer = talk.client(2)
+    assert talk.uses(consumer, COMMIT, ORDERS) is None
+    write(talk, talk.client(1))
+    assert (talk.uses(consumer, COMMIT, ORDERS) is not None) == waits
+
+
+def test_the_first_commit_of_a_topic_waits_on_a_running_connection_too():
+    talk = conversation(Barrier.ON_USE)
+    consumer = talk.client(2)
+    talk.uses(consumer, ApiKey.JOIN_GROUP)
+    configures(talk, talk.client(1))
+    assert talk.uses(consumer, COMMIT, OLD) is talk.uses(consumer, ApiKey.LIST_GROUPS, EVERYTHING) is None
+    assert talk.uses(consumer, COMMIT, ORDERS) == []
+
+
+def test_a_use_among_established_fetches_waits_for_the_stall_limit_at_most():
+    talk = conversation(Barrier.ON_USE)
+    consumer = talk.client(2)
+    talk.uses(consumer, ApiKey.FETCH, OLD)
+    writes(talk, talk.client(1))
+    assert talk.uses(consumer, ApiKey.FETCH, ORDERS) is None
+    assert talk.uses(consumer, ApiKey.LIST_OFFSETS, ORDERS) + talk.wait(99) == []
+    assert talk.wait(1) == resumed("stalled", "ListOffsets")
+    assert not talk.core.gate.late.given_up
+
+
+def test_a_topic_id_stands_for_its_name_or_for_any():
+    talk = pending()
+    known = talk.core.gate.leader_waits.known
+    known.add(find_new(known, topic("orders", topic_id=b"a"), topic("old", topic_id=b"b")))
+
+    def waits(letter):
+        names = Names(frozenset({(Resource.TOPIC_ID, (letter * 16).hex())}))
+        return talk.uses(talk.client(2), ApiKey.FETCH, names) is not None
+
+    assert [waits(letter) for letter in (b"a", b"b", b"c")] == [True, False, True]
+
+
+def test_beyond_a_limit_the_oldest_writes_become_one(monkeypatch):
+    monkeypatch.setattr(pending_writes, "WRITES_MAX", 2)
+    talk = pending()
+    for name in "abc":
+        configures(talk, talk.client(1), name)
+    assert len(talk.core.gate.barrier.pending.writes) == 2
+    waiting = [name for name in ("orders", *"abcd") if talk.uses(talk.client(2), PRODUCE, topics(name)) is not None]
+    assert waiting == ["orders", *"abc"]
+
+
+def test_a_read_of_another_session_waits_until_a_pending_acl_is_in_effect():
+    talk = conversation(Barrier.ON_USE, brokers=1)
+    reader = talk.client(1)
+    grants(talk, talk.client(1, session="writer"))
+    talk.head(quorum(11))
+    assert "send Metadata upstream" not in talk.request(reader, METADATA) + talk.shows(1, 11)
+    assert "send Metadata upstream" in talk.shows(1, 12)
+
+
+@pytest.mark.parametrize(
+    ("deleted", "created"),
+    [([{"name": None}], [{"name": "payments"}]), ([{"name": "a"}], [{"name": "b" * 200}] * 50)],
+    ids=["a name is not known", "the request is too long to be read at once"],
+)
+def test_in_doubt_a_topic_counts_as_created_again(deleted, created):
+    talk = conversation(Barrier.ON_USE)
+    client = talk.client(1)
+    talk.write(client, ApiKey.DELETE_TOPICS, {"topics": [{"topic_id": bytes(16)}]}, {"responses": deleted})
+    assert "deliver" not in talk.write(client, ApiKey.CREATE_TOPICS, {"topics": created}, {"topics": created})
 
 
 def test_the_write_of_another_session_delays_a_read_but_never_fails_it():

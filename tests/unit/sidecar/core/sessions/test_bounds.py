@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -131,16 +132,51 @@ def test_a_brokers_promise_is_proven_on_that_broker_only() -> None:
     assert not is_visible(bound, broker(2, visible=1000), channel(2))
 
 
-def test_it_is_not_free_where_the_effect_counts() -> None:
+def test_what_was_only_read_need_not_be_in_effect() -> None:
     bound = Bound()
-    bound.after_broker(broker(), Seq(60))
-    assert satisfies(bound, broker(), channel(), effective=False)
-    assert not satisfies(bound, broker(), channel(), effective=True)
+    bound.after_broker(broker(), Seq(40))
+    assert satisfies(bound, broker(), channel(), effective=True)
+    bound.give_up_broker(NodeId(1), 1)
+    bound.after_head(Seq(41), WaitReason.EARLIER_READ)
+    bound.resolve_head(head(10, sent=45))
+    assert satisfies(bound, broker(), channel(), effective=True)
+    assert not satisfies(bound, broker(visible=9), channel(), effective=True)
 
 
-def test_effective_reads_require_all_offsets_to_be_effective() -> None:
+@pytest.mark.parametrize("why", [WaitReason.OWN_WRITE, WaitReason.NEW_SESSION, WaitReason.LINEARIZABLE])
+def test_writes_and_the_start_of_a_session_must_be_in_effect(why) -> None:
     bound = Bound()
-    bound.visible = 9
+    bound.after_head(Seq(30), why)
+    bound.resolve_head(head(9, sent=31))
+    assert not satisfies(bound, broker(effective=8), channel(), effective=True)
+    assert satisfies(bound, broker(effective=9), channel(), effective=True)
+
+
+def test_without_a_head_a_session_starts_with_the_highest_position_in_effect() -> None:
+    bound = Bound()
+    bound.after_head(Seq(30), WaitReason.NEW_SESSION)
+    bound.fall_back_to_highest_offset(9)
+    assert (bound.applied, bound.head_applied) == (9, NEVER)
+
+
+@pytest.mark.parametrize("is_probed", [True, False])
+@pytest.mark.parametrize("is_lost", [True, False])
+def test_what_an_authorizer_has_shown_outlasts_a_new_head_and_its_broker(is_lost, is_probed) -> None:
+    bound = Bound()
+    bound.after_effective(broker(), Seq(40))
+    if is_probed:
+        bound.resolve_broker(broker())
+    if is_lost:
+        bound.give_up_broker(NodeId(1), 1)
+    bound.after_head(Seq(41), WaitReason.EARLIER_READ)
+    bound.resolve_head(head(10, sent=45))
+    assert not satisfies(bound, broker(2, effective=9), channel(2), effective=True)
+    assert satisfies(bound, broker(2, visible=11, effective=10), channel(2), effective=True)
+
+
+def test_effective_reads_require_the_applied_offset_to_be_effective() -> None:
+    bound = Bound()
+    bound.at_least_applied(9)
     assert satisfies(bound, broker(effective=8), channel(), effective=False)
     assert not satisfies(bound, broker(effective=8), channel(), effective=True)
     assert satisfies(bound, broker(effective=9), channel(), effective=True)

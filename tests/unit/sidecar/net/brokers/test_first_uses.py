@@ -62,13 +62,13 @@ async def test_a_use_waits_after_each_write_and_a_running_producer_never(cluster
     async with clients_of(cluster, 1, 2, 2, write_barrier="on_use") as (driver, admin, monitor, producer):
         await producer.ask(ApiKey.PRODUCE, 9, {"acks": 1})
         for before in (1, 2):
-            await monitor.ask(ApiKey.LIST_OFFSETS, 7, {})
+            await monitor.ask(ApiKey.LIST_OFFSETS, 7, ORDERS)
             await admin.ask(ApiKey.CREATE_TOPICS, 7, ORDERS)
-            await monitor.send(ApiKey.LIST_OFFSETS, 7, {})
+            await monitor.send(ApiKey.LIST_OFFSETS, 7, ORDERS)
             await until(lambda: bool(driver.core.gate.purgatory.held))
             await producer.ask(ApiKey.PRODUCE, 9, {"acks": 1})
             assert len(late.asked_for(ApiKey.LIST_OFFSETS)) == 2 * before - 1
-            await until(lambda: not next(iter(driver.core.gate.purgatory.held)).bound.head_promised)
+            await until(lambda: next(iter(driver.core.gate.purgatory.held)).progress().offset is not None)
             await catches_up(cluster, driver)
             await monitor.receive()
         assert driver.counters.holds[ApiKey.LIST_OFFSETS, "first use", "proven"] == 2
@@ -80,12 +80,25 @@ async def test_a_first_record_without_acknowledgement_is_delivered_after_its_cli
         await admin.ask(ApiKey.CREATE_TOPICS, 7, ORDERS)
         cluster.brokers[2].handlers[ApiKey.PRODUCE] = lambda request: None
         for _ in range(3):
-            await producer.send(ApiKey.PRODUCE, 9, {"acks": 0})
+            await producer.send(ApiKey.PRODUCE, 9, {"acks": 0, "topic_data": ORDERS["topics"]})
         await producer.__aexit__(None, None, None)
-        await until(lambda: any(not use.bound.head_promised for use in driver.core.gate.purgatory.held))
+        await until(lambda: any(use.progress().offset is not None for use in driver.core.gate.purgatory.held))
         await catches_up(cluster, driver)
         await until(lambda: len(cluster.brokers[2].asked_for(ApiKey.PRODUCE)) == 3)
         await until(lambda: len(driver.clients) == 1)
+
+
+async def test_a_long_first_produce_is_read_whole_and_does_not_wait_for_other_topics(cluster):
+    async with clients_of(cluster, 1, 2, write_barrier="on_use", **PATIENT) as (driver, admin, producer):
+        await admin.ask(ApiKey.CREATE_TOPICS, 7, ORDERS)
+        old = {"name": "old", "partition_data": [{"records": bytes(900_000)}]}
+        await producer.ask(ApiKey.PRODUCE, 9, {"acks": 1, "topic_data": [old]})
+        assert driver.core.gate.barrier.pending.is_waiting
+        await producer.send(ApiKey.PRODUCE, 9, {"acks": 1, "topic_data": [old, *ORDERS["topics"]]})
+        await until(lambda: any(use.progress().offset is not None for use in driver.core.gate.purgatory.held))
+        await catches_up(cluster, driver)
+        await producer.receive()
+        assert driver.counters.holds[ApiKey.PRODUCE, "first use", "proven"] == 1
 
 
 async def test_the_sidecar_ends_only_when_what_it_has_acknowledged_is_in_effect(cluster):
@@ -141,11 +154,26 @@ async def test_a_coordinator_is_named_once_it_acts_as_one(cluster, version, key_
     errors = iter((ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.GROUP_ID_NOT_FOUND, 0))
     broker = Coordinators(cluster, errors, is_new=is_new).broker
     async with clients_of(cluster, 1) as (_, client):
-        assert not is_new or await find(client, version, key_type) == -1
         assert await find(client, version, key_type) == 2
         assert [b"app" in asked.payload for asked in broker.asked_for(check)] == [True] * 3
         assert await find(client, version, key_type) == 2
         assert len(broker.asked_for(check)) == 4, "another key may have another partition"
+
+
+async def test_a_request_that_finds_nobody_is_repeated_for_a_while_and_only_in_the_first_time(cluster, monkeypatch):
+    monkeypatch.setattr(coordinator_waits, "REPEAT_AFTER_MS", 1)
+    nobody, broker = {"node_id": -1, "error_code": ErrorCode.COORDINATOR_NOT_AVAILABLE}, cluster.brokers[1]
+    broker.handlers[ApiKey.FIND_COORDINATOR] = lambda request: {"coordinators": [nobody]}
+    async with clients_of(cluster, 1) as (driver, client):
+        await client.send(ApiKey.FIND_COORDINATOR, 4, {"coordinator_keys": ["app"]})
+        await client.send(ApiKey.LIST_OFFSETS, 7, ORDERS)
+        await until(lambda: len(broker.asked_for(ApiKey.FIND_COORDINATOR)) > 2)
+        driver.core.gate.coordinator_waits._topics[0].repeats_until_ms = 0.0
+        assert (await client.receive()).body["coordinators"][0]["node_id"] == -1
+        await client.receive()
+        asked = len(broker.asked_for(ApiKey.FIND_COORDINATOR))
+        assert await find(client) == -1
+        assert len(broker.asked_for(ApiKey.FIND_COORDINATOR)) == asked + 1
 
 
 async def test_the_coordinator_of_an_old_topic_is_asked_once(cluster):
@@ -160,7 +188,6 @@ async def test_the_coordinator_of_an_old_topic_is_asked_once(cluster):
 async def test_a_coordinator_that_may_not_be_asked_needs_the_next_record(cluster):
     Coordinators(cluster, iter([ErrorCode.GROUP_AUTHORIZATION_FAILED]))
     async with clients_of(cluster, 1) as (driver, client):
-        await find(client)
         finding = asyncio.create_task(find(client))
         await until(lambda: driver.core.gate.wanted_probes() == ({2}, False))
         assert not finding.done()
@@ -172,7 +199,6 @@ async def test_beyond_a_limit_responses_wait_for_the_next_record_without_asking(
     monkeypatch.setattr(coordinator_waits, "ASKING_MAX", 0)
     broker = Coordinators(cluster, iter(())).broker
     async with clients_of(cluster, 1) as (driver, client):
-        await find(client)
         finding = asyncio.create_task(find(client))
         await until(lambda: driver.core.gate.wanted_probes() == ({2}, False))
         cluster.commit()

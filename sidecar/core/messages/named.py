@@ -1,0 +1,171 @@
+"""Reads what a use or a metadata write names. In doubt, a request names everything."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import count
+from typing import Any, Final
+
+from tidegate.codec import CodecError
+from tidegate.codec.acl_names import PATTERN_TYPES
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.compiled import decoder
+from tidegate.codec.fields import Fields, fields_of
+from tidegate.codec.headers import peek_request, request_body_offset
+from tidegate.codec.pausing import PAUSE_BYTES
+from tidegate.codec.registry import request_table
+from tidegate.codec.schema import Array
+from tidegate.codec.use_requests import BEGINNINGS
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Name, Names, Resource, any_of
+
+ELEMENTS_MAX: Final = 1024
+"""A use is read at once, which takes two milliseconds for so many topics and partitions."""
+
+_TOPIC, _USER = Resource.TOPIC, Resource.USER
+_WITH_TABLE: Final = frozenset(
+    {
+        ApiKey.PRODUCE,
+        ApiKey.FETCH,
+        ApiKey.LIST_OFFSETS,
+        ApiKey.SHARE_FETCH,
+        ApiKey.SHARE_ACKNOWLEDGE,
+        ApiKey.CONSUMER_GROUP_HEARTBEAT,
+        ApiKey.SHARE_GROUP_HEARTBEAT,
+    }
+)
+_NAMING_FIELDS: Final = {
+    "name": _TOPIC,
+    "topic": _TOPIC,
+    "subscribed_topic_names": _TOPIC,
+    "topic_id": Resource.TOPIC_ID,
+    "group_id": Resource.GROUP,
+    "transactional_id": Resource.TRANSACTIONAL_ID,
+    "v3_and_below_transactional_id": Resource.TRANSACTIONAL_ID,
+}
+"""In the tables of these uses, and in `BEGINNINGS`."""
+_COORDINATED: Final = {0: Resource.GROUP, 1: Resource.TRANSACTIONAL_ID}
+_NOBODY: Final = Names(frozenset({(_USER, "")}))
+"""A login that needs no stored credential. Writes that concern everything still name it."""
+
+
+def named_by_use(payload: bytes) -> Names:
+    """Returns what a request names that is forwarded unchanged, or begins a login."""
+    with suppress(CodecError):
+        api_key, version, _ = peek_request(payload)
+        start = request_body_offset(payload)
+        if api_key in _WITH_TABLE or api_key in BEGINNINGS:
+            found: set[Name] = set()
+            _collect(
+                payload, start, fields_of(BEGINNINGS.get(api_key) or request_table(api_key), version), found, count()
+            )
+            # Without a transactional id, it is granted to whoever may write to any topic.
+            return any_of(_TOPIC) if api_key == ApiKey.INIT_PRODUCER_ID and not found else Names(frozenset(found))
+        if api_key == ApiKey.SASL_HANDSHAKE:
+            # After version 0 the user is in a raw token, which is not looked at.
+            return _NOBODY if version else any_of(_USER)
+        if api_key in (ApiKey.FIND_COORDINATOR, ApiKey.SASL_AUTHENTICATE) and len(payload) <= PAUSE_BYTES:
+            body = decoder(request_table(api_key), version)(payload, start)[0]
+            return _coordinated(body) if api_key == ApiKey.FIND_COORDINATOR else _scram_user(bytes(body["auth_bytes"]))
+    return any_of(_USER) if payload[:2] == ApiKey.SASL_AUTHENTICATE.to_bytes(2, "big") else EVERYTHING
+
+
+def _collect(payload: bytes, offset: int, fields: Fields, found: set[Name], elements: Iterator[int]) -> int:
+    """Adds the names in a struct; returns the offset of its tagged fields."""
+    for name, part in fields.items():
+        kind = _NAMING_FIELDS.get(name)
+        if not isinstance(part.field.type, Array):
+            value, offset = part.decode(payload, offset)
+            if kind is not None and value is not None:
+                found.add((kind, value.hex() if kind is Resource.TOPIC_ID else value))
+            continue
+        length, offset = part.read_count(payload, offset)
+        for _ in range(length):
+            if next(elements) >= ELEMENTS_MAX:
+                raise CodecError(offset, name, f"more than {ELEMENTS_MAX} elements")
+            if part.element:
+                _, offset = part.element.decode_tags(payload, _collect(payload, offset, part.element, found, elements))
+            else:
+                value, offset = part.decode_element(payload, offset)
+                found.update(() if kind is None else [(kind, value)])
+    return offset
+
+
+def _coordinated(body: dict[str, Any]) -> Names:
+    if (kind := _COORDINATED.get(body.get("key_type", 0))) is None:
+        return EVERYTHING
+    return Names(frozenset((kind, key) for key in body.get("coordinator_keys", [body.get("key")])))
+
+
+def _scram_user(message: bytes) -> Names:
+    """Returns the user in the first message of SCRAM, ``n,,n=USER,r=NONCE`` (RFC 5802)."""
+    parts = message.split(b",", 3)
+    if len(parts) < 4 or parts[0] not in (b"n", b"y") or not parts[2].startswith(b"n="):
+        return _NOBODY
+    user = parts[2][2:].decode(errors="replace").replace("=2C", ",").replace("=3D", "=")
+    return Names(frozenset({(_USER, user)}))
+
+
+# Writes
+
+CHANGES_PARTITIONS: Final = frozenset({ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS, ApiKey.DELETE_TOPICS})
+_TOKEN_WRITES: Final = frozenset(
+    {ApiKey.CREATE_DELEGATION_TOKEN, ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN}
+)
+_CONFIG_RESOURCES: Final = {2: _TOPIC, 32: Resource.GROUP}
+_ACL_RESOURCES: Final = {kind.value: kind for kind in (_TOPIC, Resource.GROUP, Resource.TRANSACTIONAL_ID)}
+_MATCH, _LITERAL = PATTERN_TYPES.index("MATCH"), PATTERN_TYPES.index("LITERAL")
+_WILDCARD: Final = "*"
+
+
+class WrittenNames:
+    """Collects what a metadata write names, from the elements of its arrays."""
+
+    def __init__(self, api_key: int) -> None:
+        self._api_key = api_key
+        self._exact: set[Name] = set()
+        self._prefixes: set[Name] = set()
+
+    def see(self, element: Any) -> None:
+        """Takes one element."""
+        match self._api_key:
+            case ApiKey.DELETE_TOPICS if isinstance(element, str):
+                self._exact.add((_TOPIC, element))
+            case ApiKey.DELETE_TOPICS if element["name"] is None:
+                self._exact.add((Resource.TOPIC_ID, element["topic_id"].hex()))
+            case (
+                ApiKey.CREATE_TOPICS
+                | ApiKey.CREATE_PARTITIONS
+                | ApiKey.DELETE_TOPICS
+                | ApiKey.ALTER_PARTITION_REASSIGNMENTS
+            ):
+                self._exact.add((_TOPIC, element["name"]))
+            case ApiKey.ELECT_LEADERS:
+                self._exact.add((_TOPIC, element["topic"]))
+            case ApiKey.ALTER_CONFIGS | ApiKey.INCREMENTAL_ALTER_CONFIGS if (
+                element["resource_type"] in _CONFIG_RESOURCES
+            ):
+                self._exact.add((_CONFIG_RESOURCES[element["resource_type"]], element["resource_name"]))
+            case ApiKey.CREATE_ACLS:
+                pattern = element.get("resource_pattern_type", _LITERAL)
+                self._add_acl(element["resource_type"], element["resource_name"], pattern)
+            case ApiKey.DELETE_ACLS:
+                pattern = element.get("pattern_type_filter", _LITERAL)
+                self._add_acl(element["resource_type_filter"], element["resource_name_filter"], pattern)
+            case ApiKey.ALTER_USER_SCRAM_CREDENTIALS:
+                self._exact.add((_USER, element["name"]))
+            case _:
+                # A broker's config or a feature concerns all; and requests do not say whose quota applies to them.
+                self._prefixes |= EVERYTHING.prefixes
+
+    def _add_acl(self, resource_type: int, name: str | None, pattern: int) -> None:
+        if (kind := _ACL_RESOURCES.get(resource_type)) is None:
+            self._prefixes |= EVERYTHING.prefixes
+        elif name is None or name == _WILDCARD or pattern == _MATCH:
+            self._prefixes.add((kind, ""))
+        else:
+            (self._exact if pattern == _LITERAL else self._prefixes).add((kind, name))
+
+    def result(self) -> Names:
+        """Returns the names in all elements."""
+        if self._api_key in _TOKEN_WRITES:
+            return any_of(_USER)
+        return Names(frozenset(self._exact), frozenset(self._prefixes)) or EVERYTHING

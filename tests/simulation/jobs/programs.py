@@ -1,0 +1,112 @@
+"""What people run through a sidecar."""
+
+from tests.simulation.jobs.kafka import NODE_IDS, leader_of
+from tests.simulation.trace import Violation
+
+CASES = ("commit", "produce", "offsets", "login", "new producer", "group")
+NEIGHBOUR = "neighbour"
+
+
+def suite(world, cases, rounds=40, client_id="rdkafka"):
+    """Each round makes a change, and uses it at once. Producer and consumer are running from the start."""
+    admin, producer, consumer = (world.client(client_id) for _ in range(3))
+
+    def set_up():
+        yield from consumer.join("tests")
+        for topic in ("old", "other"):
+            yield from producer.produce(topic)
+
+    world.run(set_up())
+
+    def run():
+        for number in range(rounds):
+            name, case = f"suite-{number}", world.random.choice(cases)
+            if case == "login":
+                yield from admin.add_user(name)
+                yield from world.client(client_id).log_in(name)
+            elif case == "group":
+                yield from admin.grant(name, resource_type=3)
+                yield from consumer.commit(name, "old")
+            else:
+                yield from admin.create(name)
+                yield from admin.grant(name) if case != "offsets" else ()
+                yield from {
+                    "commit": consumer.commit("tests", name),
+                    "produce": producer.produce(name),
+                    "offsets": admin.list_offsets(name),
+                    "new producer": world.client(client_id).produce(name),
+                }[case]
+
+    return run()
+
+
+def provisioning(world, topics=60, *, reads_back=False, client_id="rdkafka"):
+    admin = world.client(client_id)
+    for number in range(topics):
+        name = f"bulk-{number}"
+        yield from admin.create(name)
+        yield from admin.describe(name) if reads_back else ()
+        yield from admin.configure(name)
+        yield from admin.grant(name)
+
+
+def application(world):
+    """Ends a bulk job with a grant, and then starts a producer, whose connection has another topic first."""
+    admin, producer = world.client("rdkafka"), world.client("application")
+    topics = [name for name in map("bulk-{}".format, range(20)) if leader_of(name) == NODE_IDS[-1]]
+    yield 2000
+    yield from admin.grant(topics[-1])
+    for topic in (topics[0], topics[-1]):
+        yield from producer.describe(topic)
+    for topic in (topics[0], topics[-1]):
+        yield from producer.produce(topic)
+
+
+def retuning(world, rounds=80):
+    """Changes the configs of the topics that the neighbours use."""
+    admin = world.client("rdkafka")
+    for number in range(rounds):
+        yield from admin.configure("old" if number % 10 == 9 else f"bulk-{number}")
+
+
+def queue(world, topics=130, timeout_ms=60_000):
+    """Java's admin client with all calls queued; each topic is used as its future completes."""
+    admin, deadline_ms = world.client("adminclient-1"), world.clock.now_ms + timeout_ms
+    for number in range(topics):
+        left_ms = int(deadline_ms - world.clock.now_ms)
+        if left_ms <= 0:
+            raise Violation("no_call_fails", f"call {number} of the queue has timed out")
+        yield from admin.create(f"queued-{number}", min(left_ms, 30_000))
+        world.start(world.client("producer-1").produce(f"queued-{number}"))
+
+
+def audit(world, rounds=40):
+    """Only reads, with pauses in which the log grows."""
+    admin = world.client("audit")
+    for _ in range(rounds):
+        yield from admin.describe_configs("old")
+        yield from admin.describe_acls()
+        yield 100
+    for _ in range(rounds):
+        yield from admin.describe_broker(world.random.choice(NODE_IDS))
+        yield from admin.describe_configs("old")
+        yield 100
+
+
+def neighbours(world, *, reconnects=True):
+    """A producer, and a consumer without a subscription, that go on for ever with one old topic."""
+    producer, consumer = world.client(NEIGHBOUR), world.client(NEIGHBOUR)
+
+    def once():
+        yield from producer.produce("old", is_owed=False)
+        yield from consumer.commit("neighbours", "old", is_owed=False)
+
+    def run():
+        while True:
+            yield 40
+            yield from once()
+            if reconnects and world.random.random() < 0.02:
+                producer.close(leader_of("old"))
+
+    world.run(once())
+    world.start(run())

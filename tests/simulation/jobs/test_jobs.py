@@ -1,0 +1,264 @@
+"""Safe: no use misses an acknowledged write, and a suite meets no give-up. Frugal: nothing waits without need."""
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from tests.simulation.jobs import programs
+from tests.simulation.jobs.programs import CASES, NEIGHBOUR
+from tests.simulation.jobs.world import LAGS_MS, World
+from tests.simulation.trace import Violation
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.exchanges.actions import Outcome
+from tidegate.sidecar.core.exchanges.names import Use
+from tidegate.sidecar.core.routing.writes import coordinator_waits, pending_writes, uses
+from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite
+from tidegate.sidecar.core.routing.writes.write_series import WriteSeries, _Countdown
+from tidegate.sidecar.core.sessions import bounds
+
+pytestmark = [pytest.mark.slow, pytest.mark.no_cover]
+
+SEEDS = range(200 if os.environ.get("TIDEGATE_NIGHTLY") else 4)
+HEALTHY, ONE_LATE, KAFKA_39, _ = LAGS_MS
+
+
+def require(name, holds, detail):
+    if not holds:
+        raise Violation(name, str(detail))
+
+
+def cases_of(seed):
+    """Most suites have one kind of test, so that no other kind helps it."""
+    return CASES if seed % 7 == 3 else [CASES[(seed + seed // len(LAGS_MS)) % len(CASES)]]
+
+
+def is_bulk(world):
+    return any("acknowledged at once" in line for line in world.sidecar.log)
+
+
+def nothing_is_given_up(world):
+    unproven = {key: count for key, count in world.sidecar.holds.items() if key[2] is not Outcome.PROVEN}
+    require("a_suite_meets_no_give_up", not (unproven or world.sidecar.given_up), (unproven, world.sidecar.given_up))
+
+
+def neighbours_did_not_wait(world):
+    held = [
+        key for key in world.sidecar.holds if key[0] == NEIGHBOUR and key[1] in (ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT)
+    ]
+    require("running_clients_do_not_wait", not held, held)
+
+
+def a_suite(seed, cases=None):
+    world = World(seed)
+    programs.neighbours(world)
+    world.run(programs.suite(world, cases or cases_of(seed)))
+    nothing_is_given_up(world)
+    neighbours_did_not_wait(world)
+    require("a_suite_is_no_bulk_job", not is_bulk(world), world.sidecar.log)
+
+
+def a_suite_after_a_bulk_job(seed, cases=None, barrier="auto"):
+    took_ms = {}
+    for each in (barrier, "effective"):
+        world = World(seed, write_barrier=each)
+        suite = programs.suite(world, cases or cases_of(seed), rounds=15)
+        world.run(programs.provisioning(world, 25))
+        assert is_bulk(world) == (each == "auto")
+        took_ms[each] = world.run(suite)
+        nothing_is_given_up(world)
+    # With `on_use`, a read after another session's ACL waits for the next record: only its own are checked.
+    if barrier == "auto" or world.scope == "service":
+        require("auto_is_no_slower", took_ms[barrier] <= 1.1 * took_ms["effective"] + 1000, took_ms)
+
+
+def a_suite_with_on_use(seed, cases=None):
+    a_suite_after_a_bulk_job(seed, cases, "on_use")
+
+
+def provisioning(seed, job=programs.provisioning):
+    took_ms = {}
+    for barrier in ("none", "auto"):
+        world = World(seed, write_barrier=barrier)
+        programs.neighbours(world, reconnects=job is programs.provisioning)
+        took_ms[barrier] = world.run(job(world))
+    neighbours_did_not_wait(world)
+    require("a_bulk_job_costs_12_s", took_ms["auto"] <= took_ms["none"] + 12_000, took_ms)
+
+
+def retuning(seed):
+    provisioning(seed, programs.retuning)
+
+
+def an_application_after_provisioning(seed):
+    world = World(seed)
+    world.run(programs.provisioning(world, 30))
+    world.run(programs.application(world))
+    nothing_is_given_up(world)
+
+
+def reading_back(seed):
+    world = World(seed)
+    world.run(programs.provisioning(world, 30, reads_back=True))
+    require("reading_back_is_no_use", is_bulk(world), world.sidecar.log)
+
+
+def a_queue(seed):
+    world = World(seed, lags_ms=KAFKA_39)
+    world.run(programs.queue(world))
+
+
+def an_audit(seed):
+    took_ms = {}
+    for level in ("eventual", "session"):
+        world = World(seed, lags_ms=HEALTHY, is_pinned=False, scope="service", level=level)
+        programs.neighbours(world, reconnects=False)
+        took_ms[level] = world.run(programs.audit(world))
+    require("reading_costs_nothing", took_ms["session"] <= 1.3 * took_ms["eventual"] + 1000, took_ms)
+    require("records_are_not_read_without_a_series", not world.sidecar.looks.total(), world.sidecar.looks)
+
+
+def a_first_group(seed):
+    world = World(seed, has_groups=False)
+    world.run(world.client("rdkafka").commit("first", "old"))
+
+
+JOBS = (
+    a_suite,
+    a_suite_after_a_bulk_job,
+    a_suite_with_on_use,
+    provisioning,
+    retuning,
+    an_application_after_provisioning,
+    reading_back,
+    a_queue,
+    an_audit,
+    a_first_group,
+)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("job", JOBS, ids=lambda job: job.__name__)
+def test_a_job_is_safe_and_frugal(job, seed):
+    job(seed)
+
+
+_satisfies, _pending_write = bounds.satisfies, PendingWrite.__init__
+
+
+def _only_shown(self, *arguments):
+    _pending_write(self, *arguments)
+    self.needs_effect = False
+    self.on_reset()
+
+
+def _all_in_effect(bound, broker, channel, *, effective):
+    return _satisfies(replace(bound, applied=bound.visible), broker, channel, effective=effective) and not (
+        effective and bound.brokers
+    )
+
+
+_look_at_metadata = uses.Uses.look_at_metadata
+
+
+def _as_if_running(self, connection, request):
+    return _look_at_metadata(self, replace(connection, is_running=True), request)[0], False
+
+
+MUTATIONS = {
+    "uses do not start a series again": (
+        WriteSeries,
+        "used",
+        lambda self, use: None,
+        a_suite,
+        "a_suite_is_no_bulk_job",
+    ),
+    "produce is never looked at": (
+        uses,
+        "SAMPLES_MAX",
+        0,
+        lambda seed: a_suite(seed, ["produce"]),
+        "a_suite_is_no_bulk_job",
+    ),
+    "no use waits": (PendingWrite, "delays", lambda self, use: False, a_suite_with_on_use, "no_use_misses_a_write"),
+    "a use waits only until its write is shown": (
+        PendingWrite,
+        "__init__",
+        _only_shown,
+        a_suite_with_on_use,
+        "no_use_misses_a_write",
+    ),
+    "a running producer's Metadata does not wait": (
+        uses.Uses,
+        "awaited_by_metadata",
+        lambda self, exchange: None,
+        lambda seed: a_suite_with_on_use(seed, ["produce"]),
+        "no_use_misses_a_write",
+    ),
+    "only the first produce of a connection waits": (
+        uses.Uses,
+        "may_delay_records",
+        lambda self, connection: not connection.records_since,
+        an_application_after_provisioning,
+        "no_use_misses_a_write",
+    ),
+    "a use waits for all writes": (
+        PendingWrite,
+        "delays",
+        lambda self, use: True,
+        provisioning,
+        "a_use_waits_only_for_writes_that_name_it",
+    ),
+    "a repeated use counts as a first one": (
+        Use,
+        "is_first",
+        lambda *_, **__: True,
+        retuning,
+        "a_use_waits_only_for_writes_that_name_it running_clients_do_not_wait a_bulk_job_costs_12_s",
+    ),
+    "a use waits for the next record": (
+        pending_writes,
+        "_CHECKED_BYTES_MAX",
+        0,
+        lambda seed: a_suite_with_on_use(4 * seed, ["offsets"]),
+        "auto_is_no_slower",
+    ),
+    "reading back counts as a use": (
+        uses.Uses,
+        "look_at_metadata",
+        _as_if_running,
+        reading_back,
+        "reading_back_is_no_use",
+    ),
+    "a queue is held to its end": (_Countdown, "runs_out", False, a_queue, "no_call_fails"),
+    "what was read has to be in effect": (
+        "tidegate.sidecar.core.routing.reads.decide",
+        "satisfies",
+        _all_in_effect,
+        an_audit,
+        "reading_costs_nothing",
+    ),
+    "produce is always looked at": (
+        uses.Uses,
+        "watches",
+        lambda *_: True,
+        an_audit,
+        "records_are_not_read_without_a_series",
+    ),
+    "a request that finds no coordinator is not repeated": (
+        coordinator_waits,
+        "REPEAT_MS_MAX",
+        0,
+        a_first_group,
+        "no_call_fails",
+    ),
+}
+
+
+@pytest.mark.parametrize("title", MUTATIONS)
+def test_a_mutation_is_detected(title, monkeypatch):
+    owner, name, value, job, caught_by = MUTATIONS[title]
+    monkeypatch.setattr(f"{owner}.{name}", value) if isinstance(owner, str) else monkeypatch.setattr(owner, name, value)
+    with pytest.raises(Violation) as raised:
+        list(map(job, range(8)))
+    assert raised.value.name in caught_by.split()
