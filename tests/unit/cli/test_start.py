@@ -87,7 +87,8 @@ def test_package_imports_the_standard_library_only() -> None:
     loaded = imported("import tidegate.cli\nfrom tidegate import *")
     assert "tidegate.factory" in loaded
     names = {name.partition(".")[0] for name in loaded}
-    assert names - sys.stdlib_module_names == {"tidegate"}
+    # Python 3.15 generates this module of its own, and does not list it.
+    assert names - sys.stdlib_module_names - {"_missing_stdlib_info"} == {"tidegate"}
     assert not loaded & {*OURS, "asyncio", "http.client"}
 
 

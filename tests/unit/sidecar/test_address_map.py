@@ -1,6 +1,8 @@
 """The sidecar in front of brokers whose advertised names do not resolve."""
 
 import asyncio
+import subprocess
+import sys
 from collections import defaultdict
 from types import SimpleNamespace
 
@@ -10,7 +12,7 @@ import tidegate
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar_app import FAST, serving
 from tests.support.state_client import StateClient
-from tests.support.tunnels import advertise_inner_names, resolve_only_loopback
+from tests.support.tunnels import advertise_inner_names, as_options, resolve_only_loopback
 from tests.support.waiting import until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.load import from_arguments
@@ -54,3 +56,13 @@ async def test_the_sidecar_of_a_factory_maps_addresses():
 
     async with FakeCluster() as cluster:
         assert await asyncio.to_thread(cluster_id, advertise_inner_names(cluster)) == "fake"
+
+
+@pytest.mark.slow
+async def test_run_maps_addresses_for_its_command():
+    async with FakeCluster(2) as cluster:
+        command = [sys.executable, "-m", "tidegate"]
+        run = [*command, "run", "--bootstrap", "kafka-1.test", *as_options(advertise_inner_names(cluster))]
+        wait = [*command, "wait", "--bootstrap", "{bootstrap}", "--brokers", "2", "--timeout", "2m"]
+        done = await asyncio.to_thread(subprocess.run, [*run, "--", *wait], capture_output=True, text=True)
+    assert (done.returncode, "brokers 1, 2 are at" in done.stdout) == (0, True), done.stderr
