@@ -158,7 +158,7 @@ def _all_in_effect(bound, broker, channel, *, effective):
     )
 
 
-_look_at_metadata = uses.Uses.look_at_metadata
+_look_at_metadata, _watches = uses.Uses.look_at_metadata, uses.Uses.watches
 
 
 def _as_if_running(self, connection, request):
@@ -197,8 +197,8 @@ MUTATIONS = {
     ),
     "only the first produce of a connection waits": (
         uses.Uses,
-        "may_delay_records",
-        lambda self, connection: not connection.records_since,
+        "watches",
+        lambda self, connection, api_key: not connection.records_since and _watches(self, connection, api_key),
         an_application_after_provisioning,
         "no_use_misses_a_write",
     ),
