@@ -106,7 +106,13 @@ def _pkcs12(source: Source, content: bytes, password: str | None, label: Label, 
 
     if not own:
         return [], pkcs12.trusted(content, password)
-    keys, chain, aliases = pkcs12.identity(content, password)
+    try:
+        keys, chain, aliases = pkcs12.identity(content, password)
+    except ValueError:
+        # The certificates may come from another file.
+        if label == "PRIVATE KEY" and (key := pkcs12.key_alone(content, password)):
+            return [key], []
+        raise
     if len(aliases) > 1 and label == "PRIVATE KEY":
         log.warning(
             "%s: has the private keys %s; the sidecar presents %s, and Java may present another; keep one: %s",

@@ -1,7 +1,8 @@
-"""PKCS12 stores that hold more than one key and its chain."""
+"""PKCS12 stores that hold more than one key and its chain, and valid ones that cannot be opened."""
 
 import subprocess
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 from cryptography import x509
@@ -9,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
 
-from tests.support.programs import program
+from tests.support.programs import openssl, program
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.key_stores import read_pem
@@ -17,6 +18,16 @@ from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
 
 PASSWORD = Inline("", "store-secret")
+STORES = Path(__file__).with_name("stores")
+"""Written by Java 8 (`keytool -genkeypair -keyalg EC`), and by `KeyStore.setKeyEntry` of Java 8 and 17."""
+UNOPENED = [
+    ("ec-of-java-8.p12", "store-secret", "as Java 8's keytool writes them for EC keys; the password is right"),
+    *(
+        (f"two-passwords-of-java-{java}.p12", password, "has different passwords for the store and for its key")
+        for java in (8, 17)
+        for password in ("store-secret", "key-secret")
+    ),
+]
 
 
 def issued(name, by=None, key=None, days=2):
@@ -76,3 +87,30 @@ def test_two_keys_are_named(tmp_path, caplog, kind):
     (warning,) = caplog.messages
     assert "has the private keys `orders`, `billing`; the sidecar presents `orders`" in warning
     assert "-srcalias ALIAS" in warning
+
+
+@pytest.mark.parametrize(("name", "password", "cause"), UNOPENED)
+def test_a_valid_store_is_not_blamed_on_its_password(name, password, cause):
+    with pytest.raises(ConfigError, match=cause):
+        client_context(Ssl(cert_file=STORES / name, key_password_file=Inline("", password)))
+    with pytest.raises(ConfigError, match="cannot be opened with the password"):
+        client_context(Ssl(cert_file=STORES / name, key_password_file=Inline("", "wrong")))
+
+
+@pytest.mark.slow
+def test_the_store_of_java_8_opens_after_the_conversion_that_the_error_names(tmp_path):
+    file = STORES / "ec-of-java-8.p12"
+    with pytest.raises(ConfigError) as caught:
+        client_context(Ssl(cert_file=file, key_password_file=PASSWORD))
+    words = str(caught.value).partition(": keytool ")[2].split()
+    command = [program("keytool", "a JDK"), *(file if word == "FILE" else word for word in words)]
+    command += ["-srcstorepass", "store-secret", "-deststorepass", "store-secret"]
+    subprocess.run(command, cwd=tmp_path, check=True, capture_output=True)
+    assert client_context(Ssl(cert_file=tmp_path / "client.jks", key_password_file=PASSWORD)).presented
+
+
+def test_a_store_with_two_passwords_opens_as_the_error_says(tmp_path):
+    file, password, chain = STORES / "two-passwords-of-java-17.p12", Inline("", "key-secret"), tmp_path / "chain.pem"
+    command = [openssl(), "pkcs12", "-nokeys", "-in", file, "-out", chain, "-passin", "pass:store-secret"]
+    subprocess.run(command, check=True, capture_output=True)
+    assert client_context(Ssl(cert_file=chain, key_file=file, key_password_file=password)).presented
