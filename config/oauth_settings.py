@@ -9,40 +9,90 @@ from typing import Final
 from urllib.parse import quote_plus, unquote, unquote_plus
 
 from tidegate.config.client_options import OTHER_TOKENS
-from tidegate.config.faults import ConfigError
-from tidegate.config.properties import Property
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.properties import Property, java_options
 from tidegate.config.sidecar import HOUR_MS, Sasl
 from tidegate.config.translation import JAAS, Translation, as_text
 
 OAUTH: Final = "sasl.oauthbearer."
 _STRIMZI: Final = f"{JAAS}oauth."
 _RETRIEVERS: Final = ("DefaultJwtRetriever", "ClientCredentialsJwtRetriever", "FileJwtRetriever")
-_STRIMZI_VARIABLE: Final = re.compile(
-    r"""OAUTH_(
-        CLIENT_(ID|SECRET|CREDENTIALS_GRANT_TYPE) | TOKEN_ENDPOINT_URI | SCOPE | AUDIENCE | ACCESS_TOKEN(_LOCATION)?
-        | SSL_(TRUSTSTORE_(LOCATION|CERTIFICATES|PASSWORD)|ENDPOINT_IDENTIFICATION_ALGORITHM)
-        | (CONNECT|READ)_TIMEOUT_SECONDS | HTTP_(RETRIES|RETRY_PAUSE_MILLIS)
-    )""",
-    re.VERBOSE,
+_STRIMZI_OPTIONS: Final = (
+    *("client.id", "client.secret", "client.credentials.grant.type", "token.endpoint.uri", "scope", "audience"),
+    *("access.token", "access.token.location", "refresh.token", "refresh.token.location"),
+    *("password.grant.username", "client.assertion", "client.assertion.location"),
+    *(f"ssl.truststore.{part}" for part in ("location", "certificates", "password", "type")),
+    *("ssl.endpoint.identification.algorithm", "connect.timeout.seconds", "read.timeout.seconds"),
+    *("http.retries", "http.retry.pause.millis"),
 )
-_ALTERNATIVES: Final = (
-    r"access\.token(?!\.is)|token\.endpoint",
-    r"config (oauth\.)?ssl\.truststore\.(location|certificates)|https\.ca",
+"""What Strimzi's handler also looks for in the environment, after `oauth.`."""
+_OF_KAFKAS_HANDLER: Final = re.compile(
+    rf"{JAAS}(clientId|clientSecret|scope|extension_.*)"
+    rf"|{re.escape(OAUTH)}(token\.endpoint\.url|scope|extensions|client\.(credentials\.client\.)?(id|secret))"
 )
-"""Options that exclude each other; one in the file comes before another in the environment."""
+_FOR_A_USER: Final = ("refresh.token", "refresh.token.location", "password.grant.username")
+_EMPTY: Final = "is empty, and Strimzi's client would use it all the same; remove it"
+_EXTENSION: Final = re.compile(r"(?:\\.|[^,])+", re.DOTALL)
+_ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", "0": "\0"}
 _LOOPBACK: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])([:/]|$)")
 
 
 def add_strimzi_variables(settings: Translation) -> None:
-    """Strimzi's handler takes each option from the environment too, and prefers that."""
-    in_file = " ".join(settings.remaining)
-    for variable in filter(_STRIMZI_VARIABLE.fullmatch, os.environ):
-        name, value = JAAS + variable.lower().replace("_", "."), os.environ[variable]
-        if (written := settings.remaining.get(name)) is None:
-            if not any(re.search(group, name) and re.search(group, in_file) for group in _ALTERNATIVES):
-                settings.remaining[name] = Property(source=variable, line=None, key=name, value=value, is_optional=True)
-        elif written.value != value:
-            settings.warn(written, f"is used, whereas Strimzi's client prefers ${variable}; remove one of them")
+    """Leave the options that Strimzi's handler would use. It prefers the environment, and knows only its own names."""
+    remaining = settings.remaining
+    of_java = {each.key: each for each in java_options(os.environ)}
+    extensions = [name.removeprefix(_STRIMZI) for name in settings.starting_with(f"{_STRIMZI}sasl.extension.")]
+    for option in (*_STRIMZI_OPTIONS, *extensions):
+        key, name = f"oauth.{option}", _STRIMZI + option
+        if variable := next((each for each in (re.sub("[.-]", "_", key).upper(), key) if each in os.environ), None):
+            found = Property(source=variable, line=None, key=name, value=os.environ[variable], is_optional=True)
+            if (written := remaining.get(name)) and written.value != found.value:
+                settings.warn(written, f"is not used: as for Strimzi's client, ${variable} comes first")
+            remaining[name] = found
+        if key in of_java and (name not in remaining or remaining[name].value != of_java[key].value):
+            reason = f"has -D{key}, which Strimzi's client prefers; set {key.upper().replace('.', '_')} instead"
+            settings.faults.append(Fault(name=of_java[key].source, reason=reason))
+    for name in list(filter(_OF_KAFKAS_HANDLER.fullmatch, remaining)):
+        settings.warn(remaining.pop(name), "is ignored, as by Strimzi's handler, whose options begin with `oauth.`")
+    _keep_strimzis_grant(settings)
+    if (kind := remaining.get(f"{_STRIMZI}ssl.truststore.type")) is None or kind.value.upper() != "PEM":
+        unused, used = "certificates", "location"
+    else:
+        unused, used = "location", "certificates"
+    if (store := remaining.get(f"{_STRIMZI}ssl.truststore.{used}")) and store.value:
+        remaining.pop(f"{_STRIMZI}ssl.truststore.{unused}", None)
+
+
+def _keep_strimzis_grant(settings: Translation) -> None:
+    """The handler takes the first that is set, even if empty: a token, a user's grant, a secret, an assertion."""
+
+    def first(*options: str) -> Property | None:
+        return next(filter(None, (settings.remaining.get(_STRIMZI + option) for option in options)), None)
+
+    if token := first("access.token.location", "access.token"):
+        if not token.value:
+            raise ConfigError([token.fault(_EMPTY)])
+        if token.key.endswith(".location"):
+            settings.remaining.pop(f"{_STRIMZI}access.token", None)
+    elif grant := first(*_FOR_A_USER):
+        raise ConfigError([grant.fault(f"the sidecar logs in as a client, not for a user; {OTHER_TOKENS}")])
+    elif not first("client.secret") and (assertion := first("client.assertion.location", "client.assertion")):
+        raise ConfigError([assertion.fault(f"the sidecar sends a client secret, not a JWT assertion; {OTHER_TOKENS}")])
+    elif (grant := first("client.credentials.grant.type")) and not grant.value:
+        raise ConfigError([grant.fault(_EMPTY)])
+    elif not first("token.endpoint.uri") and (module := next(iter(settings.starting_with(JAAS)), None)):
+        reason = "needs oauth.token.endpoint.uri or oauth.access.token for Strimzi's handler"
+        raise ConfigError([replace(settings.remaining[module], key=JAAS.strip()).fault(reason)])
+    for name in settings.starting_with(f"{_STRIMZI}client.assertion", f"{_STRIMZI}password.grant."):
+        del settings.remaining[name]
+
+
+def _extensions(setting: Property) -> list[str]:
+    """Split them as librdkafka does, for which `\\,` is a comma within a value."""
+    entries = _EXTENSION.findall(setting.value)
+    return [
+        re.sub(r"\\(.)", lambda it: _ESCAPES.get(it[1], it[1]), entry.strip()) for entry in entries if entry.strip()
+    ]
 
 
 def translate_oauth(settings: Translation, mechanism: Property) -> None:
@@ -50,7 +100,11 @@ def translate_oauth(settings: Translation, mechanism: Property) -> None:
     is_librdkafka = settings.choice(f"{OAUTH}method", ("oidc",), OTHER_TOKENS) is not None
     settings.choice(f"{OAUTH}grant.type", ("client_credentials",), OTHER_TOKENS)
     settings.choice(f"{OAUTH}jwt.retriever.class", _RETRIEVERS, OTHER_TOKENS)
-    settings.copy("sasl.extensions", f"{OAUTH}extensions")
+    settings.copy("sasl.extensions", f"{OAUTH}extensions", read=_extensions)
+    if (own := settings.remaining.get(f"{OAUTH}token.endpoint.url")) and own.value:
+        # Kafka's handler ignores the options of Strimzi's.
+        for name in settings.starting_with(_STRIMZI):
+            settings.warn(settings.remaining.pop(name), "is ignored; only Strimzi's login handler reads it")
     for prefix in (f"{JAAS}extension_", f"{_STRIMZI}sasl.extension."):
         if extensions := [settings.remaining.pop(name) for name in settings.starting_with(prefix)]:
             pairs = [f"{each.key.removeprefix(prefix)}={each.value}" for each in extensions]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import re
-from bisect import bisect
+import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -25,9 +25,14 @@ _LINE_END: Final = re.compile(r"\r\n?|\n")
 _BLANKS: Final = " \t\f\r\n"
 _OF_YAML: Final = re.compile(r"""[{\s]*["']?(cluster|cluster_id|security|protocol|ssl|sasl)["']?\s*:""")
 _PROPERTY: Final = re.compile(r"\s*(export |%[\w,-]+\.)?[\w.-]+\s*=|\w+\.[\w.]+[\s:]")
-_OF_APPLICATION_YAML: Final = re.compile(r"""(spring|quarkus|kafka|mp|["']%[\w,-]+["']):\s*(#.*)?$""")
+_SECTION_OF_FRAMEWORK: Final = re.compile(r"""["']?(spring|quarkus|%[\w,-]+)(\.[\w.-]+)?["']?:\s*([#&{].*)?$""")
+_SECTION_OF_ANY: Final = re.compile(r"""["']?(kafka|kafka-streams|mp)(\.[\w.-]+)?["']?:\s*([#&{].*)?$""")
+_KEY_OF_FRAMEWORK: Final = re.compile(r"""["']?(spring|quarkus|mp|kafka)\.[\w.-]+["']?:\s""")
+_WORD_OF_FRAMEWORK: Final = re.compile(r"(?:^|\r)[ \t]*(%|(spring|quarkus|mp|kafka|kafka-streams)\.)", re.MULTILINE)
+_ASSIGNMENT: Final = re.compile(r"[%\w.,-]+\s*=")
 _OF_KAFKA: Final = re.compile(r"bootstrap([.-]?servers)?:|brokers:|security[.:]", re.IGNORECASE)
 _NEXT_DOCUMENT: Final = re.compile(r"[#!]---\s*")
+_JAVA_VARIABLES: Final = ("JAVA_OPTS", "JAVA_OPTS_APPEND", "JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
 _OF_JAVA: Final = re.compile(r"\s*(sasl\.jaas\.config|ssl\.truststore\.|config\.providers)")
 _OF_LIBRDKAFKA: Final = re.compile(
     r"\s*(sasl\.(username|password|mechanisms|oauthbearer\.method)|ssl\.(ca|certificate|key)\.(location|pem))\s*="
@@ -44,6 +49,7 @@ class Property:
 
     Attributes:
         is_optional: the file is of use without it, so a fault in it is only a warning.
+        doubt: why the application may take another value; see `frameworks`.
     """
 
     source: str
@@ -51,6 +57,7 @@ class Property:
     key: str
     value: str = field(repr=False)
     is_optional: bool = False
+    doubt: Fault | None = None
 
     def fault(self, reason: str) -> Fault:
         """Return a fault of this property."""
@@ -66,40 +73,101 @@ class Property:
         return Inline(str(Fault(name=self.source, line=self.line, path=self.key, reason="")), self.value)
 
 
-def are_properties(content: bytes) -> bool:
+@dataclass(frozen=True, slots=True)
+class PropertiesFile:
+    """A file of a client or of an application. It is parsed later, because each framework does that in its own way."""
+
+    content: bytes = field(repr=False)
+    name: str
+
+    @property
+    def may_be_of_application(self) -> bool:
+        """Whether its name or one of its keys suggests a framework."""
+        name = Path(self.name).name
+        has_key = _WORD_OF_FRAMEWORK.search(decode(self.content, "latin-1")) is not None
+        return name.startswith("application") or has_key or is_yaml(self.content, name)
+
+    def of_client(self) -> dict[str, Property]:
+        """Return the properties as a plain client reads them; of two with the same key, the later one.
+
+        Raises:
+            ConfigError: the syntax is invalid.
+        """
+        lines = _LINE_END.split(decode(self.content, "utf-8"))
+        if any(map(_OF_LIBRDKAFKA.match, lines)) and not any(map(_OF_JAVA.match, lines)):
+            return {each.key: each for each in _of_librdkafka(lines, self.name)}
+        return _of_java(self.content, self.name, "latin-1")
+
+
+def are_properties(content: bytes, name: str = "") -> bool:
     """Whether a file has the properties of a client or of an application, and not Tidegate's YAML."""
     lines = _LINE_END.split(decode(content, "latin-1"))
-    if _is_application_yaml(lines):
+    if is_yaml(content, name) or any(map(_KEY_OF_FRAMEWORK.match, lines)):
         return True
     return any(map(_PROPERTY.match, lines)) and not any(map(_OF_YAML.match, lines))
 
 
-def _is_application_yaml(lines: list[str]) -> bool:
+def is_yaml(content: bytes, name: str) -> bool:
+    """Whether a file is the YAML of an application, which may have keys of its own that are also Tidegate's."""
+    lines = _LINE_END.split(decode(content, "latin-1"))
+    if any(map(_ASSIGNMENT.match, lines)):
+        return False
+    is_named = name.endswith((".yaml", ".yml"))
+    if any(map(_SECTION_OF_FRAMEWORK.match, lines)) or (is_named and any(map(_KEY_OF_FRAMEWORK.match, lines))):
+        return not name.endswith(".properties") or any(line.startswith(" ") for line in lines)
+    has_kafka = any(map(_SECTION_OF_ANY.match, lines)) and any(map(_OF_KAFKA.search, lines))
     is_ours = any(_OF_YAML.match(line) for line in lines if not line.startswith((" ", "\t")))
-    return not is_ours and any(map(_OF_APPLICATION_YAML.match, lines)) and any(map(_OF_KAFKA.search, lines))
+    if is_named and re.match(r"application[.-]", name):
+        return has_kafka or not (is_ours or any(re.match(r"(bootstrap|security)\.", line) for line in lines))
+    return has_kafka and not is_ours
 
 
-def read_properties(content: bytes, name: str) -> list[dict[str, Property]]:
-    """Return the properties of a file by key; of two with the same key, the later one.
+def read_properties(content: bytes, name: str) -> PropertiesFile:
+    """Return a file that `are_properties` has recognised."""
+    return PropertiesFile(content, name)
 
-    Spring's files may have several documents, with `#---` between them; each has its own dictionary.
+
+def java_documents(content: bytes, name: str, encoding: str) -> list[dict[str, Property]]:
+    """Return Java's properties with the blanks after their values, in the documents that Spring sees.
+
+    `#---` separates them, unless it follows a comment of the same kind, or the next document begins with a comment.
 
     Raises:
         ConfigError: the syntax is invalid.
     """
-    lines = _LINE_END.split(decode(content, "utf-8"))
-    if _is_application_yaml(lines):
-        # Imported here: a sidecar with properties does without a parser of YAML.
-        from tidegate.config.application_yaml import read_application_yaml
-
-        return read_application_yaml("\n".join(lines), name)
-    if any(map(_OF_LIBRDKAFKA.match, lines)) and not any(map(_OF_JAVA.match, lines)):
-        return [{each.key: each for each in _of_librdkafka(lines, name)}]
-    starts = [number for number, line in enumerate(lines, 1) if _NEXT_DOCUMENT.fullmatch(line)]
-    documents: list[dict[str, Property]] = [{} for _ in range(len(starts) + 1)]
-    for each in _of_java(content, name):
-        documents[bisect(starts, each.line or 0)][each.key] = each
+    text = _LINE_END.sub("\n", decode(content, encoding))
+    if text.count("\\\n") > _CONTINUATIONS_MAX:
+        raise ConfigError([Fault(name=name, reason=f"must have at most {_CONTINUATIONS_MAX} continuation lines")])
+    documents: list[dict[str, Property]] = [{}]
+    line, comment_sign = 1, ""
+    try:
+        for element in javaproperties.parse(text):
+            if not isinstance(element, javaproperties.Comment):
+                comment_sign = ""
+            elif _NEXT_DOCUMENT.fullmatch(element.source) and element.source[0] != comment_sign:
+                documents += [{}] if documents[-1] else []
+            else:
+                comment_sign = element.source.lstrip()[0]
+                if len(documents) > 1 and not documents[-1]:
+                    documents.pop()
+            if isinstance(element, javaproperties.KeyValue):
+                documents[-1][element.key] = Property(source=name, line=line, key=element.key, value=element.value)
+            line += element.source.count("\n")
+    except javaproperties.InvalidUEscapeError:
+        reason = "has `\\u` without four hexadecimal digits; write `\\\\` for a backslash"
+        raise ConfigError([Fault(name=name, line=line, reason=reason)]) from None
     return documents
+
+
+def java_options(environment: Mapping[str, str]) -> Iterator[Property]:
+    """Return the system properties, `-Dname=value`, in the variables that Java and its start scripts read."""
+    for variable in _JAVA_VARIABLES:
+        try:
+            words = shlex.split(environment.get(variable, ""))
+        except ValueError:
+            words = environment[variable].split()
+        for key, _, value in (word[2:].partition("=") for word in words if word.startswith("-D")):
+            yield Property(source=variable, line=None, key=key, value=value)
 
 
 def provided(setting: Property, properties: Mapping[str, Property]) -> Property:
@@ -155,7 +223,8 @@ def _look_up(provider: Property, path: str, key: str) -> str | None:
         case "FileConfigProvider" if not os.path.exists(path):
             return None
         case "FileConfigProvider":
-            return {each.key: each.value for each in _of_java(read_bytes(path), path, "utf-8")}.get(key)
+            found = _of_java(read_bytes(path), path, "utf-8").get(key)
+            return None if found is None else found.value
         case "DirectoryConfigProvider":
             return read_text(Path(path, key)) if os.path.exists(Path(path, key)) else None
         case _:
@@ -173,16 +242,6 @@ def _of_librdkafka(lines: list[str], name: str) -> Iterator[Property]:
         yield Property(source=name, line=number, key=key.strip(), value=value.strip(_BLANKS))
 
 
-def _of_java(content: bytes, name: str, encoding: str = "latin-1") -> Iterator[Property]:
-    text = _LINE_END.sub("\n", decode(content, encoding))
-    if text.count("\\\n") > _CONTINUATIONS_MAX:
-        raise ConfigError([Fault(name=name, reason=f"must have at most {_CONTINUATIONS_MAX} continuation lines")])
-    line = 1
-    try:
-        for element in javaproperties.parse(text):
-            if isinstance(element, javaproperties.KeyValue):
-                yield Property(source=name, line=line, key=element.key, value=element.value.strip(_BLANKS))
-            line += element.source.count("\n")
-    except javaproperties.InvalidUEscapeError:
-        reason = "has `\\u` without four hexadecimal digits; write `\\\\` for a backslash"
-        raise ConfigError([Fault(name=name, line=line, reason=reason)]) from None
+def _of_java(content: bytes, name: str, encoding: str) -> dict[str, Property]:
+    settings = (each for document in java_documents(content, name, encoding) for each in document.values())
+    return {each.key: replace(each, value=each.value.strip(_BLANKS)) for each in settings}

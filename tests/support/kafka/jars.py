@@ -4,11 +4,13 @@ Also checks whether Java and Maven are installed.
 """
 
 import fcntl
+import hashlib
 import os
 import re
 import shutil
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 
@@ -26,6 +28,7 @@ POM = """<project><modelVersion>4.0.0</modelVersion>
 </dependencies></project>
 """
 DEPENDENCY = "<dependency><groupId>{0}</groupId><artifactId>{1}</artifactId><version>{2}</version></dependency>"
+NO_OTHERS = "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>"
 # The jars of Kafka 4 depend on no logger; without one, nodes exit without a message.
 LOGGERS = {"4.4.0": ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.25.5")}
 
@@ -67,7 +70,23 @@ def jars(version: str) -> Path:
     with open(folder / f"libs-{version}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not _complete(libs, version):
-            _download(folder, libs, version)
+            artifacts = [("org.apache.kafka", name, version) for name in ("kafka_2.13", "kafka-tools")]
+            if version in LOGGERS:
+                artifacts.append(LOGGERS[version])
+            _download(libs, [DEPENDENCY.format(*artifact) for artifact in artifacts], f"Kafka {version}")
+    return libs
+
+
+def exactly(artifacts: Sequence[str]) -> Path:
+    """Returns a folder with these jars, each `GROUP:NAME:VERSION`, without those that they depend on. As `jars`."""
+    folder = kafka_dir()
+    libs = folder / f"libs-{hashlib.sha256(' '.join(artifacts).encode()).hexdigest()[:12]}"
+    folder.mkdir(parents=True, exist_ok=True)
+    with open(libs.with_suffix(".lock"), "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not libs.exists():
+            alone = DEPENDENCY.replace("</dependency>", f"{NO_OTHERS}</dependency>")
+            _download(libs, [alone.format(*artifact.split(":")) for artifact in artifacts], ", ".join(artifacts))
     return libs
 
 
@@ -78,14 +97,11 @@ def _complete(libs: Path, version: str) -> bool:
     return all((libs / name).exists() for name in needed)
 
 
-def _download(folder: Path, libs: Path, version: str) -> None:
-    with tempfile.TemporaryDirectory(dir=folder, prefix="download-") as name:
+def _download(libs: Path, dependencies: Sequence[str], what: str) -> None:
+    with tempfile.TemporaryDirectory(dir=libs.parent, prefix="download-") as name:
         scratch = Path(name)
         pom = scratch / "pom.xml"
-        artifacts = [("org.apache.kafka", name, version) for name in ("kafka_2.13", "kafka-tools")]
-        if version in LOGGERS:
-            artifacts.append(LOGGERS[version])
-        pom.write_text(POM.format(dependencies="\n".join(DEPENDENCY.format(*artifact) for artifact in artifacts)))
+        pom.write_text(POM.format(dependencies="\n".join(dependencies)))
         command = [
             "mvn",
             "-q",
@@ -105,9 +121,9 @@ def _download(folder: Path, libs: Path, version: str) -> None:
                 timeout=DOWNLOAD_TIMEOUT_S,
             )
         except subprocess.CalledProcessError as error:
-            raise KafkaHarnessError(f"Maven could not download Kafka {version}:\n{error.stdout}") from error
+            raise KafkaHarnessError(f"Maven could not download {what}:\n{error.stdout}") from error
         except subprocess.TimeoutExpired as error:
-            raise KafkaHarnessError(f"Maven took over {DOWNLOAD_TIMEOUT_S} s to download Kafka {version}") from error
+            raise KafkaHarnessError(f"Maven took over {DOWNLOAD_TIMEOUT_S} s to download {what}") from error
         if libs.exists():
             shutil.rmtree(libs)
         os.replace(scratch / "libs", libs)

@@ -59,6 +59,8 @@ def each(text, options):
             "sasl.oauthbearer.token.endpoint.url=localhost:14293",
             {"token_endpoint": "http://localhost:14293"},
         ),
+        (LIBRDKAFKA, r"sasl.oauthbearer.extensions=a=1, pool=b\,c,", {"extensions": ("a=1", "pool=b,c")}),
+        (LIBRDKAFKA, r"sasl.oauthbearer.extensions=a=1\\,b=\2", {"extensions": ("a=1\\", "b=2")}),
         (STRIMZI, "oauth.read.timeout.seconds='90'", {"token_read_timeout_ms": 90_000}),
         (STRIMZI, "oauth.sasl.extension.poolId='p'", {"extensions": ("poolId=p",)}),
         (STRIMZI, "oauth.access.token='hunter2'", {"token_file": SECRET, "token_endpoint": None}),
@@ -151,7 +153,11 @@ def test_refused_with_its_own_reason(text, option):
         ("spring.kafka.ssl.trust-store-location=classpath:a", "", "set security.protocol"),
         ("spring.kafka.bootstrap-servers=${NOT_SET}", "", "has a value for ${NOT_SET}"),
         ("kafka.bootstrap.servers=@servers@", "", "must have a host name"),
-        ("kafka.security.protocol=PLAINTEXT\nmp.messaging.incoming.a.security.protocol=SSL", "", "its own file"),
+        (
+            "spring.kafka.properties.security.protocol=PLAINTEXT\nspring.kafka.producer.security.protocol=SSL",
+            "spring.kafka.producer.ssl.trust-store-location=file:ca.jks",
+            "its own file",
+        ),
     ],
 )
 def test_doubtful_with_one_warning(text, option, remedy, caplog):
@@ -160,12 +166,35 @@ def test_doubtful_with_one_warning(text, option, remedy, caplog):
     assert remedy in warning
 
 
-def test_strimzi_takes_what_is_missing_from_the_environment(monkeypatch, caplog):
+def test_strimzi_prefers_the_environment(monkeypatch, caplog):
     monkeypatch.setenv("OAUTH_CLIENT_SECRET", "hunter2")
     assert read(STRIMZI.replace("oauth.client.secret=b", ""))["client_secret_file"] == SECRET
-    assert read(STRIMZI)["client_secret_file"] == read(KAFKA)["client_secret_file"] == Inline("", "b")
+    assert (read(STRIMZI)["client_secret_file"], read(KAFKA)["client_secret_file"]) == (SECRET, Inline("", "b"))
     (warning,) = caplog.messages
-    assert "prefers $OAUTH_CLIENT_SECRET" in warning
+    assert "$OAUTH_CLIENT_SECRET comes first" in warning
+
+
+@pytest.mark.parametrize(
+    "variable",
+    ["OAUTH_REFRESH_TOKEN", "OAUTH_REFRESH_TOKEN_LOCATION", "OAUTH_PASSWORD_GRANT_USERNAME", "oauth.refresh.token"],
+)
+def test_strimzis_login_for_a_user_does_not_become_the_clients(variable, monkeypatch):
+    monkeypatch.setenv(variable, "hunter2")
+    with pytest.raises(ConfigError, match=f"^{variable}: .*logs in as a client, not for a user; .*token_command"):
+        read(STRIMZI)
+    assert read(STRIMZI, "oauth.access.token='hunter2'")["token_file"] == SECRET
+    assert read(KAFKA)["client_id"] == "a"
+
+
+def test_strimzis_system_properties_are_not_ignored(monkeypatch):
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", "-Xmx1g -Doauth.client.id=other")
+    with pytest.raises(ConfigError, match=r"JAVA_TOOL_OPTIONS: .*set OAUTH_CLIENT_ID instead"):
+        read(STRIMZI)
+
+
+def test_each_handler_reads_only_its_own_names():
+    assert read(STRIMZI, "clientId='other'")["client_id"] == "a"
+    assert read(KAFKA, "oauth.access.token='other'")["token_file"] is None
 
 
 def test_a_provider_reads_only_what_it_is_allowed_to(tmp_path):

@@ -1,0 +1,109 @@
+"""Tells which framework a file is for, and returns the properties that its application would give to Kafka."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from tidegate.config.faults import ConfigError
+from tidegate.config.files import decode, read_bytes
+from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
+from tidegate.config.frameworks.application_yaml import Dialect
+from tidegate.config.frameworks.clients import OF_LOGIN, PROTOCOL, SERVERS, Client, Settings, choose
+from tidegate.config.frameworks.sources import FILES_MAX, Application, first, has_usual_name, listed
+from tidegate.config.properties import PropertiesFile, Property, is_yaml
+
+log = logging.getLogger("tidegate.config")
+
+
+def _top_level(words: str) -> re.Pattern[str]:
+    return re.compile(rf"""^["']?(?:{words})["']?[.:]|^[ \t]+(?:{words})\.[^\s:=]*[ \t]*=""", re.MULTILINE)
+
+
+_OF_SPRING: Final = _top_level("spring")
+_OF_SPRINGS_KAFKA: Final = _top_level(r"spring\.(?:kafka|cloud\.stream)")
+_OF_QUARKUS: Final = _top_level(r"""(?:%[\w,-]+\.)?(?:quarkus|mp|kafka-streams)|%[\w,-]+(?:\.kafka|(?=["']))""")
+_OF_ANY: Final = _top_level("kafka")
+
+
+def application_properties(
+    given: PropertiesFile, environment: Mapping[str, str], command: Sequence[str], *, needs_servers: bool
+) -> dict[str, Property]:
+    """Return the properties of a client, under Kafka's names; those of a plain client's file as they are.
+
+    Raises:
+        ConfigError: the brokers or the login depend on something that is not followed.
+    """
+    file, content = Path(given.name), given.content
+    dialect = _dialect(file, content, environment)
+    plain = {} if is_yaml(content, file.name) else given.of_client()
+    is_evident = has_usual_name(file) or any(key.startswith(("spring.kafka.", "quarkus.", "mp.")) for key in plain)
+    is_plain = PROTOCOL in plain or (SERVERS in plain and dialect == "unknown" and f"kafka.{PROTOCOL}" not in plain)
+    if dialect is None or (is_plain and not (is_evident and dialect != "unknown")):
+        return plain
+    application = Application(file=file, content=content, dialect=dialect, environment=environment, command=command)
+    # The later ones are the application's own keys. They count only if the framework is told nothing about Kafka.
+    candidates = _of_spring(application) if dialect == "spring" else _of_quarkus(application)
+    for index, clients in enumerate(candidates):
+        if any(SERVERS in each.settings or PROTOCOL in each.settings for each in clients):
+            found = choose(clients, needs_servers=needs_servers)
+            ignored = [
+                each.settings[PROTOCOL] for own in candidates[index + 1 :] for each in own if PROTOCOL in each.settings
+            ]
+            if PROTOCOL not in found and ignored and re.match("SSL|SASL", ignored[0].value, re.IGNORECASE):
+                log.warning("%s", ignored[0].fault("is not where the framework looks for it, so nothing is secured"))
+            return found
+    # `client_settings` refuses what looks like a login in the wrong place.
+    choose(candidates[0], needs_servers=False)
+    return {key: each for key, each in plain.items() if not re.match(r"%|spring\.", key) and key != SERVERS}
+
+
+def _dialect(file: Path, content: bytes, environment: Mapping[str, str]) -> Dialect | None:
+    """Return None for the file of a plain client. If the file itself does not tell, its neighbours may."""
+    texts = [_text(content)]
+    if has_usual_name(file):
+        texts += _texts([other for other in listed(file.parent) if has_usual_name(other) and other != file])
+    for text in (texts[0], "\n".join(texts)):
+        if _OF_QUARKUS.search(text) and not _OF_SPRINGS_KAFKA.search(text):
+            return "quarkus"
+        if _OF_SPRING.search(text):
+            return "spring"
+    if not (is_yaml(content, file.name) or any(map(_OF_ANY.search, texts))):
+        return None
+    if "QUARKUS_PROFILE" not in environment and any(name.startswith("SPRING_") for name in environment):
+        return "spring"
+    return "unknown"
+
+
+def _text(content: bytes) -> str:
+    return decode(content, "latin-1").replace("\r", "\n")
+
+
+def _texts(files: list[Path]) -> Iterable[str]:
+    for file in files[:FILES_MAX]:
+        try:
+            yield _text(read_bytes(file)) if file.is_file() else ""
+        except ConfigError:
+            continue  # That of a profile that is not active may be closed to this user.
+
+
+def _of_spring(application: Application) -> list[list[Client]]:
+    config = spring_config.load(application)
+    keys = dict.fromkeys(key for source in config.sources for key in source.document if OF_LOGIN.fullmatch(key))
+    plain = {key: first(each.document[key] for each in config.sources if key in each.document) for key in keys}
+    return [spring_kafka.clients(config), [Client(spring_kafka.own_settings(config), is_main=True)], _one(plain)]
+
+
+def _of_quarkus(application: Application) -> list[list[Client]]:
+    config = quarkus_config.Config(application)
+    plain = {key: config.raw(key) for key in config.names() if OF_LOGIN.fullmatch(key)}
+    return [quarkus_kafka.clients(config, is_quarkus=application.dialect == "quarkus"), _one(plain)]
+
+
+def _one(found: Mapping[str, Property | None]) -> list[Client]:
+    settings: Settings = {key: replace(each, key=key) for key, each in found.items() if each}
+    return [Client(settings, is_main=True)]

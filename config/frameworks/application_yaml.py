@@ -1,0 +1,113 @@
+"""Flattens the `application.yaml` of Spring Boot or Quarkus into properties, as each of these frameworks does."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final, Literal, TypeAlias
+
+import yaml
+
+from tidegate.config.document import DEPTH_MAX, NODES_MAX
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.properties import Property
+from tidegate.config.syntax import explain
+
+Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
+"""An `unknown` application has only keys below `kafka.`. It is read as Quarkus's, but without its pitfalls."""
+
+_TAG: Final = "tag:yaml.org,2002:"
+_OTHER_FLOAT: Final = re.compile(r"[-+]?([0-9][0-9_]*\.?[0-9_]*|\.[0-9_]+)[eE][-+]?[0-9]+|[-+]\.[0-9_]+")
+"""Numbers to Java's parser, and text to PyYAML."""
+_PRINTED_ALIKE: Final = re.compile(r"0|-?[1-9][0-9]*|(0|[1-9][0-9]{0,5})\.([0-9]{0,2}[1-9]|0)")
+
+
+def read_application_yaml(text: str, name: str, dialect: Dialect) -> list[dict[str, Property]]:
+    """Return the properties of each document.
+
+    Raises:
+        ConfigError: the syntax is invalid, or aliases make the file too large.
+    """
+    flattener = _Flattener(name, dialect)
+    try:
+        documents = yaml.compose_all(text, Loader=yaml.SafeLoader)
+        return [{each.key: each for each in flattener.flatten("", document, 0, None)} for document in documents]
+    except yaml.MarkedYAMLError as error:
+        line, reason = explain(error, text)
+        fault = Fault(name=name, line=line, reason=f"not YAML: {reason}")
+    except (yaml.YAMLError, ValueError, OverflowError, RecursionError):
+        fault = Fault(name=name, reason="not YAML: it has a character that is not allowed, or nests too deeply")
+    # Raised outside the handlers: PyYAML's errors quote the line.
+    raise ConfigError([fault])
+
+
+class _Flattener:
+    def __init__(self, name: str, dialect: Dialect) -> None:
+        self._name = name
+        self._dialect = dialect
+        self._nodes = 0
+
+    def flatten(self, path: str, node: yaml.Node, depth: int, doubt: Fault | None) -> Iterator[Property]:
+        self._count(depth)
+        if isinstance(node, yaml.MappingNode):
+            for key, value in self._entries(node, depth).values():
+                word = "" if key.tag == f"{_TAG}null" and self._dialect != "spring" else key.value
+                below = path + word if not path or not word or word.startswith("[") else f"{path}.{word}"
+                yield from self.flatten(below, value, depth + 1, doubt or self._of_key(path, key))
+        elif isinstance(node, yaml.SequenceNode) and node.value and self._dialect == "spring":
+            for index, entry in enumerate(node.value):
+                yield from self.flatten(f"{path}[{index}]", entry, depth + 1, doubt)
+        elif isinstance(node, yaml.SequenceNode):
+            texts = [each.value for entry in node.value for each in self.flatten(path, entry, depth + 1, doubt)]
+            yield self._property(path, node, ",".join(texts), doubt)
+        elif node.tag == f"{_TAG}null":
+            if self._dialect == "spring":
+                yield self._property(path, node, "", doubt)
+        elif node.tag == f"{_TAG}bool":
+            yield self._property(path, node, str(node.value.lower() in ("true", "yes", "on")).lower(), doubt)
+        elif self._dialect == "spring" and _is_changed_as_number(node):
+            reason = "Spring reads this as a number, which changes it; put it in quotes"
+            yield self._property(path, node, f"number {node.value}", self._fault(node, reason))
+        else:
+            yield self._property(path, node, node.value, doubt)
+
+    def _entries(self, node: yaml.MappingNode, depth: int) -> dict[str, tuple[yaml.Node, yaml.Node]]:
+        """Return keys and values. `<<` supplies the keys that a mapping lacks, and does not merge their values."""
+        own: dict[str, tuple[yaml.Node, yaml.Node]] = {}
+        merged: dict[str, tuple[yaml.Node, yaml.Node]] = {}
+        for key, value in node.value:
+            self._count(depth)
+            if key.tag == f"{_TAG}merge":
+                for other in value.value if isinstance(value, yaml.SequenceNode) else [value]:
+                    if isinstance(other, yaml.MappingNode):
+                        self._count(depth)
+                        merged = self._entries(other, depth + 1) | merged
+            elif isinstance(key, yaml.ScalarNode):
+                if key.value in own and self._dialect == "spring":
+                    first = own[key.value][0].start_mark.line + 1
+                    raise ConfigError([self._fault(key, f"repeats the key of line {first}, which Spring refuses too")])
+                own[key.value] = key, value
+        return merged | own
+
+    def _of_key(self, path: str, key: yaml.Node) -> Fault | None:
+        if self._dialect == "quarkus" and "." in key.value and not path.endswith((".incoming", ".outgoing")):
+            return self._fault(key, "to Quarkus, a key with dots is one word, and not this setting; nest its parts")
+        return None
+
+    def _count(self, depth: int) -> None:
+        self._nodes += 1
+        if self._nodes > 2 * NODES_MAX or depth > DEPTH_MAX:
+            reason = f"must have at most {NODES_MAX} values in {DEPTH_MAX} levels"
+            raise ConfigError([Fault(name=self._name, reason=reason)])
+
+    def _property(self, key: str, node: yaml.Node, value: str, doubt: Fault | None) -> Property:
+        return Property(source=self._name, line=node.start_mark.line + 1, key=key, value=value, doubt=doubt)
+
+    def _fault(self, node: yaml.Node, reason: str) -> Fault:
+        return Fault(name=self._name, line=node.start_mark.line + 1, reason=reason)
+
+
+def _is_changed_as_number(node: yaml.Node) -> bool:
+    is_plain = isinstance(node, yaml.ScalarNode) and node.style is None and len(node.value) < 1024
+    is_number = node.tag in (f"{_TAG}int", f"{_TAG}float") or (is_plain and _OTHER_FLOAT.fullmatch(node.value))
+    return bool(is_number) and not _PRINTED_ALIKE.fullmatch(node.value)

@@ -1,0 +1,174 @@
+"""Chooses the brokers and the login among the clients of an application, or refuses to. Knows neither framework."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple, TypeAlias
+
+from tidegate.config.client_options import why_not_followed
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.frameworks.sources import place, split, with_doubt
+from tidegate.config.properties import Property
+from tidegate.config.values import parse_servers
+
+log = logging.getLogger("tidegate.config")
+
+Settings: TypeAlias = dict[str, Property]
+
+SERVERS: Final = "bootstrap.servers"
+PROTOCOL: Final = "security.protocol"
+JAAS_CONFIG: Final = "sasl.jaas.config"
+OF_LOGIN: Final = re.compile(
+    r"bootstrap\.servers|security\.(protocol|providers)|(ssl|sasl)\..+|config\.providers(\..+)?|tls-configuration-name"
+)
+PLAIN_FILE: Final = "give the sidecar a plain properties file of its own"
+
+_OWN_STORES: Final = ("ssl.bundle", "tls-configuration-name")
+_OF_LIBRDKAFKA: Final = re.compile(
+    r"sasl\.(username|password|mechanisms|kerberos\.(keytab|principal)|oauthbearer\.(method|extensions|client\.(id|secret)))"
+    r"|ssl\.(ca|certificate|crl|key)\.(location|pem)"
+)
+
+
+class Client(NamedTuple):
+    """What one client of the application is given, under Kafka's names.
+
+    Attributes:
+        is_main: it surely exists, and its login is the application's own rather than one for a special purpose.
+    """
+
+    settings: Settings
+    is_main: bool
+
+
+def choose(clients: Sequence[Client], *, needs_servers: bool) -> Settings:
+    """Return the brokers and the login that the clients have in common.
+
+    A client that lacks brokers or a login, while another has them, is taken to be unused.
+
+    Args:
+        needs_servers: no brokers are named elsewhere. Otherwise a doubt about them is only a warning.
+
+    Raises:
+        ConfigError: a setting that is needed has a doubt, or the clients differ.
+    """
+    logins = [_login(client.settings) for client in clients]
+    users = [index for index, login in enumerate(logins) if _is_complete(login)]
+    users = users or [index for index, login in enumerate(logins) if PROTOCOL in login] or list(range(len(logins)))
+    chosen = next((index for index in users if clients[index].is_main), users[0])
+    login = logins[chosen]
+    _refuse_doubts(login)
+    servers, are_several = _servers(
+        clients, [each for each, own in zip(clients, logins, strict=True) if _values(own) == _values(login)]
+    )
+    for index, other in enumerate(logins):
+        if (differing := _difference(other, login) or _difference(login, other)) is None:
+            continue
+        if are_several or (index in users and not clients[chosen].is_main):
+            _refuse_doubts(other)
+            reason = f"is not the same for all clients of the application; {PLAIN_FILE}"
+            raise ConfigError([differing.fault(reason)])
+        if index in users:
+            reason = "is that of one client, and is not used; to log in as that client, give the sidecar its own file"
+            log.warning("%s", differing.fault(reason))
+            break
+    if not login and (unused := next((each for each in clients[0].settings.values() if _is_unused(each)), None)):
+        log.warning("%s", unused.fault("has no effect, and nothing is secured; set security.protocol"))
+    found = {name: _followed(setting) for name, setting in login.items()}
+    if servers and servers.doubt:
+        fault = _with_remedy(servers.doubt, "name the brokers with --bootstrap, or " + PLAIN_FILE)
+        if needs_servers:
+            raise ConfigError([fault])
+        log.warning("%s", servers.doubt)
+    elif servers:
+        found[SERVERS] = servers
+    return found
+
+
+def _is_unused(setting: Property) -> bool:
+    return setting.key not in (SERVERS, PROTOCOL) and setting.line is not None
+
+
+def _login(settings: Settings) -> Settings:
+    """Return the settings that the protocol uses; Kafka trims their values."""
+    if (protocol := settings.get(PROTOCOL)) is None or not (protocol.value.strip() or protocol.doubt):
+        return {}
+    word = protocol.value.upper()
+    used = (
+        "security.",
+        "config.",
+        *(("ssl.", "tls-") if "SSL" in word else ()),
+        *(("sasl.",) if "SASL" in word else ()),
+    )
+    return {
+        name: replace(each, value=each.value.strip(" \t\f\r\n"))
+        for name, each in settings.items()
+        # Java's client ignores librdkafka's names, which in a variable are meant for a placeholder or another program.
+        if name.startswith(used) and not (each.line is None and _OF_LIBRDKAFKA.fullmatch(name))
+    }
+
+
+def _is_complete(login: Settings) -> bool:
+    if PROTOCOL not in login:
+        return False
+    if any(each.doubt for each in login.values()):
+        return True
+    protocol = login[PROTOCOL].value.upper()
+    if protocol == "SSL":
+        return any(name.startswith("ssl.") for name in login)
+    return JAAS_CONFIG in login or not protocol.startswith("SASL_")
+
+
+def _values(login: Settings) -> dict[str, str]:
+    values = {name: each.value.upper() if name == PROTOCOL else each.value for name, each in login.items()}
+    return {PROTOCOL: "PLAINTEXT"} | values
+
+
+def _difference(one: Settings, other: Settings) -> Property | None:
+    ours, theirs = _values(one), _values(other)
+    return next((each for name, each in one.items() if each.doubt or ours[name] != theirs.get(name)), None)
+
+
+def _refuse_doubts(login: Settings) -> None:
+    if doubts := dict.fromkeys(each.doubt for each in login.values() if each.doubt):
+        raise ConfigError(_with_remedy(doubt, PLAIN_FILE) for doubt in doubts)
+
+
+def _with_remedy(fault: Fault, remedy: str) -> Fault:
+    return replace(fault, reason=f"{fault.reason}. Otherwise {remedy}")
+
+
+def _servers(clients: Sequence[Client], with_login: Sequence[Client]) -> tuple[Property | None, bool]:
+    """Return the brokers, and whether the clients name different ones."""
+    named = [each for client in clients if (each := client.settings.get(SERVERS)) and (split(each) or each.doubt)]
+    if not named:
+        return None, False
+    if other := next((each for each in named if set(split(each)) != set(split(named[0]))), None):
+        reason = f"has other brokers than {place(named[0])}, for another client of the application"
+        return named[0] if named[0].doubt else with_doubt(other, reason), True
+    servers = next((each for each in named if each.doubt), named[0])
+    if not any(client.settings.get(SERVERS) in named for client in with_login):
+        return with_doubt(servers, "has the brokers of another client than the one that has the login"), False
+    try:
+        parse_servers(servers.value)
+    except ValueError as error:
+        return replace(servers, doubt=servers.doubt or servers.fault(str(error))), False
+    return servers, False
+
+
+def _followed(setting: Property) -> Property:
+    """Turn Spring's resources into names of files, and refuse what only the application can find."""
+    if setting.key in _OWN_STORES and setting.value:
+        reason = "refers to the framework's own stores; name their files in ssl.truststore.* and ssl.keystore.*"
+        raise ConfigError([setting.fault(reason)])
+    # The application may use any variable for a placeholder, so an unknown one is no misspelt setting.
+    is_optional = setting.line is None and why_not_followed(setting.key, setting.value) is None
+    setting = replace(setting, is_optional=is_optional and setting.key != JAAS_CONFIG)
+    if not setting.key.endswith(".location"):
+        return setting
+    if setting.value.startswith("classpath:"):
+        raise ConfigError([setting.fault("is on the application's class path; name a file: file:PATH")])
+    return replace(setting, value=re.sub("^file:(//)?", "", setting.value))

@@ -1,0 +1,261 @@
+"""Which value a name has in Quarkus, by the rules of SmallRye Config: sources with ordinals, and `%profile.`.
+
+The files beside the given one are followed. Those in other folders, and those that are imported, only raise doubts.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.frameworks.placeholders import resolved
+from tidegate.config.frameworks.sources import (
+    ELSEWHERE,
+    FILES_MAX,
+    SUFFIXES,
+    Application,
+    Document,
+    ambiguous,
+    at,
+    doubted,
+    first,
+    is_same,
+    listed,
+    place,
+    profiles_in,
+    split,
+    warn_of_import,
+    with_doubt,
+)
+from tidegate.config.properties import Property
+
+_PROFILES_MAX: Final = 100
+_OF_SERVER: Final = re.compile(r"quarkus\.(kubernetes-config|spring-cloud-config|consul-config)\.enabled")
+
+
+def as_variable(name: str) -> str:
+    """Return the name of the variable that sets a property."""
+    return re.sub("[^A-Za-z0-9]", "_", name).upper()
+
+
+class _Source:
+    """A file, or variables; of two values, that with the higher ordinal counts."""
+
+    def __init__(self, ordinal: int, documents: list[Document], *, of_variables: bool = False) -> None:
+        self.ordinal = ordinal
+        self.of_variables = of_variables
+        self.document = {key: each for document in documents for key, each in document.items()}
+        self._by_name: dict[str, list[Property]] = {}
+        for key, each in self.document.items():
+            profiles, _, name = key.partition(".")
+            if of_variables:
+                self._by_name.setdefault(as_variable(key), []).append(each)
+            elif key.startswith("%") and "," in profiles:
+                for profile in profiles[1:].split(","):
+                    self._by_name.setdefault(f"%{profile.strip()}.{name}", []).append(each)
+            else:
+                self._by_name.setdefault(key, []).append(each)
+
+    def get(self, name: str) -> Property | None:
+        found = self._by_name.get(as_variable(name) if self.of_variables else name, [])
+        if other := next((each for each in found if each.value != found[0].value), None):
+            return ambiguous(other, "is set a second time, in another spelling or for several profiles; keep one")
+        return next(iter(found), None)
+
+
+class _Found(NamedTuple):
+    ordinal: int
+    setting: Property
+
+
+class Config:
+    """The configuration of an application; raises `ConfigError` if one of its files is invalid."""
+
+    def __init__(self, application: Application) -> None:
+        self._application = application
+        self._profiles: list[str] | Fault = []
+        self._sources = self._load()
+        self._profiles = self._selected()
+        self._sources = self._load()
+        self._sources[:0] = self._imports()
+        for key in filter(_OF_SERVER.fullmatch, self.names()):
+            if (enabled := self.get(key)) and enabled.value != "false":
+                warn_of_import(enabled)
+
+    def get(self, name: str, key: str | None = None) -> Property | None:
+        """Return a value without placeholders, under the name `key`."""
+        setting = self.raw(name)
+        return setting and resolved(replace(setting, key=key or name), self.raw, is_spring=False)
+
+    def raw(self, name: str) -> Property | None:
+        """Return a value as it is written: the strongest profile's, unless a stronger source has one for all."""
+        plain = self._found(name)
+        if isinstance(self._profiles, Fault):
+            # Any profile may be the active one.
+            doubt = self._profiles
+            others = (each for profile in self._all_profiles() for each in self._found(f"%{profile}.{name}"))
+            return first([*(replace(each, doubt=doubt) for _, each in others), *(each for _, each in plain)])
+        profiled = [each for profile in reversed(self._profiles) for each in self._found_for(profile, name)]
+        certain = next((each for each in profiled if each.setting.doubt is None), None)
+        if certain is None:
+            return first(each for _, each in sorted([*profiled, *plain], key=lambda each: -each.ordinal))
+        doubtful = profiled[: profiled.index(certain)]
+        stronger = [each for each in plain if each.ordinal > certain.ordinal]
+        reason = f"is also set in {place(certain.setting)}, which has the same rank; keep one"
+        peers = [
+            with_doubt(each, reason)
+            for ordinal, each in plain
+            if ordinal == certain.ordinal and each.source != certain.setting.source
+        ]
+        return first([*(each for _, each in (*doubtful, *stronger)), *peers, certain.setting])
+
+    def names(self) -> list[str]:
+        """Return the names in the files, without their profiles."""
+        keys = (key for source in self._sources if not source.of_variables for key in source.document)
+        return list(dict.fromkeys(key.partition(".")[2] if key.startswith("%") else key for key in keys))
+
+    def variables(self) -> list[str]:
+        """Return the names of the variables in capitals, without their profiles."""
+        names = [as_variable(key) for source in self._sources if source.of_variables for key in source.document]
+        profiles = self._all_profiles() if isinstance(self._profiles, Fault) else self._profiles
+        starts = [as_variable(f"%{profile}.") for profile in profiles]
+        return [*names, *(name.removeprefix(start) for name in names for start in starts if name.startswith(start))]
+
+    def below(self, prefix: str) -> list[str]:
+        """Return what follows a prefix in the names of files and variables."""
+        start = as_variable(prefix)
+        of_files = [name.removeprefix(prefix) for name in self.names() if name.startswith(prefix)]
+        known = set(map(as_variable, of_files))
+        ends = (name.removeprefix(start) for name in self.variables() if name.startswith(start))
+        return [*of_files, *dict.fromkeys(end.lower().replace("_", ".") for end in ends if end not in known)]
+
+    def _found(self, name: str) -> list[_Found]:
+        found = [_Found(source.ordinal, setting) for source in self._sources if (setting := source.get(name))]
+        for index, (one, other) in enumerate(pairwise(found)):
+            if one.ordinal == other.ordinal and one.setting.value != other.setting.value:
+                reason = f"is also set in {place(other.setting)}, which has the same rank; keep one"
+                found[index] = _Found(one.ordinal, ambiguous(one.setting, reason))
+        return found
+
+    def _found_for(self, profile: str, name: str) -> list[_Found]:
+        found = self._found(f"%{profile}.{name}")
+        shared = [each for _, each in found if "," in each.key]
+        if len({each.key for each in shared}) > 1:
+            # SmallRye looks only for one list of profiles, whichever it has met first.
+            reason = "is set for several lists of profiles that overlap; keep one"
+            return [_Found(ordinal, ambiguous(each, reason) if each in shared else each) for ordinal, each in found]
+        return found
+
+    def _all_profiles(self) -> set[str]:
+        keys = (key for source in self._sources for key in source.document if key.startswith("%"))
+        return {"prod", "dev", *(profile.strip() for key in keys for profile in key[1:].partition(".")[0].split(","))}
+
+    def _selected(self) -> list[str] | Fault:
+        """Return the profiles, the strongest last, or why they are not known."""
+        profiles: list[str] = []
+        visited: list[str] = []
+
+        def add(names: list[str]) -> None:
+            for name in names:
+                if name not in visited and len(visited) < _PROFILES_MAX:
+                    visited.append(name)
+                    add(_names(self._either("config.profile.parent", f"%{name}.")))
+                    profiles.append(name)
+
+        selection, named = self._either("profile"), self._application.named_profile
+        if selection and not selection.doubt and "${" in selection.value:
+            raise ConfigError([at(selection, "Quarkus replaces no placeholders in a profile; set QUARKUS_PROFILE")])
+        try:
+            add(_names(self._either("config.profile.parent")))
+            if named and (selection is None or selection.line is not None) and named not in split(selection):
+                add([named])
+            else:
+                add(_names(selection) if selection else ["prod"])
+        except ConfigError as error:
+            return error.faults[0]
+        if selection and named and named not in profiles:
+            return at(selection, "selects other profiles than the one in the name of the file")
+        return profiles
+
+    def _either(self, name: str, profile: str = "") -> Property | None:
+        """Return a setting of the configuration itself, which also has a name of SmallRye's."""
+        own = self.raw(f"{profile}quarkus.{name}")
+        other = self.raw(f"{profile}smallrye.config.{name.removeprefix('config.')}")
+        if other and (own is None or own.value != other.value):
+            return with_doubt(other, f"is not followed; write quarkus.{name}")
+        return own
+
+    def _load(self) -> list[_Source]:
+        application = self._application
+        sources = [
+            _Source(400, [application.options()]),
+            _Source(300, [application.variables()], of_variables=True),
+            *(_Source(each.ordinal, [each.document], of_variables=True) for each in self._files(Path(".env"), 295)),
+        ]
+        own = application.file.parent
+        if application.has_usual_name:
+            is_in_config = is_same(own, Path("config"))
+            for folder, ordinal in ((own, 260),) if is_in_config else ((Path("config"), 260), (own, 250)):
+                sources += self._files(folder / "application.properties", ordinal)
+                for suffix in (".yaml", ".yml"):
+                    sources += self._files(folder / f"application{suffix}", ordinal + 5)
+            sources += self._files(own / "META-INF" / "microprofile-config.properties", 100)
+        else:
+            sources += self._files(application.file, 250)
+        return sorted(sources, key=lambda source: -source.ordinal)
+
+    def _files(self, main: Path, ordinal: int) -> Iterator[_Source]:
+        """Return a file, and those of its profiles, which count only if it exists."""
+        application, profiles = self._application, self._profiles
+        is_own = main.parent == application.file.parent and main.name != ".env"
+        suffixes = SUFFIXES[:2] if main.suffix in SUFFIXES[:2] else (main.suffix,)
+        if not (
+            os.path.isfile(main) or main == application.file or (is_own and main.suffix == application.file.suffix)
+        ):
+            return
+        names = profiles_in(main.parent, main.stem) if isinstance(profiles, Fault) else profiles
+        files = [(main, 0)]
+        for rank, name in enumerate(names, 1):
+            files += [(main.with_name(f"{main.stem}-{name}{suffix}"), rank) for suffix in suffixes if "/" not in name]
+        for file, rank in files:
+            documents = application.read(file) if is_own else application.read_unfollowed(file, None, ELSEWHERE)
+            doubt = profiles if rank and isinstance(profiles, Fault) else None
+            source = _Source(ordinal + rank, [doubted(each, doubt) for each in documents])
+            if moved := source.document.get("config_ordinal"):
+                source = _Source(500, [doubted(source.document, at(moved, "config_ordinal is not followed"))])
+            yield source
+
+    def _imports(self) -> Iterator[_Source]:
+        application, locations = self._application, self._either("config.locations")
+        if locations is None:
+            return
+        locations = resolved(replace(locations, doubt=None), self.raw, is_spring=False)
+        doubt = at(locations, "imports a file that sets a profile, brokers or a login, which is not followed")
+        for entry in split(locations)[:FILES_MAX]:
+            name = re.sub("^file:(//)?", "", entry)
+            paths = [path for path in (Path(name), application.file.parent / name) if os.path.exists(path)]
+            if not paths:
+                warn_of_import(locations)
+            for path in paths:
+                others = [file for file in listed(path.parent) if file.name.startswith(f"{path.stem}-")]
+                for file in (listed(path) or [path, *others])[:FILES_MAX]:
+                    if file.suffix in SUFFIXES and not is_same(file, application.file):
+                        source = _Source(500, application.read_unfollowed(file, None, doubt))
+                        if source.get("quarkus.profile"):
+                            raise ConfigError([doubt])
+                        yield source
+
+
+def _names(setting: Property | None) -> list[str]:
+    if setting and setting.doubt:
+        raise ConfigError([setting.doubt])
+    if setting and not re.fullmatch(r"[\w\s,-]*", setting.value):
+        reason = "must be names of profiles; if the build fills them in, set QUARKUS_PROFILE"
+        raise ConfigError([at(setting, reason)])
+    return split(setting)

@@ -1,0 +1,83 @@
+"""The clients that Quarkus makes of a configuration, under Kafka's names: one for each channel, and Kafka Streams."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from tidegate.config.frameworks.clients import OF_LOGIN, PROTOCOL, SERVERS, Client, Settings
+from tidegate.config.frameworks.quarkus_config import Config, as_variable
+from tidegate.config.frameworks.sources import first, with_doubt
+
+_CHANNEL: Final = re.compile(r"""mp\.messaging\.(incoming|outgoing)\.("[^"]+"|[^.]+)\.""")
+_CHANNEL_IN_VARIABLE: Final = re.compile(
+    r"MP_MESSAGING_(INCOMING|OUTGOING)_\w+?_(?=BOOTSTRAP_SERVERS$|SECURITY_PROTOCOL$|SASL_|SSL_)"
+)
+_STREAMS: Final = "quarkus.kafka-streams."
+
+
+def clients(config: Config, *, is_quarkus: bool) -> list[Client]:
+    """Return the clients. The last has the settings for all, as a channel that only the code names.
+
+    Args:
+        is_quarkus: otherwise the keys below `kafka.` may be the application's own, in any spelling.
+    """
+    common = _below(config, "kafka.")
+    for name, setting in _below(config, "kafka.", with_dashes=True).items():
+        reason = "has dashes, which only older versions of Quarkus take for dots; write dots"
+        # A variable takes on the dashes of a name in the file, and then no longer sets the one with dots.
+        dotted = common.get(name) if setting.line else None
+        candidates = (with_doubt(setting, reason), dotted) if is_quarkus else (dotted, setting)
+        common[name] = first(filter(None, candidates)) or setting
+    of_connector = _over(common, _below(config, "mp.messaging.connector.smallrye-kafka."))
+    found = []
+    for channel in _channels(config):
+        connector, enabled = config.get(f"{channel}connector"), config.get(f"{channel}enabled")
+        if connector and not connector.doubt and connector.value.strip() not in ("smallrye-kafka", ""):
+            continue
+        if enabled and not enabled.doubt and enabled.value.strip().lower() == "false":
+            continue
+        own = _below(config, channel)
+        settings = _over(of_connector, own)
+        if bean := config.get(f"{channel}kafka-configuration", PROTOCOL):
+            settings[PROTOCOL] = with_doubt(bean, "takes the settings of a channel from the application's code")
+        found.append(Client(settings, is_main=not own.keys() - {SERVERS}))
+    if config.below(_STREAMS) or config.below("kafka-streams."):
+        found.append(Client(_of_streams(config, common), is_main=False))
+    return [*found, Client(of_connector, is_main=False)]
+
+
+def _channels(config: Config) -> list[str]:
+    """Return the prefix of each."""
+    channels = {as_variable(found[0]): found[0] for found in map(_CHANNEL.match, config.names()) if found}
+    for found in filter(None, map(_CHANNEL_IN_VARIABLE.match, config.variables())):
+        channels.setdefault(found[0], found[0].lower().replace("_", "."))
+    return list(channels.values())
+
+
+def _of_streams(config: Config, common: Settings) -> Settings:
+    own = _below(config, _STREAMS) | _below(config, _STREAMS, with_dashes=True)
+    settings = _over(_over(common, _below(config, "kafka-streams.")), own)
+    settings.pop(SERVERS, None)
+    servers = config.get(f"{_STREAMS}bootstrap-servers", SERVERS)
+    if servers is None or (not servers.doubt and servers.value.strip() == "localhost:9092"):
+        servers = common.get(SERVERS, servers)
+    return settings | ({SERVERS: servers} if servers else {})
+
+
+def _below(config: Config, prefix: str, *, with_dashes: bool = False) -> Settings:
+    found = {}
+    for key in config.below(prefix):
+        name = key.lower().replace("_", ".")
+        if with_dashes and ("-" not in name or name == "tls-configuration-name"):
+            continue
+        name = name.replace("-", ".") if with_dashes else name.replace("tls.configuration.", "tls-configuration-")
+        is_kafkas = OF_LOGIN.fullmatch(name) and ("-" not in name or name.startswith("tls-"))
+        if is_kafkas and (setting := config.get(prefix + key, name)):
+            found[name] = setting
+    return found
+
+
+def _over(weaker: Settings, stronger: Settings) -> Settings:
+    """An empty value overrides nothing."""
+    return weaker | {name: each for name, each in stronger.items() if each.value or each.doubt or name not in weaker}

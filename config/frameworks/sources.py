@@ -1,0 +1,185 @@
+"""What both frameworks take their values from: files, variables and options. Knows nothing of profiles or of Kafka."""
+
+from __future__ import annotations
+
+import codecs
+import logging
+import os
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.files import decode, read_bytes
+from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
+from tidegate.config.properties import Property, is_yaml, java_documents, java_options
+
+log = logging.getLogger("tidegate.config")
+
+Document: TypeAlias = dict[str, Property]
+
+SUFFIXES: Final = (".yaml", ".yml", ".properties")
+"""Of two files that differ only in these, Spring prefers the later."""
+FILES_MAX: Final = 200
+UNKNOWN: Final = "\0"
+"""Stands for a value that is not known."""
+_OF_APPLICATION: Final = re.compile(r"application(?:-(.+))?\.(?:ya?ml|properties)")
+_SELECTION: Final = re.compile(
+    r"(?:^|\s|=)(?:--|-D)?(spring[._](?:profiles|config)[\w.-]+|spring-boot\.run\.profiles"
+    r"|quarkus[._](?:profile|config[\w.]+))=([^\s'\"]*)|\b(quarkus[: ]?dev)\b",
+    re.IGNORECASE,
+)
+_OPTION_FOR: Final = {
+    "spring-boot.run.profiles": "spring.profiles.active",
+    "spring.config.additional.location": "spring.config.additional-location",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Application:
+    """The file that the user has named, and what surrounds it.
+
+    Attributes:
+        command: the arguments of the program that is run, if any.
+    """
+
+    file: Path
+    content: bytes
+    dialect: Dialect
+    environment: Mapping[str, str]
+    command: Sequence[str] = ()
+
+    @property
+    def has_usual_name(self) -> bool:
+        """Whether the framework finds the file by itself, and so the others of that name."""
+        return has_usual_name(self.file)
+
+    @property
+    def named_profile(self) -> str | None:
+        """The profile in a name like `application-prod.yml`; who names such a file means that profile."""
+        return found[1] if (found := _OF_APPLICATION.fullmatch(self.file.name)) else None
+
+    def read(self, file: Path, suffix: str | None = None) -> list[Document]:
+        """Return the documents of a file, the first one first; none if it does not exist."""
+        if file == self.file:
+            return self._parse(self.content, file, is_yaml(self.content, file.name))
+        if not os.path.isfile(file):
+            return []
+        return self._parse(read_bytes(file), file, (suffix or file.suffix) in (".yaml", ".yml"))
+
+    def read_unfollowed(self, file: Path, suffix: str | None, doubt: Fault) -> list[Document]:
+        """Return the documents of a file that may count, each with that doubt; a warning if it cannot be read."""
+        try:
+            return [doubted(document, doubt) for document in self.read(file, suffix)]
+        except ConfigError as error:
+            log.warning("%s; if the application has brokers or a login there, the sidecar lacks them", error)
+            return []
+
+    def variables(self) -> Document:
+        """Return the environment."""
+        return {name: Property(source=name, line=None, key=name, value=text) for name, text in self.environment.items()}
+
+    def options(self) -> Document:
+        """Return the system properties in Java's variables, and the options of the command that select files.
+
+        The command's other options say how to reach the sidecar. All have a doubt: a script may not pass them on.
+        """
+        found = {each.key: each for each in java_options(self.environment)}
+        for name, value, dev_mode in _SELECTION.findall(" ".join(self.command)):
+            key = "quarkus.profile" if dev_mode else name.lower().replace("_", ".")
+            key = _OPTION_FOR.get(key, key)
+            found[key] = Property(source="the command", line=None, key=key, value="dev" if dev_mode else value)
+        variable = "SPRING_PROFILES_ACTIVE" if self.dialect == "spring" else "QUARKUS_PROFILE"
+        reason = f"sets a profile, brokers or a login, which is not followed there; set a variable, such as {variable}"
+        return {key: replace(each, doubt=at(each, reason)) for key, each in found.items()}
+
+    def _parse(self, content: bytes, file: Path, as_yaml: bool) -> list[Document]:
+        if as_yaml:
+            return read_application_yaml(decode(content, "utf-8"), str(file), self.dialect)
+        is_utf_8 = self.dialect == "quarkus" or (self.dialect == "unknown" and "\ufffd" not in decode(content, "utf-8"))
+        documents = java_documents(content.removeprefix(codecs.BOM_UTF8), str(file), "utf-8" if is_utf_8 else "latin-1")
+        if content.startswith(codecs.BOM_UTF8) and self.dialect != "unknown":
+            reason = "Java takes the byte order mark for a part of this name; save the file without it"
+            marked = {key: each for key, each in documents[0].items() if each.line == 1}
+            documents[0] |= doubted(marked, Fault(name=str(file), line=1, reason=reason))
+        return documents
+
+
+def has_usual_name(file: Path) -> bool:
+    """Whether it is called `application` or `application-PROFILE`."""
+    return _OF_APPLICATION.fullmatch(file.name) is not None
+
+
+def listed(folder: Path) -> list[Path]:
+    """Return what a folder has, by name; nothing if it cannot be listed."""
+    try:
+        return sorted(folder.iterdir())
+    except (OSError, ValueError):
+        return []
+
+
+def profiles_in(folder: Path, stem: str) -> list[str]:
+    """Return the profiles that have a file in a folder."""
+    stems = (file.stem for file in listed(folder) if file.suffix in SUFFIXES and file.stem.startswith(f"{stem}-"))
+    return list(dict.fromkeys(each.removeprefix(f"{stem}-") for each in stems))[:FILES_MAX]
+
+
+def is_same(one: Path, other: Path) -> bool:
+    """Whether both names lead to one file or folder."""
+    return os.path.realpath(one) == os.path.realpath(other)
+
+
+def at(setting: Property, reason: str) -> Fault:
+    """Return a fault in the line of a setting, without its name, which may be any word of the application's."""
+    return Fault(name=setting.source, line=setting.line, reason=reason)
+
+
+def place(setting: Property) -> str:
+    """Return `FILE:LINE`, or the name of a variable."""
+    return str(at(setting, ""))
+
+
+def with_doubt(setting: Property, reason: str) -> Property:
+    """Return a setting that is refused if it is needed."""
+    return replace(setting, doubt=setting.doubt or at(setting, reason))
+
+
+def ambiguous(setting: Property, reason: str) -> Property:
+    """Return a setting that may have one of several values. It equals none, so no other source settles the doubt."""
+    return replace(with_doubt(setting, reason), value=UNKNOWN)
+
+
+def doubted(document: Document, doubt: Fault | None) -> Document:
+    """Return a document that may or may not count; a doubt without a name is raised at the line of each setting."""
+    if doubt is None:
+        return document
+    return {key: replace(each, doubt=doubt if doubt.name else at(each, doubt.reason)) for key, each in document.items()}
+
+
+def first(candidates: Iterable[Property]) -> Property | None:
+    """Return the first value without a doubt, unless one before it, which may count, is different."""
+    doubtful: list[Property] = []
+    for each in candidates:
+        if each.doubt is None:
+            return next((other for other in doubtful if other.value != each.value), each)
+        doubtful.append(each)
+    return next((other for other in doubtful if other.value != doubtful[0].value), next(iter(doubtful), None))
+
+
+def split(setting: Property | None) -> list[str]:
+    """Return the entries of a list with commas."""
+    return [entry.strip() for entry in setting.value.split(",") if entry.strip()] if setting else []
+
+
+def warn_of_import(setting: Property) -> None:
+    """Say that a source of the application's is out of reach."""
+    reason = "imports settings that the sidecar cannot read; if they have brokers or a login, the sidecar lacks them"
+    log.warning("%s", at(setting, reason))
+
+
+ELSEWHERE: Final = Fault(
+    name="", reason="is in another file that the application may read, and may change its profile, brokers or login"
+)
+"""The doubt about a file that depends on where and how the application is started."""

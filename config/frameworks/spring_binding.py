@@ -1,0 +1,141 @@
+"""Which value a name has in Spring Boot, given its sources: relaxed names, lists, maps and placeholders."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from tidegate.config.frameworks.placeholders import resolved
+from tidegate.config.frameworks.sources import Document, ambiguous, first, with_doubt
+from tidegate.config.properties import Property
+
+_CANONICAL: Final = re.compile(r"[a-z0-9][a-z0-9-]*(\.[a-z0-9][a-z0-9-]*|\[[0-9]+\])*")
+
+
+def _parts(key: str) -> list[str]:
+    return [part for part in re.split(r"[.\[\]]", key) if part]
+
+
+def _uniform(key: str) -> str:
+    """Spring compares names in lower case, without dashes and underscores."""
+    return re.sub("[-_]", "", ".".join(_parts(key))).lower()
+
+
+def _letters(key: str) -> str:
+    return re.sub(r"[\W_]", "", key).lower()
+
+
+class Source:
+    """One document of a file."""
+
+    def __init__(self, document: Document) -> None:
+        self.document = document
+        self._by_name: dict[str, list[Property]] = {}
+        for each in document.values():
+            self._by_name.setdefault(self._index(each.key), []).append(each)
+
+    def _index(self, key: str) -> str:
+        return _uniform(key)
+
+    def exact(self, name: str) -> Property | None:
+        """Return the setting of this very name."""
+        return self.document.get(name)
+
+    def relaxed(self, name: str) -> Property | None:
+        """Return the setting of this name in any spelling."""
+        found = self._by_name.get(_uniform(name), [])
+        if other := next((each for each in found if each.value != found[0].value), None):
+            return ambiguous(other, f"is another spelling of line {found[0].line}, with another value; keep one")
+        return next(iter(found), None)
+
+    def as_list(self, name: str) -> Property | None:
+        """Return a list, as one text with commas; it may be written so, or as `name[0]`, `name[1]`."""
+        if whole := self.relaxed(name):
+            return whole
+        entries: list[Property] = []
+        while entry := self.relaxed(f"{name}[{len(entries)}]"):
+            entries.append(entry)
+        for key in self.below(name):
+            if key.isdecimal() and int(key[:9]) > len(entries) and (entry := self.relaxed(f"{name}[{key}]")):
+                return ambiguous(entry, "is in a list that lacks an earlier entry")
+        if not entries:
+            return None
+        entries = [each if each.value else with_doubt(each, "is an empty entry of a list") for each in entries]
+        doubt = next((each.doubt for each in entries if each.doubt), None)
+        return replace(entries[0], value=",".join(each.value for each in entries), doubt=doubt)
+
+    def below(self, prefix: str) -> Iterator[str]:
+        """Return the keys of the map with this name, as they are written."""
+        start, length = f"{_uniform(prefix)}.", len(_parts(prefix))
+        for name, settings in self._by_name.items():
+            if name.startswith(start):
+                yield from (".".join(_parts(each.key)[length:]) for each in settings)
+
+
+class Variables(Source):
+    """The environment."""
+
+    def _index(self, key: str) -> str:
+        return _letters(key)
+
+    def exact(self, name: str) -> Property | None:
+        """Return the variable of this name, also in upper case and with underscores."""
+        spellings = (name, name.replace(".", "_"), name.replace("-", "_"), re.sub("[.-]", "_", name))
+        names = (*spellings, *map(str.upper, spellings))
+        return next((self.document[each] for each in names if each in self.document), None)
+
+    def relaxed(self, name: str) -> Property | None:
+        """Return the variable for a name, whose dashes are left out or are underscores."""
+        for spelling in self._spellings(name):
+            if found := self.document.get(spelling) or (name.endswith("]") and self.document.get(f"{spelling}_")):
+                return found
+        if found := self.document.get(name):
+            return found
+        if similar := self._by_name.get(_letters(name)):
+            return ambiguous(similar[0], "Spring may or may not read this spelling; use capitals, and `_` for each dot")
+        return None
+
+    def below(self, prefix: str) -> Iterator[str]:
+        """Return the keys of the map with this name, in lower case."""
+        starts = {f"{spelling}_" for spelling in self._spellings(prefix)}
+        for key in self.document:
+            name = re.sub(r"\W", "_", key).upper()
+            for start in filter(name.startswith, starts):
+                yield name.removeprefix(start).strip("_").lower().replace("_", ".")
+
+    @staticmethod
+    def _spellings(name: str) -> tuple[str, str]:
+        joined = "_".join(_parts(name)).upper()
+        return joined.replace("-", ""), joined.replace("-", "_")
+
+
+class Binder:
+    """Values by name, from the first source that has one."""
+
+    def __init__(self, sources: Sequence[Source], *, is_early: bool = False) -> None:
+        """`is_early`: the profiles are not yet known. Until then, the name in a placeholder has one spelling."""
+        self.sources = sources
+        self._is_early = is_early
+
+    def get(self, name: str, key: str | None = None) -> Property | None:
+        """Return a value, under the name `key`."""
+        return self.resolved(first(filter(None, (each.relaxed(name) for each in self.sources))), key or name)
+
+    def get_list(self, name: str, key: str | None = None) -> Property | None:
+        """Return a list, as one text with commas."""
+        return self.resolved(first(filter(None, (each.as_list(name) for each in self.sources))), key or name)
+
+    def below(self, prefix: str) -> list[str]:
+        """Return the keys of a map, from all sources."""
+        return list(dict.fromkeys(key for source in self.sources for key in source.below(prefix)))
+
+    def resolved(self, setting: Property | None, key: str) -> Property | None:
+        """Return a setting under the name `key`, and without placeholders."""
+        return setting and resolved(replace(setting, key=key), self._placeholder, is_spring=True)
+
+    def _placeholder(self, name: str) -> Property | None:
+        if not self._is_early and _CANONICAL.fullmatch(name):
+            return first(filter(None, (each.relaxed(name) for each in self.sources)))
+        return first(filter(None, (each.exact(name) for each in self.sources)))

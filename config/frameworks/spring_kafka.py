@@ -1,0 +1,132 @@
+"""The clients that Spring Boot and Spring Cloud Stream's Kafka binder make of a configuration, under Kafka's names."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from tidegate.config.frameworks.clients import JAAS_CONFIG, OF_LOGIN, PROTOCOL, SERVERS, Client, Settings
+from tidegate.config.frameworks.sources import place, split, with_doubt
+from tidegate.config.frameworks.spring_binding import Binder
+from tidegate.config.properties import Property
+
+_KAFKA: Final = "spring.kafka"
+_BINDERS: Final = ("spring.cloud.stream.kafka.binder", "spring.cloud.stream.kafka.streams.binder")
+_NAMES: Final = {
+    PROTOCOL: PROTOCOL,
+    "ssl.protocol": "ssl.protocol",
+    "ssl.bundle": "ssl.bundle",
+    "ssl.key-password": "ssl.key.password",
+    "ssl.key-store-key": "ssl.keystore.key",
+    "ssl.key-store-certificate-chain": "ssl.keystore.certificate.chain",
+    "ssl.trust-store-certificates": "ssl.truststore.certificates",
+    **{
+        f"ssl.{store}-store-{part}": f"ssl.{store}store.{part}"
+        for store in ("key", "trust")
+        for part in ("location", "password", "type")
+    },
+}
+"""Kafka's names by Spring's."""
+_KERBEROS: Final = "com.sun.security.auth.module.Krb5LoginModule"
+_OF_ONE_BINDING: Final = re.compile(
+    r"(binders\..*\.environment|kafka\..*(bindings|default|functions))\..*?"
+    r"(?:(?P<servers>brokers|bootstrap.?servers)(\.\d+)?$|security\.protocol$|jaas\.)",
+    re.IGNORECASE,
+)
+
+
+def clients(config: Binder) -> list[Client]:
+    """Return the clients, first the one that administers."""
+    kinds = ["admin", "producer", "consumer", *(["streams"] if config.below(f"{_KAFKA}.streams") else [])]
+    enabled = config.get(f"{_KAFKA}.jaas.enabled")
+    module: Settings = {}
+    if enabled and (enabled.doubt or enabled.value.lower() == "true"):
+        module = _login_module(config, f"{_KAFKA}.jaas", enabled)
+    of_boot = {kind: module | _of_boot(config, kind) for kind in kinds}
+    of_binders = [each for prefix in _BINDERS if config.below(prefix) for each in _of_binder(config, prefix, of_boot)]
+    found = [*of_binders, *of_boot.values()]
+    for key in config.below("spring.cloud.stream"):
+        if (own := _OF_ONE_BINDING.match(key)) and (setting := config.get(f"spring.cloud.stream.{key}")):
+            name = SERVERS if own["servers"] else PROTOCOL
+            doubtful = with_doubt(replace(setting, key=name), "is for one binder or binding, which is not followed")
+            found = [each | {name: doubtful} for each in found]
+    return [Client(each, is_main=each is found[0]) for each in found]
+
+
+def own_settings(config: Binder) -> Settings:
+    """Return the settings below `kafka.`, which the application's code may give to its clients."""
+    found = {}
+    for key in config.below("kafka"):
+        name = re.sub(r"(?<=[a-z])(?=[A-Z])|[-_]", ".", key.removesuffix(".0")).lower()
+        if OF_LOGIN.fullmatch(name) and not name[-1].isdigit():
+            spelling = re.sub("(?<=[a-z])(?=[A-Z])", "-", key.removesuffix(".0"))
+            if setting := config.get_list(f"kafka.{spelling}", name):
+                found[name] = setting
+    return found
+
+
+def _of_boot(config: Binder, kind: str) -> Settings:
+    common, own = _named(config, _KAFKA), _named(config, f"{_KAFKA}.{kind}")
+    settings = common | _map(config, f"{_KAFKA}.properties") | own | _map(config, f"{_KAFKA}.{kind}.properties")
+    # Newer versions put these two in again at the end, and for a consumer the protocol of all clients.
+    if servers := settings.get(SERVERS):
+        named = own.get(SERVERS) or common.get(SERVERS)
+        if named and (named.doubt or split(named) != split(servers)):
+            reason = f"Spring Boot 3 ignores bootstrap.servers below `properties`; write {_KAFKA}.bootstrap-servers"
+            settings[SERVERS] = with_doubt(servers, reason)
+    last = common.get(PROTOCOL) if kind == "consumer" else own.get(PROTOCOL) or common.get(PROTOCOL)
+    if last and last.value and (last.doubt or last.value.strip().upper() != settings[PROTOCOL].value.strip().upper()):
+        reason = f"differs from {place(last)}, and the version of Spring Boot decides which counts; keep one"
+        settings[PROTOCOL] = last if last.doubt else with_doubt(settings[PROTOCOL], reason)
+    return settings
+
+
+def _named(config: Binder, prefix: str) -> Settings:
+    found = [config.get(f"{prefix}.{name}", key) for name, key in _NAMES.items()]
+    if not prefix.endswith(".admin"):
+        found.append(config.get_list(f"{prefix}.bootstrap-servers", SERVERS))
+    return {each.key: each for each in found if each}
+
+
+def _map(config: Binder, prefix: str) -> Settings:
+    # A list becomes keys that end with a number, which Kafka ignores.
+    keys = (key for key in config.below(prefix) if OF_LOGIN.fullmatch(key) and not key.rpartition(".")[2].isdecimal())
+    return {key: setting for key in keys if (setting := config.get(f"{prefix}.{key}", key))}
+
+
+def _of_binder(config: Binder, prefix: str, of_boot: dict[str, Settings]) -> Iterator[Settings]:
+    keys = config.below(f"{prefix}.jaas")
+    marker = config.get(f"{prefix}.jaas.{keys[0]}") if keys else None
+    module = _login_module(config, f"{prefix}.jaas", replace(marker, doubt=None)) if marker else {}
+    brokers = _brokers(config, prefix)
+    for kind in ("admin", "producer", "consumer"):
+        own = _map(config, f"{prefix}.configuration") | _map(config, f"{prefix}.{kind}-properties")
+        settings = module | of_boot[kind] | own
+        if brokers and (brokers.doubt or brokers.value != "localhost:9092" or SERVERS not in settings):
+            settings[SERVERS] = brokers
+        yield settings
+
+
+def _brokers(config: Binder, prefix: str) -> Property | None:
+    """Return the brokers of a binder, which has a setting for the port of those without one."""
+    if (brokers := config.get_list(f"{prefix}.brokers", SERVERS)) is None:
+        return None
+    port = config.get(f"{prefix}.default-broker-port")
+    hosts = (host if ":" in host else f"{host}:{port.value.strip() if port else 9092}" for host in split(brokers))
+    return replace(brokers, value=",".join(hosts), doubt=brokers.doubt or (port.doubt if port else None))
+
+
+def _login_module(config: Binder, prefix: str, marker: Property) -> Settings:
+    """Return the section `jaas` as `sasl.jaas.config`. `marker` is the setting that has switched it on."""
+    module = config.get(f"{prefix}.login-module", JAAS_CONFIG)
+    options = {key: config.get(f"{prefix}.options.{key}", JAAS_CONFIG) for key in config.below(f"{prefix}.options")}
+    texts = [f"{_quoted(key)}={_quoted(each.value)}" for key, each in options.items() if each and each.value]
+    doubt = next((each.doubt for each in (marker, module, *options.values()) if each and each.doubt), None)
+    value = f"{module.value if module else _KERBEROS} required {' '.join(texts)};"
+    return {JAAS_CONFIG: replace(module or marker, key=JAAS_CONFIG, value=value, doubt=doubt)}
+
+
+def _quoted(text: str) -> str:
+    return '"{}"'.format(re.sub(r'["\\]', r"\\\g<0>", text).replace("\n", "\\n").replace("\r", "\\r"))

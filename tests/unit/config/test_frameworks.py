@@ -1,0 +1,252 @@
+"""The files of applications: the brokers and the login that the application would take, or a refusal with the way out.
+
+The real frameworks judge many more in tests/differential/test_frameworks.py.
+"""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tidegate.config.client_settings import cluster_keys
+from tidegate.config.cluster_arguments import load_cluster
+from tidegate.config.faults import ConfigError
+from tidegate.config.files import Inline
+from tidegate.config.frameworks import client_properties
+from tidegate.config.properties import read_properties
+
+YML, PROPERTIES = "application.yml", "application.properties"
+SERVERS = "spring.kafka.bootstrap-servers"
+ACTIVE = "spring.profiles.active=local\n"
+ON = "#---\nspring.config.activate.on-profile="
+QUARKUS = "quarkus.http.port=1\nkafka.bootstrap.servers="
+CHANNEL = "mp.messaging.incoming.a."
+BOOTSTRAP = "bootstrap.servers"
+IN_YAML = "kafka: {bootstrap: {servers: "
+LOGIN = (
+    "{0}security.protocol=SASL_SSL\n{0}sasl.mechanism=PLAIN\n"
+    '{0}sasl.jaas.config=a.PlainLoginModule required username="{1}" password="{2}";\n'
+)
+
+
+def yaml(host, before=""):
+    return f"spring:\n{before}  kafka:\n    bootstrap-servers: {host}\n"
+
+
+LOCAL_YAML = "  profiles:\n    active: local\n"
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name in os.environ:
+        if name.startswith(("SPRING_", "QUARKUS_", "KAFKA_", "JAVA_OPTS")):
+            monkeypatch.delenv(name)
+
+
+@pytest.fixture
+def project(monkeypatch):
+    """Saves files, sets the variables among them, and returns the first file."""
+
+    def save(files):
+        for name, text in files.items():
+            if name.isupper():
+                monkeypatch.setenv(name, text)
+            else:
+                Path(name).parent.mkdir(parents=True, exist_ok=True)
+                Path(name).write_text(text, "utf-8")
+        return next(iter(files))
+
+    return save
+
+
+def strictly(file, command=()):
+    """Reads a file as a command does that has no other brokers."""
+    given = read_properties(Path(file).read_bytes(), file)
+    return cluster_keys(client_properties(given, needs_servers=True, command=command))
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"dotted.yml": "spring.kafka:\n  bootstrap-servers: local\n"},
+        {"flat.yml": f"{SERVERS}: local\n"},
+        {"own.yml": yaml("local") + "security:\n  jwt:\n    expiration: 3600\ncluster:\n  name: a\n"},
+        {YML: yaml("prod", LOCAL_YAML), "application-local.yml": yaml("local")},
+        {YML: "spring:\n" + LOCAL_YAML, "application-local.properties": f"{SERVERS}=local"},
+        {f"src/{YML}": yaml("prod"), "src/application-local.yml": yaml("local"), "SPRING_PROFILES_ACTIVE": "local"},
+        {YML: yaml("prod"), "application-default.yaml": yaml("local")},
+        {YML: yaml("prod"), PROPERTIES: f"{SERVERS}=local"},
+        {"application-local.yml": yaml("local"), YML: yaml("prod", "  profiles.active: prod\n")},
+        {YML: yaml("local", LOCAL_YAML) + "---\n" + yaml("prod", "  config.activate.on-profile: '!local & !test'\n")},
+        {YML: f"spring:\n{LOCAL_YAML}---\n" + "---\n".join(yaml(n, f"  profiles: {n}\n") for n in ("local", "prod"))},
+        {PROPERTIES: f"{SERVERS}=prod\n{ACTIVE}spring.profiles.group.local=a\n{ON}a\n{SERVERS}=local"},
+        {PROPERTIES: f"{SERVERS}=prod\nspring.profiles.include=a\n{ON}a\n{SERVERS}=local"},
+        {PROPERTIES: f"{SERVERS}=prod\nspring.profiles.default=a\n{ON}a\n{SERVERS}=local"},
+        {PROPERTIES: f"{SERVERS}=prod", "SPRING_KAFKA_BOOTSTRAP_SERVERS": "local"},
+        {PROPERTIES: f"{SERVERS}=local\nkafka.bootstrap.servers=prod\nbootstrap.servers=prod"},
+        {PROPERTIES: f"{SERVERS}=local\nspring.kafka.admin.bootstrap-servers=prod"},
+        {PROPERTIES: f"{SERVERS}=${{app.kafka-host}}\napp.kafkaHost=local"},
+        {PROPERTIES: f"{ACTIVE}kafka.bootstrapServers=prod\n{ON}local\nkafka.bootstrapServers=local"},
+        {PROPERTIES: f"{ACTIVE}bootstrap.servers=local\n{ON}prod\nbootstrap.servers=prod"},
+        {PROPERTIES: "bootstrap.servers=local", "application-prod.properties": "bootstrap.servers=prod"},
+        # What is not followed does no harm while it says nothing else about Kafka.
+        {PROPERTIES: f"{SERVERS}=local\nspring.profiles.active=@profile@", "application-a.yml": "server.port: 1"},
+        {PROPERTIES: f"{SERVERS}=local\nspring.config.import=db.yml,optional:file:gone.yml", "db.yml": yaml("local")},
+        {PROPERTIES: f"{SERVERS}=local\n#---\nspring.config.activate.on-cloud-platform=kubernetes\nserver.port=1"},
+        {f"config/{YML}": yaml("local"), YML: yaml("prod")},
+        {YML: yaml("local"), "SPRING_CONFIG_LOCATION": f"file:./{YML}"},
+        {PROPERTIES: f"{QUARKUS}prod", "KAFKA_BOOTSTRAP_SERVERS": "local"},
+        {PROPERTIES: f"{QUARKUS}dev", "application-prod.properties": "kafka.bootstrap.servers=local"},
+        {PROPERTIES: f"{QUARKUS}prod\n%b.kafka.bootstrap.servers=local\nquarkus.config.profile.parent=b"},
+        {PROPERTIES: f"{QUARKUS}local\n{CHANNEL}enabled=false\n{CHANNEL}bootstrap.servers=b"},
+        {YML: "'%prod':\n  kafka:\n    bootstrap:\n      servers: local\nsecurity:\n  a: b\n"},
+    ],
+)
+def test_the_brokers_are_the_applications(project, files, caplog):
+    assert [each.host for each in load_cluster(None, project(files)).bootstrap_servers] == ["local"]
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    ("files", "place"),
+    [
+        ({PROPERTIES: f"{SERVERS}=a\nspring.config.import=classpath:k.yml", "k.yml": yaml("b")}, f"{PROPERTIES}:2"),
+        (
+            {PROPERTIES: f"{SERVERS}=${{B:a}}\nspring.config.import=optional:file:.env[.properties]", ".env": "B=b"},
+            f"{PROPERTIES}:2",
+        ),
+        ({PROPERTIES: f"{SERVERS}=${{b:a}}\nspring.config.import=configtree:t/", "t/b": "b"}, f"{PROPERTIES}:2"),
+        ({PROPERTIES: f"{SERVERS}=a\nspring.profiles.active=@p@", "application-b.yml": yaml("b")}, f"{PROPERTIES}:2"),
+        ({PROPERTIES: f"{SERVERS}=a\nspring.profiles.active=${{NOT_SET}}\n{ON}b\n{SERVERS}=b"}, f"{PROPERTIES}:2"),
+        ({PROPERTIES: f"{SERVERS}=a\nspring.kafka.consumer.bootstrap-servers=b"}, f"{PROPERTIES}:2"),
+        ({PROPERTIES: f"{SERVERS}=a\nspring.kafka.properties.bootstrap.servers=b"}, f"{PROPERTIES}:2"),
+        ({PROPERTIES: f"{SERVERS}=a\nspring.cloud.stream.kafka.binder.brokers=b"}, f"{PROPERTIES}:1"),
+        ({PROPERTIES: f"{SERVERS}=a\nspring.cloud.stream.binders.k.environment.{SERVERS}=b"}, f"{PROPERTIES}:2"),
+        ({PROPERTIES: f"\ufeff{ACTIVE}{SERVERS}=a\n{ON}local\n{SERVERS}=b"}, f"{PROPERTIES}:1"),
+        ({YML: yaml("a") + "---\n" + yaml("b", "  config.activate.on-cloud-platform: kubernetes\n")}, f"{YML}:6"),
+        ({YML: yaml("a", "  profiles: default\n") + "---\n" + yaml("b")}, f"{YML}:2"),
+        ({YML: yaml("a"), f"config/{YML}": yaml("b")}, f"config/{YML}:3"),
+        ({f"src/{YML}": yaml("a"), YML: yaml("b")}, f"{YML}:3"),
+        ({"application-a.yml": yaml("a"), "SPRING_PROFILES_ACTIVE": "b"}, "SPRING_PROFILES_ACTIVE"),
+        ({YML: yaml("a"), "SPRING_CONFIG_LOCATION": "other.yml"}, "SPRING_CONFIG_LOCATION"),
+        ({YML: yaml("a"), "SPRING_APPLICATION_JSON": f'{{"{SERVERS}": "b"}}'}, "SPRING_APPLICATION_JSON"),
+        ({YML: yaml("a"), "application-b.yml": yaml("b"), "JAVA_OPTS": "-Dspring.profiles.active=b"}, "JAVA_OPTS"),
+        ({PROPERTIES: f"{QUARKUS}a", ".env": "KAFKA_BOOTSTRAP_SERVERS=b"}, ".env:1"),
+        (
+            {PROPERTIES: f"{QUARKUS}a\nquarkus.config.locations=k.properties", "k.properties": f"{QUARKUS}b"},
+            f"{PROPERTIES}:3",
+        ),
+        ({PROPERTIES: f"{QUARKUS}a\nmp.messaging.incoming.b.bootstrap.servers=b"}, f"{PROPERTIES}:2"),
+        ({YML: f"'%prod':\n  {IN_YAML}a}}}}", "application.yaml": f"{IN_YAML}b}}}}"}, "application.yaml:1"),
+        (
+            {PROPERTIES: f"quarkus.profile=a,b\n%b.kafka.{BOOTSTRAP}=b\n%a,b.kafka.{BOOTSTRAP}=a"},
+            f"{PROPERTIES}:3",
+        ),
+        ({YML: "quarkus:\n  a: b\nkafka:\n  bootstrap.servers: a\n"}, f"{YML}:4"),
+    ],
+)
+def test_brokers_in_doubt_are_refused_unless_others_are_named(project, files, place):
+    file = project(files)
+    with pytest.raises(ConfigError, match=f"^{place}: .*--bootstrap, or .* a plain properties file"):
+        strictly(file)
+    with pytest.raises(ConfigError):
+        load_cluster(None, file)
+    assert load_cluster("named", file).bootstrap_servers[0].host == "named"
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        (
+            {
+                PROPERTIES: "".join(
+                    LOGIN.format(f"spring.kafka.{n}.properties.", n, "a") for n in ("producer", "consumer")
+                )
+            },
+            ":6: sasl.jaas.config: is not the same for all clients",
+        ),
+        (
+            {PROPERTIES: LOGIN.format("kafka.", "a", "a") + LOGIN.format("mp.messaging.incoming.b.", "b", "a")},
+            ":3: sasl.jaas.config: is not the same for all clients",
+        ),
+        (
+            {
+                PROPERTIES: "spring.config.import=k.properties",
+                "k.properties": LOGIN.format("spring.kafka.properties.", "a", "a"),
+            },
+            ":1: imports a file",
+        ),
+        (
+            {PROPERTIES: "spring.kafka.security.protocol=SSL\nspring.kafka.properties.security.protocol=PLAINTEXT"},
+            ":2: differs from application.properties:1",
+        ),
+        (
+            {YML: "spring.kafka:\n  security.protocol: SSL\n  ssl.key-password: 0123\n"},
+            ":3: Spring reads this as a number",
+        ),
+    ],
+)
+def test_a_login_in_doubt_is_refused(project, files, expected):
+    with pytest.raises(ConfigError, match=f"{expected}.*a plain properties file"):
+        load_cluster("named", project(files))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_refused"),
+    [
+        ("java -jar a.jar --spring.profiles.active=b", True),
+        ("mvn spring-boot:run -Dspring-boot.run.profiles=b", True),
+        ("env SPRING_PROFILES_ACTIVE=b ./start", True),
+        ("java -Dspring.profiles.active=local -jar a.jar --spring.kafka.bootstrap-servers={bootstrap}", False),
+    ],
+)
+def test_a_command_that_selects_another_profile(project, arguments, is_refused):
+    file = project({YML: yaml("a", LOCAL_YAML), "application-b.yml": yaml("b")})
+    if is_refused:
+        with pytest.raises(ConfigError, match=r"^the command: .*SPRING_PROFILES_ACTIVE"):
+            strictly(file, arguments.split())
+    else:
+        assert strictly(file, arguments.split())["bootstrap_servers"][0].host == "a"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{SERVERS}=a\nspring.config.import=optional:configserver:http://127.0.0.1:1",
+        f"{SERVERS}=a\nspring.config.import=classpath:in-a-jar.yml",
+        f"{SERVERS}=a\nspring.cloud.config.uri=http://127.0.0.1:1",
+        "kafka.bootstrap.servers=a\nquarkus.config.locations=http://127.0.0.1:1/a.properties",
+    ],
+)
+def test_an_import_out_of_reach_is_a_warning(project, text, caplog):
+    assert load_cluster(None, project({PROPERTIES: text})).bootstrap_servers[0].host == "a"
+    (warning,) = caplog.messages
+    assert warning.startswith(f"{PROPERTIES}:2: imports settings that the sidecar cannot read")
+
+
+@pytest.mark.parametrize(("prefix", "password"), [("kafka.", "Zoë"), ("spring.kafka.properties.", "ZoÃ«")])
+def test_quarkus_reads_utf_8_and_spring_latin_1(project, prefix, password):
+    file = project({PROPERTIES: LOGIN.format(prefix, "a", "Zoë")})
+    assert load_cluster("h", file).security.sasl.password_file == Inline("", password)
+
+
+def test_a_variable_for_a_placeholder_is_no_misspelt_setting(project):
+    text = LOGIN.format("kafka.", "${KAFKA_SASL_USER}", "a")
+    file = project({PROPERTIES: text, "KAFKA_SASL_USER": "app", "KAFKA_SSL_CA_LOCATION": "of-kcat.pem"})
+    security = load_cluster("h", file).security
+    assert (security.sasl.username, security.ssl.ca_file) == ("app", None)
+
+
+def test_springs_login_module_is_that_of_kerberos_unless_named(project):
+    text = "spring.kafka.security.protocol=SASL_SSL\nspring.kafka.jaas.enabled=true\n"
+    text += "spring.kafka.jaas.options.keyTab=C:\\\\a.keytab\nspring.kafka.properties.sasl.kerberos.service.name=kafka"
+    found = client_properties(read_properties(text.encode(), "f"))
+    assert found["sasl.kerberos.service.name"].value == "kafka"
+    assert found["sasl.jaas.config"].value.endswith(r'.Krb5LoginModule required "keyTab"="C:\\a.keytab";')
+
+
+def test_merges_cannot_make_a_small_file_endless(project):
+    lines = [f"a{n}: &a{n} {{<<: [*a{n - 1}, *a{n - 1}, *a{n - 1}]}}\n" for n in range(1, 25)]
+    with pytest.raises(ConfigError, match="must have at most"):
+        load_cluster(None, project({YML: yaml("a") + "a0: &a0 {b: c}\n" + "".join(lines)}))
