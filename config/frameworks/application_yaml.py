@@ -49,8 +49,10 @@ class _Flattener:
 
     def flatten(self, path: str, node: yaml.Node, depth: int, doubt: Fault | None) -> Iterator[Property]:
         self._count(depth)
+        self._refuse_no_break_space(path, node)
         if isinstance(node, yaml.MappingNode):
             for key, value in self._entries(node, depth).values():
+                self._refuse_no_break_space(path, key)
                 word = "" if key.tag == f"{_TAG}null" and self._dialect != "spring" else key.value
                 below = path + word if not path or not word or word.startswith("[") else f"{path}.{word}"
                 yield from self.flatten(below, value, depth + 1, doubt or self._of_key(path, key))
@@ -88,6 +90,12 @@ class _Flattener:
                     raise ConfigError([self._fault(key, f"repeats the key of line {first}, which Spring refuses too")])
                 own[key.value] = key, value
         return merged | own
+
+    def _refuse_no_break_space(self, path: str, node: yaml.Node) -> None:
+        """After a colon it turns a setting into text, and the brokers of another profile would count instead."""
+        found = isinstance(node, yaml.ScalarNode) and node.style is None and re.match(r"[\w.-]+:\xa0", node.value)
+        if found and re.search("kafka|profile", path + found[0]):
+            raise ConfigError([self._fault(node, "has a no-break space, as web pages do; type a plain one")])
 
     def _of_key(self, path: str, key: yaml.Node) -> Fault | None:
         if self._dialect == "quarkus" and "." in key.value and not path.endswith((".incoming", ".outgoing")):

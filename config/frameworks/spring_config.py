@@ -132,7 +132,8 @@ class _Loader:
             included = [name for each in includes for name in _names(each)]
             named, selection = self._application.named_profile, binder.get_list(_ACTIVE)
             is_in_file = selection is None or selection.line is not None
-            active = [] if named and is_in_file and selection and selection.doubt else _names(selection)
+            is_settled = named and selection and selection.doubt and (is_in_file or split(selection) == [named])
+            active = [] if is_settled else _names(selection)
             default = binder.get_list(_DEFAULT)
             profiles = _with_groups([*included, *active] or (_names(default) if default else ["default"]), binder)
             if named is None or named in profiles:

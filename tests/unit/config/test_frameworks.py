@@ -246,6 +246,17 @@ def test_springs_login_module_is_that_of_kerberos_unless_named(project):
     assert found["sasl.jaas.config"].value.endswith(r'.Krb5LoginModule required "keyTab"="C:\\a.keytab";')
 
 
+def test_a_no_break_space_does_not_hide_a_profiles_brokers(project):
+    file = project({YML: yaml("prod", LOCAL_YAML), "application-local.yml": yaml("local").replace(": l", ":\xa0l")})
+    with pytest.raises(ConfigError, match=r"^application-local\.yml:3: has a no-break space"):
+        load_cluster(None, file)
+
+
+def test_a_profiles_file_agrees_with_an_option_that_selects_it(project):
+    file = project({"application-a.yml": yaml("a"), YML: yaml("b"), "JAVA_OPTS": "-Dspring.profiles.active=a"})
+    assert load_cluster(None, file).bootstrap_servers[0].host == "a"
+
+
 def test_merges_cannot_make_a_small_file_endless(project):
     lines = [f"a{n}: &a{n} {{<<: [*a{n - 1}, *a{n - 1}, *a{n - 1}]}}\n" for n in range(1, 25)]
     with pytest.raises(ConfigError, match="must have at most"):
