@@ -19,6 +19,7 @@ from typing import Final, Self, final
 from tidegate.backend.cluster_settings import BrokerNode, ClusterSettings
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.admin import Admin
+from tidegate.backend.net.broker.missing_topics import MissingTopics
 from tidegate.backend.net.broker.node import Broker, BrokerSettings
 from tidegate.backend.net.controller.channel import ControllerChannel
 from tidegate.backend.net.controller.controller import Controller
@@ -60,6 +61,7 @@ class Backend:
     def __init__(self, settings: ClusterSettings) -> None:
         self.settings = settings
         self._tagless_clients = TaglessClients()
+        self._missing_topics = MissingTopics()
         self.network = Network(
             settings.cluster_id,
             settings.controllers,
@@ -249,6 +251,7 @@ class Backend:
             state_wait_ms=self.settings.state_wait_ms,
             linearizable=self.settings.linearizable,
             tagless_clients=self._tagless_clients,
+            missing_topics=self._missing_topics,
             security=self.settings.security,
         )
         if node_id in self._controllers:

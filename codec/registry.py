@@ -89,7 +89,6 @@ _NEWEST: Final[dict[int, int]] = {
     ApiKey.SYNC_GROUP: 5,
     ApiKey.DESCRIBE_GROUPS: 6,
     ApiKey.DELETE_RECORDS: 2,
-    ApiKey.INIT_PRODUCER_ID: 6,
     ApiKey.OFFSET_FOR_LEADER_EPOCH: 4,
     ApiKey.ADD_PARTITIONS_TO_TXN: 5,
     ApiKey.ADD_OFFSETS_TO_TXN: 4,

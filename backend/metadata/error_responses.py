@@ -108,9 +108,41 @@ def _per_partition(
     return response
 
 
+def _produce(version: int, request: Mapping[str, Any], code: int, message: str | None) -> Body:
+    failed = {**_error(code, message), "base_offset": -1}
+    return {
+        "responses": [
+            {**_names(topic), "partition_responses": [{"index": p["index"], **failed} for p in topic["partition_data"]]}
+            for topic in request["topic_data"]
+        ]
+    }
+
+
+def _fetch(version: int, request: Mapping[str, Any], code: int, message: str | None) -> Body:
+    """Clients take a top-level error for one of their fetch session, and retry."""
+    failed = {"error_code": code, "high_watermark": -1, "records": b""}
+    return {
+        "responses": [
+            {
+                **_names(topic),
+                "partitions": [{"partition_index": p["partition"], **failed} for p in topic["partitions"]],
+            }
+            for topic in request["topics"]
+        ]
+    }
+
+
+def _names(topic: Mapping[str, Any]) -> Body:
+    return {field: topic[field] for field in ("name", "topic", "topic_id") if field in topic}
+
+
 _CONFIG_RESOURCE: Final = ("resource_type", "resource_name")
 
 ERROR_RESPONSES: Final[Mapping[int, ErrorResponse]] = {
+    ApiKey.PRODUCE: _produce,
+    ApiKey.FETCH: _fetch,
+    ApiKey.LIST_OFFSETS: _per_partition("topics", "topics", "name", "partitions", "partitions", "partition_index"),
+    ApiKey.INIT_PRODUCER_ID: _top_level(),
     ApiKey.METADATA: _metadata,
     ApiKey.DESCRIBE_ACLS: _top_level(),
     ApiKey.DESCRIBE_CONFIGS: _per_item("resources", "results", *_CONFIG_RESOURCE),

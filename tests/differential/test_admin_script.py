@@ -38,6 +38,8 @@ DIFFERENT: Final = frozenset(
         "describe acls: unknown type",
         "delete acls: unknown type",
         "delete acls: unknown operation",
+        "find the coordinator of a group",
+        "find the coordinator of a transaction",
     }
 )
 CASES_MIN: Final = 150

@@ -307,7 +307,7 @@ async def test_write_does_not_wait_for_a_token(cluster: Backend, api_key: int) -
 
 
 async def test_all_supported_writes_are_covered() -> None:
-    assert WRITES.keys() | READS.keys() | {10, 16, 17, 18, 36, 55} == SUPPORTED_APIS.keys()
+    assert WRITES.keys() | READS.keys() | {0, 1, 2, 10, 16, 17, 18, 22, 36, 55} == SUPPORTED_APIS.keys()
 
 
 async def test_waiting_read_delays_later_requests_of_its_connection(cluster: Backend) -> None:

@@ -30,7 +30,7 @@ with tidegate.Factory(tidegate.ConsistencyContextStore(), cluster.bootstrap) as 
         producer = factory.producer()
         send = producer.produce
     cluster.close()
-    # On a connection that is still open, kafka-python would fail the record at once: this cluster offers no Produce.
+    # On a connection that is still open, kafka-python would fail the record at once: this cluster refuses records.
     connected = lambda: {each.laddr for each in psutil.Process().net_connections() if each.raddr}
     before = connected()
     while library == "kafka-python" and before & connected():

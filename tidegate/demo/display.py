@@ -16,7 +16,7 @@ BAR_CELLS: Final = 40
 _BAR_RECORDS_MIN: Final = 20
 """The minimum lag of a full bar, so that one or two records do not fill it."""
 _NO_RECORDS: Final = (
-    "This cluster keeps no records, so a producer hangs. "
+    "This cluster keeps no records, so a producer gets an error. "
     "To produce, use `tidegate run` or `sidecar_for` with a real cluster."
 )
 

@@ -19,7 +19,7 @@ from tidegate.child_sidecar import ChildSidecar
 if TYPE_CHECKING:
     from tidegate.testing.embedded_kafka import EmbeddedKafka
 
-NO_RECORDS: Final = "lagging_kafka keeps no records, so producers wait in vain: use sidecar_for with a real cluster"
+NO_RECORDS: Final = "lagging_kafka keeps no records, so producers get an error: use sidecar_for with a real cluster"
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ from tidegate.backend.metadata.reads.configs import describe_configs, list_confi
 from tidegate.backend.metadata.reads.groups import find_coordinator, list_groups
 from tidegate.backend.metadata.reads.quotas import describe_client_quotas
 from tidegate.backend.metadata.reads.reader import Reader
+from tidegate.backend.metadata.reads.records import init_producer_id, list_offsets
 from tidegate.backend.metadata.reads.scram import describe_user_scram_credentials
 from tidegate.backend.metadata.reads.tokens import describe_delegation_token
 from tidegate.backend.metadata.reads.topics import describe_topic_partitions, metadata
@@ -42,6 +43,8 @@ def handle_read(api_key: int, api_version: int, request: Mapping[str, Any], read
 
 _HANDLERS: Final[dict[int, Callable[[int, Mapping[str, Any], Reader], Body]]] = {
     ApiKey.METADATA: metadata,
+    ApiKey.LIST_OFFSETS: lambda _, request, reader: list_offsets(request, reader),
+    ApiKey.INIT_PRODUCER_ID: lambda _version, _request, _reader: init_producer_id(),
     ApiKey.FIND_COORDINATOR: find_coordinator,
     ApiKey.LIST_GROUPS: lambda _version, _request, _reader: list_groups(),
     ApiKey.DESCRIBE_ACLS: lambda _, request, reader: describe_acls(request, reader),

@@ -6,14 +6,15 @@ from typing import Any, Final
 from tidegate.backend.metadata.access.authorizer import Access, AclOperation, ResourceType
 from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.reads.reader import Reader
+from tidegate.backend.metadata.reads.records import NO_RECORDS
 from tidegate.codec.error_codes import ErrorCode
 
 NO_NODE: Final = {"node_id": -1, "host": "", "port": -1}
 GROUP: Final = 0
-_NOT_AVAILABLE: Final = (ErrorCode.COORDINATOR_NOT_AVAILABLE, "The coordinator is not available.")
+TRANSACTION: Final = 1
 _KEY_TYPES: Final = {
     GROUP: (ResourceType.GROUP, ErrorCode.GROUP_AUTHORIZATION_FAILED, "Group authorization failed."),
-    1: (
+    TRANSACTION: (
         ResourceType.TRANSACTIONAL_ID,
         ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         "Transactional Id authorization failed.",
@@ -22,16 +23,17 @@ _KEY_TYPES: Final = {
 
 
 def find_coordinator(api_version: int, request: Mapping[str, Any], reader: Reader) -> Body:
-    """FindCoordinator (10): no coordinator is available for any key."""
+    """FindCoordinator (10): no key has a coordinator. Clients would retry COORDINATOR_NOT_AVAILABLE forever."""
     access, key_type = reader.access, request.get("key_type", GROUP)
     if api_version < 4:
         code, message = _error(access, key_type, request["key"])
+        if key_type == TRANSACTION:
+            # librdkafka, which uses these versions, retries every other error.
+            code = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
         return {"throttle_time_ms": 0, "error_code": code.value, "error_message": message, **NO_NODE}
     coordinators = []
     for key in request["coordinator_keys"]:
         code, message = _error(access, key_type, key)
-        # From v4 on, Kafka has no message for an unavailable coordinator.
-        message = "" if code is _NOT_AVAILABLE[0] else message
         coordinators.append({"key": key, **NO_NODE, "error_code": code.value, "error_message": message})
     return {"throttle_time_ms": 0, "coordinators": coordinators}
 
@@ -44,5 +46,5 @@ def list_groups() -> Body:
 def _error(access: Access, key_type: int, key: str) -> tuple[ErrorCode, str]:
     resource = _KEY_TYPES.get(key_type)
     if resource is None or access.allows(AclOperation.DESCRIBE, resource[0], key):
-        return _NOT_AVAILABLE
+        return ErrorCode.INVALID_REQUEST, NO_RECORDS
     return resource[1:]

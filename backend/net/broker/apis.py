@@ -12,6 +12,7 @@ than the response shows. Knows images, controller and quorum through values and 
 """
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping
 from typing import Any, Final, final
 
@@ -22,7 +23,9 @@ from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import Batch
 from tidegate.backend.metadata.reads.cluster import describe_cluster
 from tidegate.backend.metadata.reads.dispatch import Reader, handle_read
+from tidegate.backend.metadata.reads.records import NO_RECORDS, final_error
 from tidegate.backend.metadata.writes.write import WriteRequest
+from tidegate.backend.net.broker.missing_topics import MissingTopics
 from tidegate.backend.net.broker.publication import Publication
 from tidegate.backend.net.broker.state_check import (
     EFFECTIVE_APIS,
@@ -57,6 +60,8 @@ from tidegate.codec.registry import request_table
 from tidegate.codec.software import Software
 from tidegate.codec.timeouts import ClusterFacts, ends_by_reset, timeout_response
 
+log = logging.getLogger("tidegate.broker")
+
 NO_OFFSET: Final = -1
 
 Body = Mapping[str, Any]
@@ -72,6 +77,7 @@ class BrokerApis:
         security: The authorizer and the token settings.
         linearizable: Whether reads without a token reflect everything committed before they arrived.
         read: Builds the responses that come from the image.
+        is_topic_coming: Whether a topic has been created that the image does not have yet.
     """
 
     def __init__(
@@ -85,6 +91,8 @@ class BrokerApis:
         security: Security = NO_SECURITY,
         linearizable: bool = False,
         read: Read = handle_read,
+        is_topic_coming: Callable[[str], bool] = lambda _: False,
+        missing_topics: MissingTopics | None = None,
     ) -> None:
         self._node_info = node_info
         self._publication = publication
@@ -94,6 +102,9 @@ class BrokerApis:
         self._security = security
         self._linearizable = linearizable
         self._read = read
+        self._is_topic_coming = is_topic_coming
+        self._missing_topics = missing_topics or MissingTopics()
+        self._explained: set[int] = set()
 
     def check_version(self, api_key: int, api_version: int) -> None:
         """Check that this version of an API is supported.
@@ -123,10 +134,11 @@ class BrokerApis:
         Args:
             reads_tags: Whether the client can read tagged fields in a response header. If not, the response has a
                 ConsistencyState only if the request has one, which a sidecar has added.
-            software: Decides how a linearizable read ends that times out.
+            software: Decides how a linearizable read ends that times out, and which errors the client reports.
 
         Raises:
-            CloseWithoutResponse: The API or version is not supported, or such a read has timed out.
+            CloseWithoutResponse: The API or version is not supported, such a read has timed out, or records were sent
+                with `acks=0`.
             CodecError: The request is malformed.
         """
         api_key, api_version, correlation_id = peek_request(payload)
@@ -145,7 +157,7 @@ class BrokerApis:
             response = error_response(api_key, api_version, request, error, MESSAGES[error])
         else:
             try:
-                response, offset = await self._respond(SUPPORTED_APIS[api_key].handled_by, header, request, client)
+                response, offset = await self._respond(header, request, client, software)
             except ControllerUnavailable as timeout:
                 response = error_response(api_key, api_version, request, ErrorCode.REQUEST_TIMED_OUT, str(timeout))
         body = encode_body(api_key, api_version, response)
@@ -233,12 +245,14 @@ class BrokerApis:
         return head.offset >= token
 
     async def _respond(
-        self, handled_by: HandledBy, header: RequestHeader, request: Body, client: Client
+        self, header: RequestHeader, request: Body, client: Client, software: Software
     ) -> tuple[dict[str, Any], int]:
         """The response body, and the committed offset that it reflects if the leader reported one."""
-        match handled_by:
+        match SUPPORTED_APIS[header.api_key].handled_by:
             case HandledBy.IMAGE:
-                return self._read(header.api_key, header.api_version, request, self._reader(client)), NO_OFFSET
+                return self._from_image(header, request, client, software), NO_OFFSET
+            case HandledBy.NOBODY:
+                return self._refuse(header, request, software), NO_OFFSET
             case HandledBy.CONTROLLER:
                 result = await self._controller.write(
                     WriteRequest(
@@ -261,6 +275,45 @@ class BrokerApis:
             case HandledBy.CONNECTION:
                 image = self._publication.image
                 return api_versions(header.api_version, request, api_version_ranges(), image), NO_OFFSET
+
+    def _from_image(self, header: RequestHeader, request: Body, client: Client, software: Software) -> dict[str, Any]:
+        response = self._read(header.api_key, header.api_version, request, self._reader(client))
+        if header.api_key == ApiKey.FIND_COORDINATOR:
+            self._explain(header.api_key, "a client of a group or transaction")
+        elif header.api_key == ApiKey.METADATA and request.get("allow_auto_topic_creation"):
+            self._end_waits(response["topics"], header.client_id, software)
+        return response
+
+    def _end_waits(self, topics: list[dict[str, Any]], client_id: str | None, software: Software) -> None:
+        """Change the error of the topics that a producer waits for in vain; see `missing_topics`."""
+        now_ms = asyncio.get_running_loop().time() * 1000
+        for topic in topics:
+            name, is_unknown = topic["name"], topic["error_code"] == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            is_overdue = is_unknown and self._missing_topics.is_overdue(client_id, name, now_ms)
+            if is_overdue and not self._is_topic_coming(name):
+                topic["error_code"] = final_error(ErrorCode.INVALID_TOPIC_EXCEPTION, client_id, software)
+                self._explain(ApiKey.METADATA, f"a client that waits for the missing topic {name}")
+
+    def _refuse(self, header: RequestHeader, request: Body, software: Software) -> dict[str, Any]:
+        """The response to Produce or Fetch.
+
+        Raises:
+            CloseWithoutResponse: The producer expects no response; Kafka shows it an error in the same way.
+        """
+        if header.api_key == ApiKey.FETCH:
+            who, code = "a consumer", final_error(ErrorCode.INVALID_REQUEST, header.client_id, software)
+        elif request["acks"] == 0:
+            raise CloseWithoutResponse(NO_RECORDS)
+        else:
+            who, code = "a producer", ErrorCode.POLICY_VIOLATION
+        self._explain(header.api_key, who)
+        return error_response(header.api_key, header.api_version, request, code, NO_RECORDS)
+
+    def _explain(self, api_key: int, who: str) -> None:
+        """Log the first refusal of each API: many clients show only the name of an error."""
+        if api_key not in self._explained:
+            self._explained.add(api_key)
+            log.warning("broker %d has refused %s. %s", self._node_info.node_id, who, NO_RECORDS)
 
     def _reader(self, client: Client) -> Reader:
         published = self._publication

@@ -19,6 +19,7 @@ from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import Batch, BrokerEndpoint
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.broker.apis import BrokerApis
+from tidegate.backend.net.broker.missing_topics import MissingTopics
 from tidegate.backend.net.broker.publication import Publication
 from tidegate.backend.net.broker.replay import NO_DELAY, Delay, ReplayQueue
 from tidegate.backend.net.broker.request_handler import BrokerRequestHandler
@@ -62,6 +63,7 @@ class BrokerSettings:
         security: The settings of its listener.
         linearizable: Whether reads without a token reflect everything committed before they arrived.
         tagless_clients: Shared by the brokers of a process, since a client may name its software to only one of them.
+        missing_topics: Shared too, since a client may ask each of them in turn.
     """
 
     node_info: NodeInfo
@@ -72,6 +74,7 @@ class BrokerSettings:
     security: Security = NO_SECURITY
     linearizable: bool = False
     tagless_clients: TaglessClients = field(default_factory=TaglessClients)
+    missing_topics: MissingTopics = field(default_factory=MissingTopics)
 
 
 @final
@@ -188,6 +191,8 @@ class Broker:
             state_wait_ms=self._settings.state_wait_ms,
             security=security,
             linearizable=self._settings.linearizable,
+            is_topic_coming=run.is_topic_coming,
+            missing_topics=self._settings.missing_topics,
         )
         limits = LoginLimits()
         await run.listener.serve(
@@ -355,6 +360,10 @@ class _Run:
             self.publication.make_effective()
             if quorum_access.snapshots is not None:
                 quorum_access.snapshots.applied(image)
+
+    def is_topic_coming(self, name: str) -> bool:
+        """Whether a topic of this name has been fetched, but is not published yet."""
+        return self._queue.creates_topic(name)
 
     def _enqueue(self, item: Batch | Image) -> None:
         self._queue.add(item, self._now_ms(), random.random())

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from tidegate.backend.metadata.image.image import Image
-from tidegate.backend.metadata.image.records import Batch
+from tidegate.backend.metadata.image.records import Batch, TopicRecord
 
 DELAY_MS_MAX: Final = 3_600_000
 
@@ -67,6 +67,15 @@ class ReplayQueue:
         """Append the next batch or image; `fraction` (0 to 1) selects its delay between the bounds."""
         self._queue.append((item, now_ms, fraction))
         self._records += _records_in(item)
+
+    def creates_topic(self, name: str) -> bool:
+        """Whether a topic of this name is among what is queued."""
+        return any(
+            any(isinstance(record, TopicRecord) and record.name == name for record in item.records)
+            if isinstance(item, Batch)
+            else name in item.topics.by_name
+            for item, _, _ in self._queue
+        )
 
     def due_ms(self) -> float | None:
         """When the next batch is due; None if the queue is empty or paused."""

@@ -34,7 +34,7 @@ _NO_LINGER: Final = struct.pack("ii", 1, 0)
 _BACKLOG: Final = 1024
 _READ_BYTES: Final = 65_536
 FRAME_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Kafka's `socket.request.max.bytes` is 100 MiB, for Produce requests, which do not exist here."""
+"""Kafka's `socket.request.max.bytes` is 100 MiB, for Produce requests, which are refused here."""
 _WRONG_PROTOCOL: Final = {
     "tls_hello": "the client uses TLS on a plaintext port",
     "tls_alert": "the client uses TLS on a plaintext port",

@@ -1,7 +1,7 @@
 """The APIs that this backend's brokers support, in the versions of Kafka 4.4, and which component handles each.
 
-Produce, Fetch and the group APIs beyond an empty ListGroups are not implemented. As in Kafka, a client that sends an
-unsupported request is disconnected.
+Produce and Fetch are offered only to be refused; the group APIs beyond an empty ListGroups are not implemented. As in
+Kafka, a client that sends an unsupported request is disconnected.
 """
 
 from collections.abc import Iterator, Mapping
@@ -20,6 +20,7 @@ class HandledBy(Enum):
     IMAGE = "the broker, from its metadata image"
     CONTROLLER = "the active controller, which responds after the commit"
     LEADER = "the leader of the quorum"
+    NOBODY = "none: there are no records, so the broker responds with an error"
 
 
 @final
@@ -36,6 +37,9 @@ FEATURES: Final = SUPPORTED
 """The supported version range of each feature."""
 
 SUPPORTED_APIS: Final[Mapping[int, SupportedApi]] = {
+    ApiKey.PRODUCE: SupportedApi(0, 13, HandledBy.NOBODY),
+    ApiKey.FETCH: SupportedApi(4, 18, HandledBy.NOBODY),
+    ApiKey.LIST_OFFSETS: SupportedApi(1, 11, HandledBy.IMAGE),
     ApiKey.METADATA: SupportedApi(0, 13, HandledBy.IMAGE),
     ApiKey.FIND_COORDINATOR: SupportedApi(0, 6, HandledBy.IMAGE),
     ApiKey.LIST_GROUPS: SupportedApi(0, 5, HandledBy.IMAGE),
@@ -43,6 +47,7 @@ SUPPORTED_APIS: Final[Mapping[int, SupportedApi]] = {
     ApiKey.API_VERSIONS: SupportedApi(0, 4, HandledBy.CONNECTION),
     ApiKey.CREATE_TOPICS: SupportedApi(2, 7, HandledBy.CONTROLLER),
     ApiKey.DELETE_TOPICS: SupportedApi(1, 6, HandledBy.CONTROLLER),
+    ApiKey.INIT_PRODUCER_ID: SupportedApi(0, 5, HandledBy.IMAGE),
     ApiKey.DESCRIBE_ACLS: SupportedApi(1, 3, HandledBy.IMAGE),
     ApiKey.CREATE_ACLS: SupportedApi(1, 3, HandledBy.CONTROLLER),
     ApiKey.DELETE_ACLS: SupportedApi(1, 3, HandledBy.CONTROLLER),

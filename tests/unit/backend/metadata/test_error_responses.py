@@ -24,6 +24,9 @@ CONFIG_RESOURCES: Final = {
 ACL: Final = {"principal": "User:a", "host": "*"}
 ENTITY: Final = [{"entity_type": "user", "entity_name": "alice"}]
 REQUESTS: Final[Mapping[int, Mapping[str, Any]]] = {
+    ApiKey.PRODUCE: {"topic_data": [{"name": "orders", "partition_data": [{"index": 3}]}]},
+    ApiKey.FETCH: {"topics": [{"topic": "orders", "partitions": [{"partition": 3}]}]},
+    ApiKey.LIST_OFFSETS: {"topics": [{"name": "orders", "partitions": [{"partition_index": 3}]}]},
     ApiKey.METADATA: {"topics": [{"name": "orders"}, {"name": "bills"}]},
     ApiKey.DESCRIBE_CONFIGS: CONFIG_RESOURCES,
     ApiKey.DESCRIBE_TOPIC_PARTITIONS: {"topics": [{"name": "orders"}, {"name": "bills"}]},
@@ -52,6 +55,9 @@ CONFIG_ERRORS: Final = [
     {"resource_type": 4, "resource_name": "1"},
 ]
 PER_ITEM: Final[Mapping[int, list[dict[str, Any]]]] = {
+    ApiKey.PRODUCE: [{"index": 3}],
+    ApiKey.FETCH: [{"partition_index": 3}],
+    ApiKey.LIST_OFFSETS: [{"partition_index": 3}],
     ApiKey.METADATA: [{"name": "orders"}, {"name": "bills"}],
     ApiKey.DESCRIBE_CONFIGS: CONFIG_ERRORS,
     ApiKey.DESCRIBE_TOPIC_PARTITIONS: [{"name": "orders"}, {"name": "bills"}],
@@ -106,6 +112,8 @@ def test_error_response_of_every_api_version(api_key: int, api_version: int) -> 
         api_key, api_version, error_response(api_key, api_version, request, STALE_METADATA, MESSAGE)
     )
     body = decode_response(api_key, api_version, response)
+    if api_key == ApiKey.FETCH:
+        assert not body.pop("error_code", 0), "that is the error of the fetch session"
     parts = list(parts_with_error(body))
     elements = expected(api_key, api_version)
     assert [part["error_code"] for part in parts] == [STALE_METADATA] * len(elements)

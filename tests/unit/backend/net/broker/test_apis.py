@@ -268,7 +268,7 @@ async def test_finalized_features_epoch_is_image_offset(api_version: int) -> Non
     assert body.get("finalized_features_epoch", 5) == 5
     supported = {row["api_key"] for row in body["api_keys"]}
     assert {ApiKey.METADATA, ApiKey.CREATE_TOPICS, ApiKey.DESCRIBE_QUORUM} < supported
-    assert supported.isdisjoint({ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.JOIN_GROUP})
+    assert supported.isdisjoint({ApiKey.OFFSET_COMMIT, ApiKey.JOIN_GROUP})
 
 
 @pytest.mark.parametrize("name", ["", "-a", "a b", "a_"])
@@ -287,7 +287,7 @@ async def test_unsupported_api_versions_gets_v0_response() -> None:
 @pytest.mark.parametrize(
     ("api_key", "api_version", "reason"),
     [
-        (ApiKey.PRODUCE, 9, "unsupported API key 0"),
+        (ApiKey.JOIN_GROUP, 9, "unsupported API key 11"),
         (999, 0, "unsupported API key 999"),
         (-5, 0, "unsupported API key -5"),
         (ApiKey.METADATA, 14, "unsupported METADATA v14; supported: v0-13"),
@@ -322,3 +322,15 @@ async def test_unencodable_response_closes_connection() -> None:
 
     with pytest.raises(CloseWithoutResponse, match="the response cannot be encoded: "):
         await Server(read=read).request(ApiKey.DESCRIBE_CLUSTER, 2)
+
+
+async def test_records_without_acks_close_the_connection():
+    with pytest.raises(CloseWithoutResponse, match="keeps no records"):
+        await Server().request(ApiKey.PRODUCE, 9, {"acks": 0})
+
+
+async def test_the_log_explains_only_the_first_refused_records(caplog):
+    server = Server()
+    for _ in range(2):
+        await server.request(ApiKey.PRODUCE, 7, {"acks": 1})
+    assert ["keeps no records" in message for message in caplog.messages] == [True]
