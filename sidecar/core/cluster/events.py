@@ -96,6 +96,7 @@ class PositionReceived:
         offset: the position; None if the response has no such field.
         versions: the supported API versions, API key to (lowest, highest); None: unchanged.
         carries_state: the response header had a ConsistencyState.
+        is_misdirected: the broker's address has led to another broker, so there is no ``offset``.
     """
 
     node_id: NodeId
@@ -103,6 +104,7 @@ class PositionReceived:
     offset: Offset | None
     versions: Mapping[int, tuple[int, int]] | None = None
     carries_state: bool = False
+    is_misdirected: bool = False
 
 
 @dataclass(frozen=True, slots=True)

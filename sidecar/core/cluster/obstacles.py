@@ -20,6 +20,10 @@ SLOW: Final = "probes take longer than cluster.probe.timeout_ms; check the load 
 OTHER_ADDRESS: Final = (
     "a client is connected to another address of the broker's name than the probes; that ends when it reconnects"
 )
+MISDIRECTED: Final = (
+    "the advertised address leads to another broker or cluster; give each broker an address of its own in "
+    "advertised.listeners, and in any mesh, load balancer or tunnel before it"
+)
 HEAD_DENIED: Final = "CLUSTER_AUTHORIZATION_FAILED"
 
 

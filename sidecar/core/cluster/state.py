@@ -73,6 +73,7 @@ class Cluster:
         offer: what can be found out about the metadata log.
         evidence: whether positions are offsets in that log.
         refused_logins: the brokers that do not let the sidecar in, with the reason.
+        misdirected: the brokers whose address has led to another broker.
         cluster_id_doubted: a broker has reported another cluster id, and discovery has not run since.
         addresses: the advertised address of each broker.
         fenced: the same of those that the controllers have fenced. One that still responds to probes is in both.
@@ -92,6 +93,7 @@ class Cluster:
         self.offer = Offer.UNKNOWN
         self.evidence = Evidence()
         self.refused_logins: dict[NodeId, str] = {}
+        self.misdirected: set[NodeId] = set()
         self.cluster_id: str | None = None
         self.controller_id = -1
         self.cluster_id_doubted = False
@@ -177,6 +179,7 @@ class Cluster:
             self.delays.forget(node_id)
             self.evidence.forget(node_id)
             self._false_positions.discard(node_id)
+            self.misdirected.discard(node_id)
             self._slow.discard(node_id)
             for obstacle in (self.refused_logins, self._throttled_until_ms, self._other_address_until_ms):
                 obstacle.pop(node_id, None)
@@ -229,6 +232,12 @@ class Cluster:
             return None
         self.probed_ms[event.node_id] = self._turn.now_ms
         self.refused_logins.pop(event.node_id, None)
+        if not event.is_misdirected:
+            self.misdirected.discard(event.node_id)
+        elif event.node_id not in self.misdirected:
+            self.misdirected.add(event.node_id)
+            # The brokers may have moved, or another cluster may have replaced this one.
+            self._turn.add(Rediscover())
         broker = positions.probed(
             self._with_delay(self.view.brokers[event.node_id]),
             sent=event.sent,
@@ -528,7 +537,7 @@ class Cluster:
     def is_impaired(self) -> bool:
         """Whether the cluster claims to have a head and positions, but one of them is not to be had."""
         if self.offer is Offer.NOTHING:
-            return bool(self.refused_logins or self._false_positions or self.evidence.stands_still)
+            return bool(self.refused_logins or self._false_positions or self.misdirected or self.evidence.stands_still)
         return bool(self.head_tracker.faulty) and self.head_is_refused
 
     def obstacle(self, node_id: NodeId) -> str | None:
@@ -538,6 +547,8 @@ class Cluster:
             return None
         if node_id in self.refused_logins:
             return obstacles.no_login(self.refused_logins[node_id])
+        if node_id in self.misdirected:
+            return obstacles.MISDIRECTED
         if not broker.positions:
             return obstacles.NOT_AN_OFFSET if node_id in self._false_positions else obstacles.NO_POSITION
         if self.evidence.stands_still:

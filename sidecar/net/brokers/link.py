@@ -42,6 +42,7 @@ from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConn
 from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
+from tidegate.sidecar.net.brokers.node_check import NodeCheck
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import Login
 
@@ -115,6 +116,7 @@ class Link:
         self._was_tried = asyncio.Event()
         self._probe_connection: BrokerConnection | None = None
         self._carries_state = False
+        self._node_check = NodeCheck(address.node_id, cluster, lambda: self.start_task(self._await_correction()))
         self._quorum_connection: BrokerConnection | None = None
         self._quorum_lock = asyncio.Lock()
         self._connections: dict[BrokerConnection, Callable[[str], None] | None] = {}
@@ -177,6 +179,9 @@ class Link:
         host, port, _, _ = await self.endpoint()
         connection = await self._connector.open(self._server, [HostPort(host, port)], priority)
         await connection.log_in(login, self._connector.timeout_ms)
+        # Before a login that its listener requires, a broker takes no second ApiVersions request.
+        if login is not None or (self._connector.access.login is None and self._probe_connection is not None):
+            self._node_check.ask(connection)
         return self._own(connection, on_lost)
 
     async def _addresses(self) -> list[HostPort]:
@@ -225,9 +230,11 @@ class Link:
         """Requests the broker's metadata position."""
 
         def on_response(response: ApiVersions) -> None:
-            self._owner.handle(
-                PositionReceived(self.node_id, sent, response.position, response.versions, self._carries_state)
-            )
+            if self._node_check.is_misdirected:
+                event = PositionReceived(self.node_id, sent, None, response.versions, is_misdirected=True)
+            else:
+                event = PositionReceived(self.node_id, sent, response.position, response.versions, self._carries_state)
+            self._owner.handle(event)
 
         if self._probe_connection is not None:
             self._probe_connection.send_api_versions(on_response)
@@ -276,6 +283,7 @@ class Link:
                 self._own(connection)
             self._carries_state = await self._detect_state(connection)
             connection.ensure_open()
+            self._node_check.ask(connection)
         except BrokerUnavailable as error:
             connection.close(error.cause)
             if error.cause != "closed":
@@ -296,6 +304,14 @@ class Link:
         async with in_time(self._connector.timeout_ms):
             payload = await connection.response_to(ApiKey.METADATA, version, NO_TOPICS, state)
         return state_in(payload, ApiKey.METADATA, version) is not None
+
+    async def _await_correction(self) -> None:
+        """Replaces all connections once the address leads to its broker again: they may still lead to another."""
+        connect = partial(self._connector.connect, self._server)
+        await self._node_check.until_corrected(connect, self._connector.timeout_ms)
+        self._resolved = None
+        for connection in list(self._connections):
+            connection.close()
 
     async def _pause(self, delay_s: float) -> None:
         """Waits for the next attempt. A broker that rejects the login gets clients, so its end has to be noticed."""
@@ -331,6 +347,9 @@ class Link:
             return
         if cause == "login":
             self._failed(error)
+            return
+        if cause == "ours":
+            self._owner.handle(ProbeClosed(self.node_id, cause))
             return
         self.fault = None if cause == "closed" else error
         self._owner.counters.probe_failures[self.node_id, cause] += 1

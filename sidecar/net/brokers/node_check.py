@@ -1,0 +1,89 @@
+"""Finds out whether a broker's address leads to that broker, with ApiVersions v5, which names the cluster and the node.
+
+A mesh or load balancer may lead the addresses of several brokers to one, or each connection to any of them. A position
+then says nothing about other connections. So one refusal is enough to doubt an address, and only many connections in a
+row that reach the right broker end the doubt.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final, final
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.headers import response_body_offset
+from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
+from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.messages.versions import read_api_versions
+from tidegate.sidecar.net.brokers.broker_connection import SOFTWARE, BrokerConnection
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
+
+VERSION: Final = 5
+RETRY_S: Final = 10.0
+CONNECTIONS_IN_A_ROW: Final = 20
+"""A balancer that chooses one of two brokers at random passes once in a million tries."""
+
+
+@final
+class NodeCheck:
+    """The check of one broker's address.
+
+    Args:
+        on_doubt: called when `is_misdirected` becomes true.
+
+    Attributes:
+        is_misdirected: a connection has reached another broker, or another cluster.
+    """
+
+    def __init__(self, node_id: NodeId, cluster: Cluster, on_doubt: Callable[[], None]) -> None:
+        self.is_misdirected = False
+        self._node_id = node_id
+        self._cluster = cluster
+        self._on_doubt = on_doubt
+        self._refusals = 0
+
+    def ask(self, connection: BrokerConnection) -> None:
+        """Names the node on a connection that needs no further login; later responses come after the result."""
+        cluster_id = self._cluster.cluster_id
+        # Kafka takes both ids or neither.
+        if (
+            cluster_id is None
+            or is_bootstrap(self._node_id)
+            or (connection.version(ApiKey.API_VERSIONS) or 0) < VERSION
+        ):
+            return
+        body = {**SOFTWARE, "cluster_id": cluster_id, "node_id": self._node_id}
+        connection.send(ApiKey.API_VERSIONS, VERSION, body, self._responded)
+
+    def _responded(self, payload: bytes) -> None:
+        response = read_api_versions(payload, VERSION, response_body_offset(payload, ApiKey.API_VERSIONS, VERSION))
+        if response.error_code == ErrorCode.REBOOTSTRAP_REQUIRED:
+            self._refusals += 1
+            if not self.is_misdirected:
+                self.is_misdirected = True
+                self._on_doubt()
+
+    async def until_corrected(self, connect: Callable[[], Awaitable[BrokerConnection]], timeout_ms: int) -> None:
+        """Returns when the doubt has ended.
+
+        Args:
+            connect: resolves the broker's name again, opens a connection and logs in.
+        """
+        in_a_row = 0
+        while in_a_row < CONNECTIONS_IN_A_ROW:
+            if not in_a_row:
+                await asyncio.sleep(RETRY_S)
+                refusals = self._refusals
+            try:
+                connection = await connect()
+                try:
+                    self.ask(connection)
+                    async with in_time(timeout_ms):
+                        await connection.api_versions()
+                finally:
+                    connection.close()
+            except BrokerUnavailable:
+                in_a_row = 0
+            else:
+                in_a_row = in_a_row + 1 if self._refusals == refusals else 0
+        self.is_misdirected = False

@@ -1,0 +1,90 @@
+"""An address that leads to another broker lowers the guarantee, until it leads to its own broker every time."""
+
+import itertools
+
+import pytest
+
+from tests.support.fake_broker import FakeCluster
+from tests.support.waiting import until
+from tests.unit.sidecar.running import running, settings
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
+from tidegate.sidecar.net.brokers import connector, node_check
+
+
+@pytest.fixture(autouse=True)
+def _quick_retries(monkeypatch):
+    monkeypatch.setattr(node_check, "RETRY_S", 0.01)
+    monkeypatch.setattr(connector, "CONNECTS_MAX", 1000)
+
+
+def checks_ids(cluster, broker, reached):
+    """Refuses other ids as Kafka 4.4 does; ``reached`` returns the node that a named request gets to."""
+    respond = broker.handlers[ApiKey.API_VERSIONS]
+
+    def checked(request):
+        if request.api_version == 5:
+            named = request.body["cluster_id"], request.body["node_id"]
+            if named != (cluster.cluster_id, reached()):
+                return {"error_code": ErrorCode.REBOOTSTRAP_REQUIRED}
+        return respond(request)
+
+    broker.handlers[ApiKey.API_VERSIONS] = checked
+
+
+def named(broker):
+    return [request for request in broker.asked_for(ApiKey.API_VERSIONS) if request.api_version == 5]
+
+
+async def until_reasons(sidecar, *reasons):
+    await until(lambda: (found := sidecar.app.readiness()).ready and found.reasons == reasons)
+    return sidecar.app.readiness().guarantee
+
+
+async def test_two_addresses_of_one_broker_lower_the_guarantee(caplog):
+    async with FakeCluster(1) as cluster:
+        broker = cluster.brokers[1]
+        checks_ids(cluster, broker, lambda: 1)
+        cluster.listed = {1: broker.address, 2: broker.address}
+        async with running(settings(broker.address)) as sidecar:
+            assert await until_reasons(sidecar, f"broker 2: {MISDIRECTED}") == "degraded"
+            await until(lambda: f"the guarantee is now degraded: broker 2: {MISDIRECTED}" in caplog.text)
+            assert [row["visible_offset"] for row in (await sidecar.get("/brokers"))[1]] == [cluster.offset, None]
+
+
+async def test_a_balancer_stays_in_doubt_until_it_is_corrected():
+    async with FakeCluster(2) as cluster:
+        reached = itertools.cycle([1, 2, 2, 2])
+        checks_ids(cluster, cluster.brokers[2], lambda: next(reached))
+        async with running(settings(cluster.brokers[1].address)) as sidecar:
+            await until_reasons(sidecar, f"broker 2: {MISDIRECTED}")
+            known, first = sidecar.app.driver.core.cluster, named(cluster.brokers[2])[0].connection
+            await until(lambda: len(named(cluster.brokers[2])) > 2 * node_check.CONNECTIONS_IN_A_ROW)
+            assert (known.misdirected, known.view.brokers[2].positions) == ({2}, False)
+            reached = itertools.repeat(2)
+            assert await until_reasons(sidecar) == "full"
+            await until(lambda: known.view.brokers[2].up and known.view.brokers[2].positions)
+            assert cluster.brokers[2].asked[-1].connection != first, "that one led to the other broker"
+
+
+async def test_a_cluster_that_replaces_the_known_one_is_followed():
+    async with FakeCluster(1) as cluster:
+        broker = cluster.brokers[1]
+        checks_ids(cluster, broker, lambda: 1)
+        async with running(settings(broker.address)) as sidecar:
+            await until_reasons(sidecar)
+            await broker.stop()
+            cluster.cluster_id = "another"
+            await broker.start()
+            await until(lambda: sidecar.app.driver.core.cluster.cluster_id == "another")
+            assert await until_reasons(sidecar) == "full"
+
+
+async def test_older_brokers_are_not_asked():
+    async with FakeCluster(1) as cluster:
+        broker = cluster.brokers[1]
+        broker.versions[ApiKey.API_VERSIONS] = (0, 4)
+        async with running(settings(broker.address)) as sidecar:
+            assert await until_reasons(sidecar) == "full"
+        assert not named(broker)
