@@ -20,6 +20,7 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import descriptors, logs, memory, systemd, upgrade
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net import splicing
+from tidegate.sidecar.net.admin.reports import cluster_line
 from tidegate.sidecar.net.clients.sockets import Sockets
 
 log = logging.getLogger("tidegate.app")
@@ -34,6 +35,9 @@ async def serve(
 ) -> None:
     """Runs a sidecar until SIGTERM or SIGINT; SIGHUP reloads the configuration, SIGUSR2 upgrades the process.
 
+    Args:
+        on_ready: receives two lines: the one that names the cluster, and the ready line.
+
     Raises:
         StartError: a configured port cannot be bound.
         config.faults.ConfigError: a configured file cannot be used.
@@ -41,7 +45,7 @@ async def serve(
 
     def ready(line: str) -> None:
         without_kafka.cancel()
-        on_ready(line)
+        on_ready(f"{cluster_line(app.driver.core.cluster)}\n{line}")
         systemd.notify_started(line)
 
     app = App(config, ready, source, sockets=sockets)
@@ -105,9 +109,13 @@ def _print_ready(line: str, config: SidecarConfig) -> None:
 
 
 def print_line(line: str, level: int, config: SidecarConfig) -> None:
-    """Prints a line whatever `logging.level` is: as it is, or as a JSON object like all others."""
+    """Prints a line whatever `logging.level` is: as it is, or as a JSON object like all others.
+
+    Of several lines each gets an object, unless they are one error.
+    """
     if config.logging.format == "json":
-        log.handle(log.makeRecord(log.name, level, "", 0, line, (), None))
+        for message in [line] if level >= logging.ERROR else line.splitlines():
+            log.handle(log.makeRecord(log.name, level, "", 0, message, (), None))
         return
     with contextlib.suppress(OSError):
         sys.stderr.write(line + "\n")

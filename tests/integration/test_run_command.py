@@ -2,6 +2,7 @@
 
 import os
 import pty
+import re
 import signal
 import socket
 import subprocess
@@ -74,6 +75,8 @@ def test_arguments_input_and_exit_code_are_the_commands(cluster):
     address, *rest = out.splitlines()
     assert (code, rest) == (7, [f"--to={address}", "$HOME {other} *", "typed", "y"])
     assert f"tidegate ready: bootstrap {address}, security.protocol=PLAINTEXT" in errors
+    brokers = " ".join(f"{n}={address}" for n, address in enumerate(cluster.bootstrap.split(","), 1))
+    assert re.search(rf"^tidegate cluster: id \S+, brokers {brokers}\ntidegate ready: ", errors, re.MULTILINE)
     assert "Broken pipe" not in errors
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(tuple(address.split(":")))

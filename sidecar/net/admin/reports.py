@@ -16,8 +16,8 @@ from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 from tidegate.sidecar.core.exchanges.recent_words import sentence, write_sentence
 from tidegate.sidecar.core.exchanges.recent_writes import RecentWrite
 from tidegate.sidecar.core.messages.addresses import NodePorts
-from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.purgatory import DelayedOperation
+from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.reads.token_requests import TokenRequest
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
@@ -262,6 +262,20 @@ def _rounded(ms: float | None) -> int | None:
 
 def _known(offset: Offset) -> Offset | None:
     return None if offset == UNKNOWN_OFFSET else offset
+
+
+def cluster_line(cluster: Cluster) -> str:
+    """Returns the line before the ready line, which says where the sidecar leads.
+
+    It is a line of its own, because programs match the ready line from its beginning to its end.
+    """
+    brokers = (
+        ("" if is_bootstrap(node_id) else f"{node_id}=") + str(HostPort(at.host, at.port))
+        for node_id, at in sorted(cluster.addresses.items())
+    )
+    line = f"tidegate cluster: id {cluster.cluster_id or 'unknown'}, brokers {' '.join(brokers)}"
+    # The text comes from brokers, and must not forge another line.
+    return line if line.isprintable() else ascii(line)[1:-1]
 
 
 def ready_line(listeners: Iterable[tuple[HostPort, NodePorts]], brokers: Iterable[NodeId], admin: HostPort) -> str:

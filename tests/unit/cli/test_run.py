@@ -117,11 +117,24 @@ async def test_prints_ready_line_and_exits_0(signum: int) -> None:
             *("--bootstrap", str(cluster.brokers[1].address), "--listen", f"127.0.0.1:{port}"),
             *("--node-ports", f"{nodes[0]}-{nodes[-1]}", "--admin", f"127.0.0.1:{admin}"),
         )
+        line = await process.wait_for("tidegate cluster")
+        assert line == f"tidegate cluster: id fake, brokers 1={cluster.brokers[1].address}\n"
         line = await process.wait_for("ready")
         assert line == (
             f"tidegate ready: bootstrap 127.0.0.1:{port}, nodes 1=127.0.0.1:{nodes[0]}, admin 127.0.0.1:{admin}\n"
         )
         assert await process.end(signum) == (0, "", "")
+
+
+async def test_a_cluster_id_stays_on_its_line() -> None:
+    port, admin, node = free_ports(3)
+    async with FakeCluster(1, cluster_id="a\nb") as cluster:
+        process = await Process.start(
+            *("--bootstrap", str(cluster.brokers[1].address), "--listen", f"127.0.0.1:{port}"),
+            *("--node-ports", f"{node}-{node}", "--admin", f"127.0.0.1:{admin}"),
+        )
+        assert r"id a\nb, brokers" in await process.wait_for("tidegate cluster")
+        assert (await process.end(signal.SIGTERM))[0] == 0
 
 
 async def test_every_line_is_json_if_configured(tmp_path: Path) -> None:
@@ -136,6 +149,7 @@ async def test_every_line_is_json_if_configured(tmp_path: Path) -> None:
         file = tmp_path / "sidecar.yaml"
         file.write_text(json.dumps(config))
         process = await Process.start("--config", str(file))
+        assert json.loads(await process.wait_for("cluster"))["message"].startswith("tidegate cluster: id fake")
         assert json.loads(await process.wait_for("ready"))["message"].startswith("tidegate ready: bootstrap")
         assert await process.end(signal.SIGTERM) == (0, "", "")
 
