@@ -27,6 +27,8 @@ log = logging.getLogger("tidegate.reload")
 
 CHECK_INTERVAL_S: Final = 1.0
 """How often the files are checked for changes."""
+SIGNAL: Final = "SIGHUP"
+"""The cause of a reload that somebody has asked for."""
 
 _FileState = tuple[int, int, int]
 
@@ -104,6 +106,7 @@ class Reloader:
         self._file_states = self._read_file_states()
         self._unsettled: dict[Path, _FileState | None] | None = None
         self._replaced: set[Path] = set()
+        self._credential_states = _credential_states()
 
     def check_files(self) -> None:
         """Reloads if files have changed, once they no longer do; to be called every `CHECK_INTERVAL_S`."""
@@ -133,6 +136,8 @@ class Reloader:
             app.reconfigure(outcome.config, security)
             ended = "needs_restart" if outcome.restart else "done"
             _log_changes(why, outcome)
+            if why == SIGNAL:
+                self._warn_of_old_credentials()
         finally:
             self._counts[ended] += 1
             self._file_states, self._unsettled = self._read_file_states(), None
@@ -145,6 +150,16 @@ class Reloader:
                 "%s is mounted as a single file, and was replaced on the host: reloads read its old content; "
                 "restart the container, and mount the file's folder instead (in Kubernetes, without subPath)",
                 file,
+            )
+
+    def _warn_of_old_credentials(self) -> None:
+        """Whoever asks for a reload may have replaced an original, which the sidecar cannot see."""
+        former, self._credential_states = self._credential_states, _credential_states()
+        if same := [str(file) for file, state in self._credential_states.items() if former.get(file) == state]:
+            log.warning(
+                "systemd has not renewed its copy of %s: if you have replaced the original of a LoadCredential, "
+                "restart the service, or from systemd 260 set RefreshOnReload=credentials",
+                ", ".join(same),
             )
 
     def _read_file_states(self) -> dict[Path, _FileState | None]:
@@ -192,6 +207,15 @@ def _file_state(file: Path) -> _FileState | None:
     except OSError:
         return None
     return found.st_ino, found.st_mtime_ns, found.st_size
+
+
+def _credential_states() -> dict[Path, _FileState | None]:
+    """Returns the states of the copies that systemd has made for this service."""
+    folder = os.environ.get("CREDENTIALS_DIRECTORY")
+    try:
+        return {file: _file_state(file) for file in sorted(Path(folder).iterdir())} if folder else {}
+    except OSError:
+        return {}
 
 
 def _is_replaced_on_host(file: Path) -> bool:
