@@ -17,6 +17,9 @@ spec:
         - port: 9092
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
       ports: [{port: 53, protocol: UDP}, {port: 53}]
+    # A policy applies to the port of the pod behind a Service, which for OpenShift's DNS is not 53.
+    - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: openshift-dns}}}]
+      ports: [{port: 5353, protocol: UDP}, {port: 5353}]
 
 ---
 # Source: tidegate/templates/configmap.yaml

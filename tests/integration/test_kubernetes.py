@@ -15,6 +15,7 @@ from tests.support.charts import CHART, FORMER_CHART, parent_chart
 from tests.support.kubernetes import api_server, request
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
+from tests.unit.deploy.test_chart_values import without_openshift
 from tests.unit.deploy.test_kubernetes import HOOK_EXAMPLE, PAGE
 from tests.unit.deploy.test_kustomize import built
 from tidegate.config.load import parse_sidecar
@@ -106,11 +107,18 @@ def test_with_the_operator_a_pod_monitor_is_made_and_kept(tmp_path):
     with api_server(tmp_path) as server:
         cluster = in_new_namespace(server)
         install_operator(cluster, tmp_path)
-        helm(cluster, *documented_arguments())
+        token = "secrets[0].name=admin,config.admin.token_file=/etc/tidegate/token"
+        assert "WARNING" not in helm(cluster, *documented_arguments(), "--set", f"{token},podMonitorLabels.release=a")
+        unclear = helm(cluster, "install", "b", str(CHART), "--dry-run=server", "--set", f"{token},secrets[1].name=b")
+        assert "WARNING: the PodMonitor cannot send the admin token" in unclear
         helm(cluster, "install", "shop", parent_chart(tmp_path, {}, dependency=FORMER_CHART))
         helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}))
         found = request(cluster, "/apis/monitoring.coreos.com/v1/podmonitors")["items"]
-    assert {monitor["metadata"]["name"] for monitor in found} == {"orders-tidegate", "shop-tidegate"}
+    monitors = {monitor["metadata"]["name"]: monitor for monitor in found}
+    assert monitors.keys() == {"orders-tidegate", "shop-tidegate"}
+    assert monitors["orders-tidegate"]["metadata"]["labels"]["release"] == "a"
+    (endpoint,) = monitors["orders-tidegate"]["spec"]["podMetricsEndpoints"]
+    assert endpoint["authorization"] == {"credentials": {"name": "admin", "key": "token"}}
 
 
 def test_a_new_dependency_leaves_the_applications_policy_alone(cluster, tmp_path):
@@ -142,7 +150,8 @@ def test_upgrades_keep_the_policy_of_a_dependency_until_it_is_turned_off(values,
     assert before.keys() == {"shop"}
     for _ in range(2):
         helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values))
-        assert policies(cluster) == {"shop-tidegate": before["shop"]}
+        after = {name: without_openshift(policy) for name, policy in policies(cluster).items()}
+        assert after == {"shop-tidegate": before["shop"]}
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values | {"networkPolicy": {"enabled": False}}))
     assert policies(cluster) == {}
 
@@ -158,7 +167,7 @@ def test_an_upgrade_keeps_our_rules_and_gives_the_application_its_policy_back(se
             break
     assert ours["policyTypes"] == ["Ingress", "Egress"], "it has replaced the application's"
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
-    assert policies(cluster)["shop-tidegate"] == ours
+    assert without_openshift(policies(cluster)["shop-tidegate"]) == ours
     assert policies(cluster)["shop"]["ingress"] == [{"ports": [{"port": 8080, "protocol": "TCP"}]}]
 
 
@@ -187,7 +196,7 @@ def test_upgrades_with_reused_values_replace_pods_only_for_a_restart(cluster):
     helm(cluster, "install", "shop", str(FORMER_CHART), "--set", "podMonitor=false")
     before = policies(cluster)
     first = generation_after("imagePullSecrets[0].name=registry,nodeSelector.gpu=false,podAnnotations.port=1")
-    assert policies(cluster) == before
+    assert {name: without_openshift(policy) for name, policy in policies(cluster).items()} == before
     assert generation_after("config.consistency.level=linearizable") == first
     assert generation_after("config.consistency.scop=connection", exit_code=1) == first
     assert generation_after("config.consistency.scope=connection") == first + 1

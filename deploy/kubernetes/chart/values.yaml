@@ -45,7 +45,10 @@ topologySpreadConstraints: []
 priorityClassName: ""
 
 # true, false, or auto: if the cluster has the Prometheus Operator, which `helm template` cannot see.
+# It sends the token in `config.admin.token_file`, if that file comes from `secrets`.
 podMonitor: auto
+# Those that Prometheus selects PodMonitors by; for kube-prometheus-stack, `release: ITS-RELEASE`.
+podMonitorLabels: {}
 # For the whole pod: add what the application itself needs.
 networkPolicy:
   # true, false, or auto: with `deployment`, if a value below is set, or if an upgrade finds a policy of this chart.

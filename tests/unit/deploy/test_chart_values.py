@@ -15,6 +15,12 @@ def rendered(folder, values, *options, chart=CHART):
     return manifests(helm("template", "shop", str(chart), "-f", str(folder / "values.json"), *options))
 
 
+def without_openshift(policy):
+    """Removes the one rule from a policy's spec that the chart of 0.2.0 did not have."""
+    policy["egress"] = [rule for rule in policy["egress"] if "openshift-dns" not in json.dumps(rule)]
+    return policy
+
+
 def pod_metadata(found):
     return found["Deployment"]["spec"]["template"]["metadata"]
 
@@ -33,6 +39,7 @@ def test_any_value_gives_a_dependency_its_former_policy_under_another_name(polic
         manifests(helm("template", "shop", parent_chart(tmp_path, {"networkPolicy": policy}, dependency=chart)))
         for chart in (CHART, FORMER_CHART)
     )
+    without_openshift(now["NetworkPolicy"]["spec"])
     assert now["NetworkPolicy"] == before["NetworkPolicy"] | {"metadata": {"name": "shop-tidegate"}}
 
 
@@ -43,6 +50,7 @@ def test_values_of_the_upgrade_steps_render_the_former_policy_and_monitor(deploy
     before = manifests(
         helm("template", "shop", parent_chart(tmp_path, {"deployment": deployment}, dependency=FORMER_CHART))
     )
+    without_openshift(now["NetworkPolicy"]["spec"])
     assert (now["NetworkPolicy"], now["PodMonitor"]) == (before["NetworkPolicy"], before["PodMonitor"])
 
 
@@ -128,4 +136,39 @@ def test_values_of_the_former_chart_give_the_same_objects(values, tmp_path):
     options = ("--api-versions", "monitoring.coreos.com/v1/PodMonitor")
     now, before = (rendered(tmp_path, values, *options, chart=chart) for chart in (CHART, FORMER_CHART))
     del now["ConfigMap"]["metadata"]["annotations"], pod_metadata(now)["annotations"]
+    if "NetworkPolicy" in now:
+        without_openshift(now["NetworkPolicy"]["spec"])
     assert now == before
+
+
+@pytest.mark.parametrize(("namespace", "port"), [("kube-system", 53), ("openshift-dns", 5353)])
+def test_the_policy_allows_dns(namespace, port):
+    to = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}}}]
+    rule = {"to": to, "ports": [{"port": port, "protocol": "UDP"}, {"port": port}]}
+    assert rule in manifests()["NetworkPolicy"]["spec"]["egress"]
+
+
+def test_the_pod_monitor_takes_labels(tmp_path):
+    found = rendered(tmp_path, {"podMonitor": True, "podMonitorLabels": {"release": "stack", "tier": 1}})
+    assert found["PodMonitor"]["metadata"]["labels"] == {"release": "stack", "tier": "1"}
+
+
+RENAMED = {"name": "admin", "items": [{"key": "bearer", "path": "token"}]}
+
+
+@pytest.mark.parametrize(
+    ("file", "secrets", "sent"),
+    [
+        ("/etc/tidegate/token", [{"name": "admin"}], {"name": "admin", "key": "token"}),
+        ("/etc/tidegate/token", [{"name": "kafka"}, RENAMED], {"name": "admin", "key": "bearer"}),
+        ("/etc/tidegate/other", [{"name": "kafka"}, RENAMED], {"name": "kafka", "key": "other"}),
+        ("/etc/tidegate/token", [{"name": "kafka"}, {"name": "admin"}], None),
+        ("/etc/tidegate/${FILE}", [{"name": "admin"}], None),
+        ("/run/token", [{"name": "admin"}], None),
+        (None, [{"name": "kafka"}], None),
+    ],
+)
+def test_the_pod_monitor_sends_the_admin_token_if_its_secret_is_certain(file, secrets, sent, tmp_path):
+    found = rendered(tmp_path, {"podMonitor": True, "secrets": secrets, "config": {"admin": {"token_file": file}}})
+    (endpoint,) = found["PodMonitor"]["spec"]["podMetricsEndpoints"]
+    assert endpoint.get("authorization") == (sent and {"credentials": sent})

@@ -164,7 +164,7 @@ def test_network_policy_allows_brokers_and_metrics() -> None:
     config, policy = configured(found), found["NetworkPolicy"]["spec"]
     labels = found["Deployment"]["spec"]["template"]["metadata"]["labels"]
     assert policy["podSelector"]["matchLabels"] == labels == found["PodMonitor"]["spec"]["selector"]["matchLabels"]
-    (metrics,), (brokers, _) = policy["ingress"], policy["egress"]
+    (metrics,), (brokers, *_) = policy["ingress"], policy["egress"]
     assert metrics["ports"] == [{"port": config.admin.bind.port}]
     (bootstrap,) = config.cluster.bootstrap_servers
     assert brokers == {"ports": [{"port": bootstrap.port}]}, "brokers may be outside Kubernetes"

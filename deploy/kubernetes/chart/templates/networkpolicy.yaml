@@ -34,6 +34,9 @@ spec:
       {{- end }}
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
       ports: [{port: 53, protocol: UDP}, {port: 53}]
+    # A policy applies to the port of the pod behind a Service, which for OpenShift's DNS is not 53.
+    - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: openshift-dns}}}]
+      ports: [{port: 5353, protocol: UDP}, {port: 5353}]
     {{- with .egress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
