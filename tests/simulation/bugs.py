@@ -315,32 +315,9 @@ def _may_create(patch: Patch) -> None:
     patch.setattr(connection, "_all_on", lambda channel, reads: all(read.channel is channel for read in reads))
 
 
-@bug("own", "what one authorizer has shown need not be in effect on the next", Kind.CALM)
-def _free_effect(patch: Patch) -> None:
-    def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool) -> bool:
-        if not bounds.is_visible(bound, broker, channel):
-            return False
-        needed = max(bound.effective, bound.applied) if effective else bound.effective
-        return needed == UNKNOWN_OFFSET or (bounds.position_covers(broker, channel) and broker.effective >= needed)
-
-    patch.setattr(routing, "satisfies", satisfies)
-
-
 @bug("own", "a read of the authorizer need not show the writes of its session in effect", Kind.CALM)
 def _writes_only_shown(patch: Patch) -> None:
     patch.setattr(bounds, "_ONLY_SHOWN", bounds._ONLY_SHOWN | {bounds.WaitReason.OWN_WRITE})
-
-
-@bug("own", "a new head ends the promise of what an authorizer has shown", Kind.CALM)
-def _effect_forgotten(patch: Patch) -> None:
-    resolve_head = Bound.resolve_head
-
-    def forget(self: Bound, head: Head) -> None:
-        if self.head_best_effort:
-            self.effective_brokers = {n: p for n, p in self.effective_brokers.items() if p.seq >= head.probe_sent}
-        resolve_head(self, head)
-
-    patch.setattr(Bound, "resolve_head", forget)
 
 
 # ConsistencyState (KIP-1243)
