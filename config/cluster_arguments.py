@@ -41,7 +41,7 @@ def load_cluster(
         # Imported here, like the properties below: the sidecar of a factory starts sooner without them.
         from tidegate.config.load import read_command_config
 
-        keys = read_command_config(command_config)
+        keys = read_command_config(command_config, needs_servers=bootstrap is None)
     if bootstrap is not None:
         try:
             keys["bootstrap_servers"] = parse_servers(bootstrap)

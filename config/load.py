@@ -121,30 +121,41 @@ def load_security(path: str | Path | None) -> ClusterSecurity:
     return ClusterSecurity.model_validate({} if path is None else read_command_config(path)["security"])
 
 
-def read_command_config(path: str | Path) -> dict[str, Any]:
+def read_command_config(
+    path: str | Path, *, needs_servers: bool = False, command: Sequence[str] = ()
+) -> dict[str, Any]:
     """Return the keys of the section `cluster` that a `--command-config` file sets.
 
     It has a client's properties, or YAML: the section `security` at its usual path (`cluster: {security: ...}`), below
     `security`, or at the top level; or the whole configuration of a sidecar.
 
+    Args:
+        needs_servers: no brokers are named elsewhere, so an application's file is refused if its own are in doubt.
+        command: the program that is run, whose options may select a profile of such a file.
+
     Raises:
         ConfigError: with all faults of the file, sorted by line.
     """
     content = read_bytes(path)
-    if (keys := _from_properties(path, content)) is None:
+    if (keys := _from_properties(path, content, needs_servers, command)) is None:
         cluster = _command_cluster(_document(text_of(path, content), str(path)))
         keys = {key: value for key, value in cluster if key in ("bootstrap_servers", *_CommandCluster.model_fields)}
     return {**keys, "command_config": Path(path)}
 
 
-def _from_properties(path: str | Path, content: bytes) -> dict[str, Any] | None:
+def _from_properties(
+    path: str | Path, content: bytes, needs_servers: bool = False, command: Sequence[str] = ()
+) -> dict[str, Any] | None:
     """Return the keys of `cluster` for a client's properties; None if the file has something else."""
     # Imported here: a sidecar without such a file starts sooner.
     from tidegate.config.client_settings import cluster_keys
     from tidegate.config.frameworks import client_properties
     from tidegate.config.properties import are_properties, read_properties
 
-    return cluster_keys(client_properties(read_properties(content, str(path)))) if are_properties(content) else None
+    if not are_properties(content, Path(path).name):
+        return None
+    file = read_properties(content, str(path))
+    return cluster_keys(client_properties(file, needs_servers=needs_servers, command=command))
 
 
 def _with_command_config(document: Document) -> Any:
@@ -154,7 +165,7 @@ def _with_command_config(document: Document) -> Any:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
             if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
-            if (keys := _from_properties(path, read_bytes(path))) is None:
+            if (keys := _from_properties(path, read_bytes(path), "bootstrap_servers" not in cluster)) is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
             return {**sections, "cluster": {**keys, **cluster, "command_config": path}}
         case other:
@@ -187,6 +198,7 @@ def from_arguments(
     write_barrier: str | None = None,
     identity: str | None = None,
     address_map: Sequence[str] = (),
+    command: Sequence[str] = (),
 ) -> SidecarConfig:
     """Return the configuration for the options of `tidegate run --bootstrap ...`; None selects the default.
 
@@ -200,6 +212,7 @@ def from_arguments(
         write_barrier: `consistency.write_barrier`.
         identity: that of the listener.
         address_map: `ADVERTISED=DIALLED` each; by default those of `command_config`.
+        command: the program that is run.
 
     Raises:
         ConfigError: with all faults; those of arguments have the name of their option, such as `--listen`.
@@ -217,7 +230,7 @@ def from_arguments(
     faults: list[Fault] = []
     if command_config is not None:
         try:
-            cluster = read_command_config(command_config) | cluster
+            cluster = read_command_config(command_config, needs_servers=bootstrap is None, command=command) | cluster
         except ConfigError as error:
             if bootstrap is None:
                 raise

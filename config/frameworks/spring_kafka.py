@@ -73,7 +73,7 @@ def _of_boot(config: Binder, kind: str) -> Settings:
     # Newer versions put these two in again at the end, and for a consumer the protocol of all clients.
     if servers := settings.get(SERVERS):
         named = own.get(SERVERS) or common.get(SERVERS)
-        if named and (named.doubt or split(named) != split(servers)):
+        if named is None or named.doubt or split(named) != split(servers):
             reason = f"Spring Boot 3 ignores bootstrap.servers below `properties`; write {_KAFKA}.bootstrap-servers"
             settings[SERVERS] = with_doubt(servers, reason)
     last = common.get(PROTOCOL) if kind == "consumer" else own.get(PROTOCOL) or common.get(PROTOCOL)

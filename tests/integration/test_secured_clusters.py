@@ -250,7 +250,8 @@ def test_files_of_strimzis_handler_and_of_frameworks(secured, write):
     )
     for text, prefix in ((strimzi, ""), (STARTS["scram"], "spring.kafka.properties."), (STARTS["jks"], "%prod.kafka.")):
         file = write(text)
-        file.write_text(re.sub("(?m)^(?=.)", prefix, file.read_text()))
+        prefixed = re.sub("(?m)^(?=.)", prefix, file.read_text())
+        file.write_text(prefixed.replace("properties.bootstrap.servers", "bootstrap-servers"))
         assert list(tidegate.wait(command_config=file).brokers) == [1]
 
 

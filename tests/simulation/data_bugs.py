@@ -9,8 +9,8 @@ from tidegate.sidecar.core.cluster.leadership import Leadership
 from tidegate.sidecar.core.exchanges import head_of_line
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.gate import Gate
+from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.reads.stalls import Stalls
 from tidegate.sidecar.core.sessions.bounds import Bound
 

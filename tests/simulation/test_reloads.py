@@ -14,8 +14,8 @@ from tests.simulation.scenario import KINDS
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.sidecar.core.exchanges.events import Tick
-from tidegate.sidecar.core.routing.settings import Barrier, OnTimeout
 from tidegate.sidecar.core.routing.reads.stalls import Stalls
+from tidegate.sidecar.core.routing.settings import Barrier, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sessions.session import Sessions
 

@@ -90,6 +90,7 @@ def run(
         write_barrier=write_barrier,
         identity=identity,
         address_map=address_map,
+        command=command,
     )
 
     if command:

@@ -30,6 +30,7 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.evidence import TRIAL_MS
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
+from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
 from tidegate.sidecar.core.cluster.offer import Offer
 from tidegate.sidecar.core.cluster.pace import Pace
 from tidegate.sidecar.core.cluster.state import Cluster
@@ -158,7 +159,7 @@ class Surveyor:
         return (
             found(answered=True, offset=broker.visible)
             if broker.positions
-            else found(answered=True, reason=NO_POSITION)
+            else found(answered=True, reason=MISDIRECTED if node in self._cluster.misdirected else NO_POSITION)
         )
 
     async def call(self, node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:

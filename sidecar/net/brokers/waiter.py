@@ -169,7 +169,7 @@ class _Waiter:
                 found[node_id] = await self._surveyor.call(node_id, api_key, requests[node_id])
             except BrokerUnavailable as error:
                 if error.cause == "versions" and api_key in _OPTIONAL:
-                    # A broker for metadata only, such as Tidegate's own, never will; nor a service without configs.
+                    # A broker for metadata only never will; nor a service without configs.
                     self.unproven.append(f"that broker {node_id} {_OPTIONAL[api_key]}: {error}")
                     found[node_id] = {"topics": [], "results": []}
                 else:

@@ -232,7 +232,7 @@ class Spring(Drawing):
         if self.maybe(chance):
             name = self.one("bootstrap-servers", "bootstrap-servers", "bootstrapServers", "bootstrap_servers")
             if self.odd():
-                name = self.one("bootstrap.servers", "BOOTSTRAP-SERVERS")
+                name = self.one("properties.bootstrap.servers", "bootstrap.servers", "BOOTSTRAP-SERVERS")
             hosts = [self.indirect(self.host(), document) for _ in range(self.one(1, 1, 2))]
             document[f"{kafka}.{name}"] = hosts if self.maybe(0.3) else ",".join(hosts)
         if self.maybe(chance * 0.8):

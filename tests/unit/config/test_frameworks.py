@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tidegate.config.client_settings import cluster_keys
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.frameworks import client_properties
+from tidegate.config.load import from_arguments, parse_sidecar
 from tidegate.config.properties import read_properties
 
 YML, PROPERTIES = "application.yml", "application.properties"
@@ -60,12 +60,6 @@ def project(monkeypatch):
     return save
 
 
-def strictly(file, command=()):
-    """Reads a file as a command does that has no other brokers."""
-    given = read_properties(Path(file).read_bytes(), file)
-    return cluster_keys(client_properties(given, needs_servers=True, command=command))
-
-
 @pytest.mark.parametrize(
     "files",
     [
@@ -75,6 +69,7 @@ def strictly(file, command=()):
         {YML: yaml("prod", LOCAL_YAML), "application-local.yml": yaml("local")},
         {YML: "spring:\n" + LOCAL_YAML, "application-local.properties": f"{SERVERS}=local"},
         {f"src/{YML}": yaml("prod"), "src/application-local.yml": yaml("local"), "SPRING_PROFILES_ACTIVE": "local"},
+        {YML: "server:\n  port: 1\n", "application-default.yml": yaml("local")},
         {YML: yaml("prod"), "application-default.yaml": yaml("local")},
         {YML: yaml("prod"), PROPERTIES: f"{SERVERS}=local"},
         {"application-local.yml": yaml("local"), YML: yaml("prod", "  profiles.active: prod\n")},
@@ -126,6 +121,7 @@ def test_the_brokers_are_the_applications(project, files, caplog):
         ({PROPERTIES: f"\ufeff{ACTIVE}{SERVERS}=a\n{ON}local\n{SERVERS}=b"}, f"{PROPERTIES}:1"),
         ({YML: yaml("a") + "---\n" + yaml("b", "  config.activate.on-cloud-platform: kubernetes\n")}, f"{YML}:6"),
         ({YML: yaml("a", "  profiles: default\n") + "---\n" + yaml("b")}, f"{YML}:2"),
+        ({PROPERTIES: "spring.kafka.properties.bootstrap.servers=b"}, f"{PROPERTIES}:1"),
         ({YML: yaml("a"), f"config/{YML}": yaml("b")}, f"config/{YML}:3"),
         ({f"src/{YML}": yaml("a"), YML: yaml("b")}, f"{YML}:3"),
         ({"application-a.yml": yaml("a"), "SPRING_PROFILES_ACTIVE": "b"}, "SPRING_PROFILES_ACTIVE"),
@@ -148,10 +144,13 @@ def test_the_brokers_are_the_applications(project, files, caplog):
 )
 def test_brokers_in_doubt_are_refused_unless_others_are_named(project, files, place):
     file = project(files)
-    with pytest.raises(ConfigError, match=f"^{place}: .*--bootstrap, or .* a plain properties file"):
-        strictly(file)
-    with pytest.raises(ConfigError):
-        load_cluster(None, file)
+    for read in (
+        lambda: load_cluster(None, file),
+        lambda: from_arguments(command_config=file),
+        lambda: parse_sidecar(f"cluster: {{command_config: {file}}}", "y"),
+    ):
+        with pytest.raises(ConfigError, match=f"^{place}: .*--bootstrap, or .* a plain properties file"):
+            read()
     assert load_cluster("named", file).bootstrap_servers[0].host == "named"
 
 
@@ -205,9 +204,9 @@ def test_a_command_that_selects_another_profile(project, arguments, is_refused):
     file = project({YML: yaml("a", LOCAL_YAML), "application-b.yml": yaml("b")})
     if is_refused:
         with pytest.raises(ConfigError, match=r"^the command: .*SPRING_PROFILES_ACTIVE"):
-            strictly(file, arguments.split())
+            from_arguments(command_config=file, command=arguments.split())
     else:
-        assert strictly(file, arguments.split())["bootstrap_servers"][0].host == "a"
+        assert from_arguments(command_config=file, command=arguments.split()).cluster.bootstrap_servers[0].host == "a"
 
 
 @pytest.mark.parametrize(

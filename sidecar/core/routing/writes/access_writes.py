@@ -8,9 +8,9 @@ from typing import Final
 
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.purgatory import DelayedOperation, Probes, awaited_at
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks, EffectChecks, WriteChecks
 from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
-from tidegate.sidecar.core.routing.purgatory import DelayedOperation, Probes, awaited_at
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Session
 

@@ -23,8 +23,8 @@ from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, DelayedOperation, Purgatory
+from tidegate.sidecar.core.routing.reads.channels import Channels
 
 PAUSE_MS_MIN: Final = 5
 PAUSE_MS_MAX: Final = 100

@@ -1,11 +1,14 @@
 """systemd's copy of a credential does not follow its original, and a reload that was asked for says so."""
 
+import pytest
+
 from tests.support.fake_broker import FakeCluster
 from tests.unit.sidecar.running import running, settings
 
 OLD = "systemd has not renewed its copy of"
 
 
+@pytest.mark.logs("systemd has not renewed its copy")
 async def test_a_reload_warns_unless_systemd_has_renewed_the_copy(tmp_path, monkeypatch, caplog):
     copy = tmp_path / "password"
     copy.write_text("first-secret")

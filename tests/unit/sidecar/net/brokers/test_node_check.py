@@ -42,6 +42,7 @@ async def until_reasons(sidecar, *reasons):
     return sidecar.app.readiness().guarantee
 
 
+@pytest.mark.logs("leads to another broker")
 async def test_two_addresses_of_one_broker_lower_the_guarantee(caplog):
     async with FakeCluster(1) as cluster:
         broker = cluster.brokers[1]
