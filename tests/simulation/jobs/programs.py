@@ -62,6 +62,13 @@ def application(world):
         yield from producer.produce(topic)
 
 
+def producing(world, requests):
+    producer = world.client("application")
+    for _ in range(requests):
+        yield from producer.produce("old")
+        yield 1
+
+
 def retuning(world, rounds=80):
     """Changes the configs of the topics that the neighbours use."""
     admin = world.client("rdkafka")

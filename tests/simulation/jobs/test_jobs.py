@@ -90,6 +90,16 @@ def retuning(seed):
     provisioning(seed, programs.retuning)
 
 
+def a_producer_that_starts_during_a_bulk_job(seed):
+    world = World(seed)
+    world.run(programs.provisioning(world, 30))
+    world.start(programs.provisioning(world, 10_000))
+    world.run(programs.producing(world, 2000))
+    # The writes from before its start are gone after the lag; then it is only sampled.
+    looks_max = (max(world.kafka.lags_ms.values()) + 500) / 3 + 8 * uses.SAMPLES_PER_CONNECTION
+    require("records_are_seldom_read", world.sidecar.looks.total() <= looks_max, world.sidecar.looks)
+
+
 def an_application_after_provisioning(seed):
     world = World(seed)
     world.run(programs.provisioning(world, 30))
@@ -129,6 +139,7 @@ JOBS = (
     a_suite_with_on_use,
     provisioning,
     retuning,
+    a_producer_that_starts_during_a_bulk_job,
     an_application_after_provisioning,
     reading_back,
     a_queue,
@@ -166,6 +177,13 @@ def _as_if_running(self, connection, request):
 
 
 MUTATIONS = {
+    "old writes stay pending while new ones come": (
+        pending_writes.PendingWrites,
+        "end_soon",
+        lambda self, before: None,
+        a_producer_that_starts_during_a_bulk_job,
+        "records_are_seldom_read",
+    ),
     "uses do not start a series again": (
         WriteSeries,
         "used",

@@ -127,8 +127,9 @@ class Fallback:
     def prolongs(self, held: HeldRead, now_ms: float) -> bool:
         """Moves the deadline of a read that is about to fail, if a retry could do no better; returns whether it has.
 
-        That is so while brokers answer probes, and none has caught up. The first that does starts one more timeout,
-        because the read may need another. A running client is better off with an error: it keeps what it knows.
+        That is so while brokers and controllers answer probes, and no broker has caught up. When it ends, the read has
+        one more timeout: it may need a second broker, and busy ones miss a probe now and then. A running client is
+        better off with an error, because it keeps what it knows.
         """
         exchange, bound, settings = held.exchange, held.bound, self.settings
         if settings.busy_timeout_ms is None or settings.on_timeout not in (OnTimeout.ERROR, OnTimeout.CLOSE):
@@ -138,11 +139,12 @@ class Fallback:
             return False
         brokers = [broker for broker in self._cluster.view.brokers.values() if _can_prove(broker)]
         may_answer = [each for each in brokers if each.node_id == connection.node_id or not exchange.is_pinned]
-        if not may_answer or bound.head_promised or bound.unreachable or self.withholds_reads:
+        if bound.head_promised or bound.unreachable or self.withholds_reads:
             return False
         applied = bound.applied if exchange.request.effective else UNKNOWN_OFFSET
+        has_caught_up = any(bound.is_met_by(each) and each.effective >= applied for each in brokers)
         was_prolonged = held.is_prolonged
-        held.is_prolonged = not any(bound.is_met_by(each) and each.effective >= applied for each in brokers)
+        held.is_prolonged = bool(may_answer) and not (has_caught_up or self._cluster.head_tracker.unavailable)
         if held.is_prolonged or was_prolonged:
             held.deadline_ms = min(
                 end_ms, now_ms + (PROLONGED_BY_MS if held.is_prolonged else settings.wait_timeout_ms)

@@ -59,6 +59,7 @@ class FinalWait(DelayedOperation):
         if not self.is_waiting:
             self.since_ms, self._begun = self._purgatory.turn.now_ms, self._purgatory.turn.seq
             self.deadline_ms, self._tells_ms = self.since_ms + WAIT_MS_MAX, self.since_ms + SILENT_MS
+            self._pending.is_silent = True
             self._purgatory.add(self)
 
     def try_complete(self, woken_by: View) -> None:
@@ -79,6 +80,7 @@ class FinalWait(DelayedOperation):
     def on_expiration(self) -> None:
         """Ends it, and names the brokers that may lack a write."""
         self._purgatory.remove(self)
+        self._pending.is_silent = False
         if behind := self._behind():
             self._warn("ending although the last changes are not known to be in effect on", behind)
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
-from tidegate.sidecar.core.cluster.ids import NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -135,6 +135,7 @@ class PendingWrites(DelayedOperation):
     Attributes:
         writes: those that some broker may lack, the oldest first.
         bound: includes them all.
+        is_silent: its end is not logged, because another wait goes on for the same writes.
     """
 
     def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
@@ -142,6 +143,8 @@ class PendingWrites(DelayedOperation):
         self.writes: deque[PendingWrite] = deque()
         self.bound = Bound()
         self.late = late
+        self.is_silent = False
+        self._in_the_way_before = NEVER
         self._questions = questions
         self._purgatory = questions.purgatory
         self.cluster = questions.purgatory.cluster
@@ -173,6 +176,8 @@ class PendingWrites(DelayedOperation):
         self.bound.after_head(purgatory.turn.seq, WaitReason.OWN_WRITE, effective=writes[-1].needs_effect)
         self._for_reads.after_head(purgatory.turn.seq, WaitReason.OWN_WRITE, effective=is_access)
         purgatory.watch(self, NOTHING, self.since_ms + QUIET_MS)
+        if self.began_before(self._in_the_way_before):
+            purgatory.wake(self)
 
     def head_confirmed(self, head: Head) -> None:
         """Resolves the promises with the first head that includes the writes; a later one would require more."""
@@ -195,7 +200,8 @@ class PendingWrites(DelayedOperation):
         self.late.give_up_lagging(behind, self.bound)
         names = f"broker{'s' * (len(behind) > 1)} {', '.join(str(broker.node_id) for broker in behind)}"
         text = f"acknowledged writes were not known to be in effect on {names} within consistency.wait_timeout_ms"
-        self._purgatory.turn.add(LogMessage("warning", text))
+        if not self.is_silent:
+            self._purgatory.turn.add(LogMessage("warning", text))
 
     def _behind(self) -> list[Broker]:
         behind = (broker for broker in self.late.awaited if not self.bound.is_met_by(broker))
@@ -216,6 +222,10 @@ class PendingWrites(DelayedOperation):
     def began_before(self, seq: Seq) -> bool:
         """Returns whether a write from before this event is pending."""
         return bool(self.writes) and self.writes[0].acknowledged < seq
+
+    def end_soon(self, before: Seq) -> None:
+        """Has brokers probed, although writes keep coming, until none from before this event is pending."""
+        self._in_the_way_before = max(self._in_the_way_before, before)
 
     def awaited_by(self, use: Use, brokers: Iterable[Broker]) -> list[PendingWrite]:
         """Returns the writes that delay a use at one of these brokers, the oldest first."""

@@ -113,6 +113,9 @@ class Uses:
     def look_at(self, connection: ClientConnection, api_key: int, names: Names) -> Use | None:
         """Takes a request that it `watches`; returns its use if that has to wait (`UseRequested`)."""
         now, names, has_records = self._purgatory.turn.seq, self.by_name(names), api_key in RECORDS
+        if has_records:
+            # Until then, all its requests have to be read.
+            self.pending.end_soon(connection.records_since)
         if has_records and self._samples_left:
             self._samples_left -= 1
             self._samples[connection.connection_id] += 1

@@ -23,7 +23,7 @@ class Stuck:
 
     def __init__(self, *, has_head=True, **consistency):
         self.talk = talk = Conversation(settings=gate_settings(config_of(write_barrier="on_use", **consistency)))
-        self.positions = {1: 10, 2: 10}
+        self.positions, self.head = {1: 10, 2: 10}, 11 if has_head else None
         at_rest(talk, 1, 2)
         self.before_write()
         writes(talk, talk.client(1))
@@ -42,6 +42,8 @@ class Stuck:
             lines = [
                 line for n in list(talk.probes) if n in self.positions for line in talk.probed(n, self.positions[n])
             ]
+            if talk.head_probes and self.head is not None:
+                lines += talk.head_response(quorum(self.head))
             lines += talk.wait(50)
         return round((talk.now_ms - began_ms) / 1000, 1), lines
 
@@ -89,11 +91,18 @@ def test_a_read_that_needs_its_own_broker_fails_in_time_if_another_has_caught_up
     assert stuck.read_lasts(stuck.talk.client(1, identity=None)) == (3, "error")
 
 
-def test_no_read_is_prolonged_for_brokers_that_do_not_answer():
+def test_no_read_is_prolonged_while_the_controllers_are_down():
+    stuck = Stuck()
+    stuck.head = None
+    stuck.lasts(lambda _: stuck.talk.core.cluster.head_tracker.unavailable)
+    assert stuck.read_lasts(stuck.talk.client(1)) == (3, "error")
+
+
+def test_a_read_ends_one_timeout_after_brokers_have_ceased_to_answer():
     stuck = Stuck()
     client = stuck.talk.client(1)
     stuck.positions.clear()
-    assert stuck.read_lasts(client)[0] < 6.5, "the probes time out after five seconds"
+    assert stuck.read_lasts(client)[0] < 9.5, "the probes time out after five seconds"
 
 
 def test_a_reload_keeps_the_difference_between_the_default_and_an_explicit_timeout():
@@ -135,7 +144,7 @@ def final_wait_lasts(stuck, step=lambda: None):
 
 
 @pytest.mark.logs("until the last changes are in effect")
-def test_the_end_waits_for_a_broker_that_was_given_up_while_it_advances():
+def test_the_end_waits_for_a_broker_that_was_given_up_while_it_advances(caplog):
     stuck = Stuck(has_head=False)
     talk, began_ms = stuck.talk, stuck.talk.now_ms
     talk.head(quorum(24))
@@ -146,6 +155,7 @@ def test_the_end_waits_for_a_broker_that_was_given_up_while_it_advances():
     talk.shows(1, 24)
     assert final_wait_lasts(stuck, advance) == pytest.approx(15, abs=1.1)
     assert talk.core.gate.barrier.pending.is_waiting is False
+    assert "not known" not in caplog.text
 
 
 @pytest.mark.logs("ending although")
