@@ -69,6 +69,9 @@ def _keep_strimzis_grant(settings: Translation) -> None:
     def first(*options: str) -> Property | None:
         return next(filter(None, (settings.remaining.get(_STRIMZI + option) for option in options)), None)
 
+    for kind in ("access.token", "refresh.token", "client.assertion"):
+        if (location := first(f"{kind}.location")) and not location.value:
+            raise ConfigError([location.fault(_EMPTY)])
     if token := first("access.token.location", "access.token"):
         if not token.value:
             raise ConfigError([token.fault(_EMPTY)])

@@ -11,6 +11,7 @@ from tidegate.config.frameworks.placeholders import resolved
 from tidegate.config.frameworks.sources import Document, ambiguous, first, with_doubt
 from tidegate.config.properties import Property
 
+CONDITIONAL: Final = "selects profiles, from a document that has a condition itself; Spring Boot 3 refuses that too"
 _CANONICAL: Final = re.compile(r"[a-z0-9][a-z0-9-]*(\.[a-z0-9][a-z0-9-]*|\[[0-9]+\])*")
 
 
@@ -138,4 +139,6 @@ class Binder:
     def _placeholder(self, name: str) -> Property | None:
         if not self._is_early and _CANONICAL.fullmatch(name):
             return first(filter(None, (each.relaxed(name) for each in self.sources)))
-        return first(filter(None, (each.exact(name) for each in self.sources)))
+        found = list(filter(None, (each.exact(name) for each in self.sources)))
+        # Spring fails on such a name even if a stronger source has it.
+        return next((each for each in found if each.doubt and each.doubt.reason == CONDITIONAL), None) or first(found)

@@ -28,7 +28,7 @@ from tidegate.config.frameworks.sources import (
     split,
     warn_of_import,
 )
-from tidegate.config.frameworks.spring_binding import Binder, Source, Variables
+from tidegate.config.frameworks.spring_binding import CONDITIONAL, Binder, Source, Variables
 from tidegate.config.frameworks.spring_profiles import PROFILE, matches
 from tidegate.config.properties import Property
 
@@ -61,6 +61,8 @@ class _Loader:
     def load(self) -> Binder:
         early = [each if not _condition(each) else _unconditional_only(each) for each in self._files([])]
         profiles = self._profiles(Binder([*self._outer, *self._imports(early, []), *early], is_early=True))
+        if isinstance(profiles, Fault) and profiles.reason == CONDITIONAL:
+            raise ConfigError([profiles])
         active = list(self._active(self._files(profiles), profiles))
         self._unread.clear()
         imported = self._imports(active, profiles)
@@ -230,9 +232,8 @@ def _condition(source: Source) -> Property | None:
 
 def _unconditional_only(source: Source) -> Source:
     """A document that depends on the profiles cannot select them."""
-    reason = "selects profiles, from a document that has a condition itself; Spring Boot 3 refuses that too"
     document = {key: each for key, each in source.document.items() if key != "spring.config.import"}
-    return Source(doubted(document, Fault(name="", reason=reason)))
+    return Source(doubted(document, Fault(name="", reason=CONDITIONAL)))
 
 
 def _refuse_selection(source: Source) -> None:

@@ -6,6 +6,7 @@ import io.quarkus.runtime.ApplicationConfig;
 import io.quarkus.runtime.configuration.QuarkusConfigBuilderCustomizer;
 import io.smallrye.config.EnvConfigSource;
 import io.smallrye.config.PropertiesConfigSourceLoader;
+import io.smallrye.config.SecretKeysHandler;
 import io.smallrye.config.SmallRyeConfigBuilder;
 import io.smallrye.config.source.yaml.YamlConfigSourceLoader;
 import io.smallrye.reactive.messaging.kafka.impl.ConfigHelper;
@@ -127,6 +128,10 @@ public class Loaders {
             .forClassLoader(classPath)
             .withCustomizers(new QuarkusConfigBuilderCustomizer())
             .addDefaultInterceptors()
+            .withSecretKeysHandlers(new SecretKeysHandler() {
+                public String getName() { return "a"; }
+                public String decode(String secret) { return "decoded" + secret; }
+            })
             .withSources(new EnvConfigSource(new HashMap<>(System.getenv()), EnvConfigSource.ORDINAL))
             .withSources(PropertiesConfigSourceLoader.inClassPath("application.properties", 250, classPath))
             .withSources(new YamlConfigSourceLoader.InClassPath())
