@@ -17,6 +17,8 @@ Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
 """An `unknown` application has only keys below `kafka.`. It is read as Quarkus's, but without its pitfalls."""
 
 _TAG: Final = "tag:yaml.org,2002:"
+_CHANNELS: Final = (".incoming", ".outgoing")
+"""Below these, a key with dots is the name of one channel."""
 _OTHER_FLOAT: Final = re.compile(r"[-+]?([0-9][0-9_]*\.?[0-9_]*|\.[0-9_]+)[eE][-+]?[0-9]+|[-+]\.[0-9_]+")
 """Numbers to Java's parser, and text to PyYAML."""
 _PRINTED_ALIKE: Final = re.compile(r"0|-?[1-9][0-9]*|(0|[1-9][0-9]{0,5})\.([0-9]{0,2}[1-9]|0)")
@@ -54,6 +56,8 @@ class _Flattener:
             for key, value in self._entries(node, depth).values():
                 self._refuse_no_break_space(path, key)
                 word = "" if key.tag == f"{_TAG}null" and self._dialect != "spring" else key.value
+                if self._dialect == "quarkus" and "." in word and path.endswith(_CHANNELS):
+                    word = f'"{word}"'
                 below = path + word if not path or not word or word.startswith("[") else f"{path}.{word}"
                 yield from self.flatten(below, value, depth + 1, doubt or self._of_key(path, key))
         elif isinstance(node, yaml.SequenceNode) and node.value and self._dialect == "spring":
@@ -98,7 +102,7 @@ class _Flattener:
             raise ConfigError([self._fault(node, "has a no-break space, as web pages do; type a plain one")])
 
     def _of_key(self, path: str, key: yaml.Node) -> Fault | None:
-        if self._dialect == "quarkus" and "." in key.value and not path.endswith((".incoming", ".outgoing")):
+        if self._dialect == "quarkus" and "." in key.value and not path.endswith(_CHANNELS):
             return self._fault(key, "to Quarkus, a key with dots is one word, and not this setting; nest its parts")
         return None
 

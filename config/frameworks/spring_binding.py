@@ -12,6 +12,7 @@ from tidegate.config.frameworks.sources import Document, ambiguous, first, with_
 from tidegate.config.properties import Property
 
 CONDITIONAL: Final = "selects profiles, from a document that has a condition itself; Spring Boot 3 refuses that too"
+EMPTY_ENTRY: Final = "is an empty entry of a list; remove it"
 _CANONICAL: Final = re.compile(r"[a-z0-9][a-z0-9-]*(\.[a-z0-9][a-z0-9-]*|\[[0-9]+\])*")
 
 
@@ -63,7 +64,7 @@ class Source:
                 return ambiguous(entry, "is in a list that lacks an earlier entry")
         if not entries:
             return None
-        entries = [each if each.value else with_doubt(each, "is an empty entry of a list") for each in entries]
+        entries = [each if each.value else with_doubt(each, EMPTY_ENTRY) for each in entries]
         doubt = next((each.doubt for each in entries if each.doubt), None)
         return replace(entries[0], value=",".join(each.value for each in entries), doubt=doubt)
 

@@ -28,7 +28,7 @@ from tidegate.config.frameworks.sources import (
     split,
     warn_of_import,
 )
-from tidegate.config.frameworks.spring_binding import CONDITIONAL, Binder, Source, Variables
+from tidegate.config.frameworks.spring_binding import CONDITIONAL, EMPTY_ENTRY, Binder, Source, Variables
 from tidegate.config.frameworks.spring_profiles import PROFILE, matches
 from tidegate.config.properties import Property
 
@@ -61,7 +61,7 @@ class _Loader:
     def load(self) -> Binder:
         early = [each if not _condition(each) else _unconditional_only(each) for each in self._files([])]
         profiles = self._profiles(Binder([*self._outer, *self._imports(early, []), *early], is_early=True))
-        if isinstance(profiles, Fault) and profiles.reason == CONDITIONAL:
+        if isinstance(profiles, Fault) and profiles.reason in (CONDITIONAL, EMPTY_ENTRY):
             raise ConfigError([profiles])
         active = list(self._active(self._files(profiles), profiles))
         self._unread.clear()

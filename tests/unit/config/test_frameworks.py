@@ -256,6 +256,11 @@ def test_a_profiles_file_agrees_with_an_option_that_selects_it(project):
     assert load_cluster(None, file).bootstrap_servers[0].host == "a"
 
 
+def test_a_key_with_dots_among_quarkus_channels_is_one_channel(project):
+    text = "mp:\n  messaging:\n    outgoing:\n      a.security:\n        protocol: SSL\n"
+    assert load_cluster("h", project({YML: text})).security.protocol == "PLAINTEXT"
+
+
 def test_merges_cannot_make_a_small_file_endless(project):
     lines = [f"a{n}: &a{n} {{<<: [*a{n - 1}, *a{n - 1}, *a{n - 1}]}}\n" for n in range(1, 25)]
     with pytest.raises(ConfigError, match="must have at most"):
