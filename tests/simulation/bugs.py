@@ -100,6 +100,7 @@ def _joined(patch: Patch) -> None:
     "a retried DescribeQuorum takes the response to the first one",
     Kind.ELECTIONS,
     "the_head_is_correct",
+    first_seed=16475,
 )
 def _old_answer(patch: Patch) -> None:
     head_received = Cluster.head_received
@@ -390,7 +391,7 @@ def _of_a_former_process(patch: Patch) -> None:
     "a probe that a token has overtaken ends the incarnation",
     Kind.NETWORK,
     "incarnations_end_for_a_reason",
-    first_seed=8580,
+    first_seed=8068,
 )
 def _overtaken(patch: Patch) -> None:
     probed = positions.probed
