@@ -197,6 +197,7 @@ class Config:
             _Source(400, [application.options()]),
             _Source(300, [application.variables()], of_variables=True),
             *(_Source(each.ordinal, [each.document], of_variables=True) for each in self._files(Path(".env"), 295)),
+            *(_Source(290, [document]) for document in application.of_tests()),
         ]
         own = application.file.parent
         if application.has_usual_name:

@@ -31,6 +31,11 @@ _SELECTION: Final = re.compile(
     r"|quarkus[._](?:profile|config[\w.]+))=([^\s'\"]*)|\b(quarkus[: ]?dev)\b",
     re.IGNORECASE,
 )
+_RUNS_TESTS: Final = re.compile(
+    r"(?:^|[\s/])(?:mvn[wd]?|gradlew?|quarkus)\s(?:[^;&|]{0,4096}?[\s:])?"
+    r"(?:test|integration-test|package|verify|install|check|build|quarkusTest)(?![^\s;&|])"
+)
+"""A build tool with a goal that includes the tests."""
 _OPTION_FOR: Final = {
     "spring-boot.run.profiles": "spring.profiles.active",
     "spring.config.additional.location": "spring.config.additional-location",
@@ -61,6 +66,21 @@ class Application:
         """The profile in a name like `application-prod.yml`; who names such a file means that profile."""
         return found[1] if (found := _OF_APPLICATION.fullmatch(self.file.name)) else None
 
+    @property
+    def runs_tests(self) -> bool:
+        """Whether the command starts the application in its tests, which have their own files and profile."""
+        line = " ".join(self.command)
+        return bool(_RUNS_TESTS.search(line)) and not re.search(r"-DskipTests(?!=false)|-x test\b", line)
+
+    def of_tests(self) -> list[Document]:
+        """Return the documents that the command's tests may read, each with a doubt."""
+        folder = self.file.parent.parent if self.file.parent.name == "config" else self.file.parent
+        if not (self.runs_tests and folder.parts[-2:] == ("main", "resources")):
+            return []
+        folder = folder.parent.parent / "test" / "resources"
+        files = [file for file in (*listed(folder), *listed(folder / "config")) if has_usual_name(file)]
+        return [document for file in files[:FILES_MAX] for document in self.read_unfollowed(file, None, ELSEWHERE)]
+
     def read(self, file: Path, suffix: str | None = None) -> list[Document]:
         """Return the documents of a file, the first one first; none if it does not exist."""
         if file == self.file:
@@ -87,6 +107,8 @@ class Application:
         The command's other options say how to reach the sidecar. All have a doubt: a script may not pass them on.
         """
         found = {each.key: each for each in java_options(self.environment)}
+        if self.runs_tests:
+            found["quarkus.profile"] = Property(source="the command", line=None, key="quarkus.profile", value="test")
         for name, value, dev_mode in _SELECTION.findall(" ".join(self.command)):
             key = "quarkus.profile" if dev_mode else name.lower().replace("_", ".")
             key = _OPTION_FOR.get(key, key)

@@ -99,6 +99,7 @@ class _Loader:
                         if profile and not doubt and file != application.file:
                             _refuse_selection(source)
                         sources.append(source)
+        sources += map(Source, application.of_tests())
         # Spring Cloud may read this one before all others.
         for suffix in SUFFIXES if application.has_usual_name else ():
             file = application.file.with_name(f"bootstrap{suffix}")

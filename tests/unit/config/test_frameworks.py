@@ -209,6 +209,40 @@ def test_a_command_that_selects_another_profile(project, arguments, is_refused):
         assert from_arguments(command_config=file, command=arguments.split()).cluster.bootstrap_servers[0].host == "a"
 
 
+MAIN, TEST = "src/main/resources/", "src/test/resources/"
+
+
+@pytest.mark.parametrize(
+    ("files", "place"),
+    [
+        ({PROPERTIES: f"{QUARKUS}prod\n%test.kafka.{BOOTSTRAP}=local"}, "the command"),
+        ({MAIN + PROPERTIES: f"{QUARKUS}prod", TEST + PROPERTIES: f"{QUARKUS}local"}, f"{TEST}{PROPERTIES}:2"),
+        ({MAIN + YML: yaml("prod"), TEST + YML: yaml("local")}, f"{TEST}{YML}:3"),
+        ({MAIN + YML: yaml("prod"), f"{TEST}application-it.yml": yaml("local")}, f"{TEST}application-it.yml:3"),
+    ],
+)
+def test_a_build_whose_tests_have_other_brokers_is_refused(project, files, place):
+    file = project(files)
+    for command in ("./mvnw test", "mvn -q clean verify", "./gradlew :app:test --info", "sh -c mvn quarkus:test"):
+        with pytest.raises(ConfigError, match=f"^{place}: .*--bootstrap"):
+            from_arguments(command_config=file, command=command.split())
+    for command in ("java -jar test", "mvn package -DskipTests", "./gradlew bootRun --project-dir build/a"):
+        assert from_arguments(command_config=file, command=command.split()).cluster.bootstrap_servers[0].host == "prod"
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {PROPERTIES: f"{QUARKUS}prod\n%test.kafka.{BOOTSTRAP}=local", "QUARKUS_PROFILE": "test"},
+        {MAIN + PROPERTIES: f"{QUARKUS}local", TEST + PROPERTIES: "quarkus.http.port=2"},
+        {MAIN + YML: yaml("local"), TEST + YML: yaml("local"), f"{MAIN}application-prod.yml": yaml("prod")},
+    ],
+)
+def test_a_build_whose_tests_leave_no_doubt(project, files):
+    sidecar = from_arguments(command_config=project(files), command=["./mvnw", "test"])
+    assert sidecar.cluster.bootstrap_servers[0].host == "local"
+
+
 @pytest.mark.parametrize(
     "text",
     [
