@@ -45,7 +45,7 @@ async def serve(
 
     def ready(line: str) -> None:
         without_kafka.cancel()
-        on_ready(f"{cluster_line(app.driver.core.cluster)}\n{line}")
+        on_ready(with_cluster_line(app, line))
         systemd.notify_started(line)
 
     app = App(config, ready, source, sockets=sockets)
@@ -106,6 +106,11 @@ def _print_ready(line: str, config: SidecarConfig) -> None:
     log.info("running tidegate %s (%s)", version("tidegate"), running_build())
     memory.release_startup_memory()
     print_line(line, logging.INFO, config)
+
+
+def with_cluster_line(app: App, line: str) -> str:
+    """Returns a ready line, after the line that names the cluster."""
+    return f"{cluster_line(app.driver.core.cluster)}\n{line}"
 
 
 def print_line(line: str, level: int, config: SidecarConfig) -> None:

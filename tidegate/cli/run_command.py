@@ -27,8 +27,7 @@ from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import descriptors, logs, memory
 from tidegate.sidecar.app import StartError
-from tidegate.sidecar.net.admin.reports import cluster_line
-from tidegate.sidecar.process import print_line
+from tidegate.sidecar.process import print_line, with_cluster_line
 
 log = logging.getLogger("tidegate.run")
 
@@ -143,7 +142,7 @@ async def _serve(configure: Configure, parent: socket.socket) -> None:
     release_input_and_output()
     bootstrap = config.listeners[0].advertised
     line = f"tidegate ready: bootstrap {bootstrap}, security.protocol={_protocol(config)}, admin {config.admin.bind}"
-    print_line(f"{cluster_line(app.driver.core.cluster)}\n{line}", logging.INFO, config)
+    print_line(with_cluster_line(app, line), logging.INFO, config)
     with suppress(BrokenPipeError):
         parent.send(f"{bootstrap}\n".encode())
     await serve_until(ended, app, running, DRAIN_MS)
