@@ -375,8 +375,11 @@ async def test_the_reply_to_a_key_update_waits_for_our_next_write(files, tmp_pat
     (secret,) = (bytes.fromhex(line.split()[2]) for line in lines if line.startswith("CLIENT_TRAFFIC_SECRET_0"))
     written, to_peer = [], pair.wire.write
     pair.wire.write = written.append
-    pair.wire.protocol.data_received(first_record(secret, b"\x18\0\0\1\1", 22))
-    pair.wire.protocol.data_received(first_record(expanded(secret, b"traffic upd", 48), b"records", 23))
+    # OpenSSL replies to one update when the next arrives.
+    for _ in range(2):
+        pair.wire.protocol.data_received(first_record(secret, b"\x18\0\0\1\1", 22))
+        secret = expanded(secret, b"traffic upd", 48)
+    pair.wire.protocol.data_received(first_record(secret, b"records", 23))
     assert (pair.ours.received, written) == (b"records", [])
     pair.ours.transport.write(b"response")
     to_peer(b"".join(written))
