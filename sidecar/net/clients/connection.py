@@ -326,7 +326,9 @@ class Client(ClientProtocol):
     @property
     def undelivered_bytes(self) -> int:
         """How much of its input has arrived, and has not reached the broker's kernel."""
-        waiting_bytes = 0 if self.closing() else self.relay.client.kept_bytes + unread_bytes(self.transport)
+        # While it is read, only the beginning of a request can wait, and that is not the broker's fault.
+        is_held_up = not self.closing() and (self._has_backlog or not self._reading)
+        waiting_bytes = self.relay.client.kept_bytes + unread_bytes(self.transport) if is_held_up else 0
         return waiting_bytes + self.upstream.undelivered_bytes
 
     def send_upstream(self, payload: bytes) -> None:

@@ -41,6 +41,8 @@ RESPONSES_S: Final = 3.0
 """How much of it responses get."""
 LATE_RESPONSES_S: Final = 1.0
 """The same if slow requests were waited for in vain."""
+RETRY_S: Final = 10.0
+"""How long clients are served at least, before they are paused again."""
 _POLL_S: Final = 0.1
 
 Check = Callable[[], Awaitable[object]]
@@ -75,7 +77,7 @@ class HandOver:
             if why := await self._obstacle():
                 await self._postpone(why, self._obstacle)
             elif why := await self._pause(RESPONSES_S if is_calm else LATE_RESPONSES_S):
-                await self._postpone(why, self._unfinished_write)
+                await self._postpone(why, self._unfinished_write, RETRY_S)
             else:
                 return
 
@@ -112,8 +114,9 @@ class HandOver:
     async def _unfinished_write(self) -> str:
         return "a broker is slow to act on a metadata write" if has_pending_writes(self._driver) else ""
 
-    async def _postpone(self, why: str, obstacle: Callable[[], Awaitable[str]]) -> None:
+    async def _postpone(self, why: str, obstacle: Callable[[], Awaitable[str]], at_least_s: float = 0.0) -> None:
         log.warning("upgrade postponed for up to %g s, the running version keeps serving: %s", self._left_s(), why)
+        await asyncio.sleep(min(at_least_s, self._left_s()))
         while why:
             if self._left_s() <= 0:
                 raise UpgradeRefused(f"after {POSTPONE_S:g} s, {why}")

@@ -20,8 +20,10 @@ RECORDS = 40
 
 
 @pytest.fixture
-async def at():
+async def at(monkeypatch):
     """Broker 2 reads nothing while `reads` is not set."""
+    for name in ("NOTICE_S", "SILENT_S"):
+        monkeypatch.setattr(f"tidegate.sidecar.net.clients.half_close.{name}", PATIENCE_S)
     async with FakeCluster(2) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()
         scene = Scene(cluster.brokers[2])
@@ -70,6 +72,7 @@ async def test_all_clients_are_served_until_a_slow_broker_has_its_records(at, ca
 async def test_the_ports_accept_again_if_a_broker_turns_out_to_be_slow_in_the_pause(at, caplog, monkeypatch):
     monkeypatch.setattr(f"{HAND_OVER}.PAUSE_S", 0.3)
     monkeypatch.setattr(f"{HAND_OVER}.RESPONSES_S", 0.1)
+    monkeypatch.setattr(f"{HAND_OVER}.RETRY_S", 0)
     noticed = pkgutil.resolve_name(f"{HAND_OVER}.HandOver._obstacle")
 
     async def unnoticed_at_first(self):
@@ -124,3 +127,15 @@ async def test_a_produce_at_a_broker_that_hangs_is_not_made_to_be_sent_twice(at,
         resumed.set()
         assert await response(reader)
         assert await is_upgraded(at)
+
+
+async def test_a_producer_that_stops_within_a_request_postpones_nothing(at, caplog):
+    sent = produce(0, 10) + produce(1, 10)
+    async with connected(at.slow, sent[:-3]) as (reader, writer):
+        await until(lambda: at.received and at.app.driver.counters.client_bytes_in == len(sent) - 3)
+        at.app.hand_over()
+        assert await reader.read() == b""
+        assert POSTPONED not in caplog.text
+        writer.write(sent[-3:])
+    assert await is_upgraded(at)
+    await at.expect(2)
