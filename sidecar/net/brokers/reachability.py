@@ -5,6 +5,7 @@ for a mistake in the TLS settings, and fails its records.
 
     a connection to the broker ends or fails    one TCP connection is tried, before its client is closed
     that is refused                             the port refuses, and another one is tried every `INTERVAL_S`
+    it gets no answer, nor do probes            the same, but the port does not answer either
     one is accepted                             the port accepts
 
 These connections carry no request, so neither the rates of probes nor the sidecar's login delay the result.
@@ -19,6 +20,7 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from enum import Enum
+from functools import partial
 from typing import Any, Final
 
 from tidegate.config.values import HostPort
@@ -41,10 +43,11 @@ _REFUSALS: Final = frozenset({errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENET
 
 
 class PortState(Enum):
-    """What a port does with new connections; while it `QUEUES`, they wait in the kernel for one of the other two."""
+    """What a port does with new connections; while it `QUEUES`, they wait in the kernel for another state."""
 
     ACCEPTS = "accepts"
     QUEUES = "queues"
+    DROPS = "drops"
     REFUSES = "refuses"
 
 
@@ -116,7 +119,8 @@ class Reachability:
     def connection_ended(self, node_id: NodeId, then: Callable[[], None], *, was_open: bool) -> None:
         """Calls back once the broker's port has the state that the client should meet when it reconnects."""
         is_known = was_open and time.monotonic() < self._accepted_s.get(node_id, -ACCEPTED_S) + ACCEPTED_S
-        if is_known or self._is_closed or node_id not in self._servers or self.state(node_id) is PortState.REFUSES:
+        is_known |= self.state(node_id) in (PortState.DROPS, PortState.REFUSES)
+        if is_known or self._is_closed or node_id not in self._servers:
             then()
             return
         self._waiting.setdefault(node_id, []).append(then)
@@ -170,24 +174,29 @@ class Reachability:
             then()
 
     async def _check(self, node_id: NodeId) -> None:
-        is_refused = False
+        state, host = PortState.ACCEPTS, ""
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
                 host, port, _, _ = await self._links.endpoint(node_id)
-                is_refused = await _try(HostPort(host, port)) is PortState.REFUSES
+                state = await _try(HostPort(host, port)) or state
         except BrokerUnavailable as error:
-            is_refused = error.cause == "resolve"
+            state = PortState.REFUSES if error.cause == "resolve" else state
         except TimeoutError:
-            pass
-        if is_refused:
-            self._set(node_id, PortState.REFUSES)
-            address = await self._until_accepted(lambda: [self._servers[node_id]])
+            # A producer with `acks=0` would write its records to a connection that leads nowhere.
+            state = PortState.DROPS if host and node_id not in self._cluster.live else state
+        if state is not PortState.ACCEPTS:
+            self._set(node_id, state)
+            address = await self._until_accepted(lambda: [self._servers[node_id]], partial(self._refused, node_id))
             link = self._links.link(node_id)
             link.accepts_at(address)
             self._faults[node_id] = link.fault
         else:
             self._accepted_s[node_id] = time.monotonic()
         self._set(node_id, PortState.ACCEPTS)
+
+    def _refused(self, node_id: NodeId) -> None:
+        if self._states[node_id] is PortState.DROPS:
+            self._set(node_id, PortState.REFUSES)
 
     async def _check_bootstrap(self) -> None:
         """Discovery has failed. Clients meet the servers' silence or refusal; else they are accepted and closed."""
@@ -218,7 +227,9 @@ class Reachability:
                 self._links.discovery.refresh()
                 await asyncio.sleep(INTERVAL_S)
 
-    async def _until_accepted(self, servers: Callable[[], Sequence[HostPort]]) -> HostPort:
+    async def _until_accepted(
+        self, servers: Callable[[], Sequence[HostPort]], on_refused: Callable[[], None] = lambda: None
+    ) -> HostPort:
         """Attempts overlap, so that a host that drops packets, or is far away, does not lower their rate."""
         loop = asyncio.get_running_loop()
         accepted: asyncio.Future[HostPort] = loop.create_future()
@@ -226,7 +237,10 @@ class Reachability:
         addresses: list[HostPort] = []
 
         async def attempt(address: HostPort) -> None:
-            if await _try(address) is PortState.ACCEPTS and not accepted.done():
+            state = await _try(address)
+            if state is PortState.REFUSES:
+                on_refused()
+            elif state is PortState.ACCEPTS and not accepted.done():
                 accepted.set_result(address)
 
         try:

@@ -143,7 +143,7 @@ class Listener:
 
     def _state_for(self, port: Port, node_id: NodeId | None) -> PortState:
         state = self._state_of(node_id)
-        return PortState.QUEUES if self._is_paused and (state is PortState.ACCEPTS or port.is_shared) else state
+        return PortState.QUEUES if self._is_paused and (state is not PortState.REFUSES or port.is_shared) else state
 
     def pause(self) -> None:
         """Leaves new clients in the queues of the ports, until `resume`; handshakes go on."""

@@ -1,7 +1,8 @@
-"""One port of a listener, which accepts, queues or refuses connections.
+"""One port of a listener, which accepts, queues, drops or refuses connections.
 
 On Linux, a listening socket that is shut down refuses connections and keeps its address, and without ``SO_REUSEADDR``
-no other process can take that. Elsewhere the socket is closed, and the port is bound again later.
+no other process can take that. Elsewhere the socket is closed, and the port is bound again later. Linux also drops the
+attempts to connect to a port whose queue is full; elsewhere a port that should drop them accepts.
 """
 
 import socket
@@ -70,9 +71,11 @@ class Port:
         """
         if state is PortState.REFUSES and self.is_shared:
             state = PortState.ACCEPTS
+        if state is PortState.DROPS and (self.is_shared or sys.platform != "linux"):
+            state = PortState.ACCEPTS
         if state is self.state:
             return
-        if self.state is PortState.REFUSES:
+        if self.state in (PortState.DROPS, PortState.REFUSES):
             self._listen()
         bound = self.socket
         assert bound is not None, "it listens"
@@ -81,6 +84,8 @@ class Port:
         else:
             self._acceptor.stop(bound)
         self.state = state
+        if state is PortState.DROPS:
+            _fill_queue(bound)
         if state is not PortState.REFUSES:
             return
         if sys.platform == "linux":
@@ -110,6 +115,14 @@ class Port:
                 bound.close()
             raise
         self.socket = bound
+
+
+def _fill_queue(bound: socket.socket) -> None:
+    """The shortest queue has room for one connection, which stays in it although it is closed."""
+    bound.listen(0)
+    with suppress(OSError), socket.socket(bound.family) as filler:
+        filler.setblocking(False)
+        filler.connect_ex(bound.getsockname())
 
 
 def release(bound: socket.socket) -> None:

@@ -14,7 +14,7 @@ from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.net.test_wire import request
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers import discovery, link
+from tidegate.sidecar.net.brokers import discovery, link, reachability
 
 pytestmark = pytest.mark.row("6.4")
 
@@ -165,3 +165,34 @@ async def test_only_franz_go_is_reset_if_it_was_accepted_in_vain(software, is_re
         (ended,) = await asyncio.gather(reader.read(), return_exceptions=True)
         writer.close()
         assert isinstance(ended, ConnectionResetError) == is_reset
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the port accepts")
+@pytest.mark.parametrize("then", ["accepts", "refuses"])
+async def test_a_port_drops_connections_while_the_host_of_its_broker_does(monkeypatch, no_more_probes, then):
+    """kafkajs with `acks=0` writes records as soon as it is connected."""
+    monkeypatch.setattr(reachability, "CHECK_TIMEOUT_S", 0.05)
+    tries, is_back = reachability._try, asyncio.Event()
+
+    async def unanswered(address):
+        await is_back.wait()
+        return await tries(address)
+
+    async with FakeCluster(2) as cluster, serving(str(cluster.brokers[1].address)) as sidecar:
+        driver = sidecar.app.driver
+        await until(lambda: driver.core.cluster.live == [1, 2])
+        monkeypatch.setattr(reachability, "_try", unanswered)
+        await cluster.brokers[2].stop()
+        await until(lambda: driver.core.cluster.live == [1])
+        port = driver.listeners[0]._open_ports[2]
+        await until(
+            lambda: driver.reachability.connection_ended(2, bool, was_open=False) or port.state.value == "drops"
+        )
+        with pytest.raises(TimeoutError):
+            socket.create_connection(sidecar.nodes[2], 0.05)
+        assert not refuses(sidecar.bootstrap)
+        if then == "accepts":
+            await cluster.brokers[2].start()
+        is_back.set()
+        await until(lambda: port.state.value == then)
+        assert [refuses(sidecar.nodes[2]) for _ in range(3)] == 3 * [then == "refuses"]
