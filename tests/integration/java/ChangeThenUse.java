@@ -52,6 +52,7 @@ public final class ChangeThenUse {
                 case "alter_offsets" -> round.alterOffsets();
                 case "commit_transaction" -> round.commitTransaction();
                 case "queue_topics" -> round.queueTopics();
+                case "queue_and_use_topics" -> round.queueAndUseTopics();
                 default -> throw new IllegalArgumentException(line[1]);
             }
             return "ok";
@@ -174,6 +175,18 @@ public final class ChangeThenUse {
             for (var result : IntStream.range(0, 30)
                 .mapToObj(n -> admin.createTopics(List.of(new NewTopic(name + n, 1, (short) 1)), options)).toList()) {
                 result.all().get();
+            }
+        }
+
+        /** On Kafka 3.9 with three controllers, a wait for each call would add up to more than the default timeout. */
+        void queueAndUseTopics() throws Exception {
+            try (var producer = producer(login(late, "alice", "PLAIN"))) {
+                var calls = IntStream.range(0, 130)
+                    .mapToObj(n -> admin.createTopics(List.of(new NewTopic(name + n, 1, (short) 1))).all()).toList();
+                for (int n = 0; n < calls.size(); n++) {
+                    calls.get(n).get();
+                    check(producer.send(new ProducerRecord<>(name + n, "order")).get().offset() == 0, "not empty");
+                }
             }
         }
 
