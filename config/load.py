@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
@@ -131,7 +132,7 @@ def read_command_config(
 
     Args:
         needs_servers: no brokers are named elsewhere, so an application's file is refused if its own are in doubt.
-        command: the program that is run, whose options may select a profile of such a file.
+        command: the program that is run, whose options may override such a file, or select a profile.
 
     Raises:
         ConfigError: with all faults of the file, sorted by line.
@@ -156,6 +157,17 @@ def _from_properties(
         return None
     file = read_properties(content, str(path))
     return cluster_keys(client_properties(file, needs_servers=needs_servers, command=command))
+
+
+def _with_placeholder(command: Sequence[str], listen: str | None) -> Sequence[str]:
+    """Return a command that has `{bootstrap}` wherever it spells out the sidecar's address."""
+    if listen is None:
+        return command
+    host, _, port = listen.rpartition(":")
+    own = ("localhost", "127.0.0.1", "[::1]", "0.0.0.0", "[::]")  # noqa: S104 - nothing is bound here
+    hosts = "|".join(map(re.escape, own if host in own else [host]))
+    address = re.compile(rf"(?<![\w.-])(?:{hosts}):{re.escape(port)}(?!\d)")
+    return [address.sub("{bootstrap}", word) for word in command]
 
 
 def _with_command_config(document: Document) -> Any:
@@ -229,6 +241,7 @@ def from_arguments(
         cluster["address_map"] = list(address_map)
     faults: list[Fault] = []
     if command_config is not None:
+        command = _with_placeholder(command, listen)
         try:
             cluster = read_command_config(command_config, needs_servers=bootstrap is None, command=command) | cluster
         except ConfigError as error:

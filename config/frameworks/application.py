@@ -6,6 +6,7 @@ import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import combinations
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,7 @@ from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
 from tidegate.config.frameworks.application_yaml import Dialect
 from tidegate.config.frameworks.clients import OF_LOGIN, PROTOCOL, SERVERS, Client, Settings, choose
+from tidegate.config.frameworks.command_line import assignments
 from tidegate.config.frameworks.sources import FILES_MAX, Application, first, has_usual_name, listed
 from tidegate.config.properties import PropertiesFile, Property, is_yaml
 
@@ -28,6 +30,8 @@ _OF_SPRING: Final = _top_level("spring")
 _OF_SPRINGS_KAFKA: Final = _top_level(r"spring\.(?:kafka|cloud\.stream)")
 _OF_QUARKUS: Final = _top_level(r"""(?:%[\w,-]+\.)?(?:quarkus|mp|kafka-streams)|%[\w,-]+(?:\.kafka|(?=["']))""")
 _OF_ANY: Final = _top_level("kafka")
+_SETS_SPRINGS_KAFKA: Final = re.compile(r"spring[._](kafka|cloud[._]stream)[._]", re.IGNORECASE)
+_PROFILE_OPTIONS_MAX: Final = 3
 
 
 def application_properties(
@@ -39,7 +43,7 @@ def application_properties(
         ConfigError: the brokers or the login depend on something that is not followed.
     """
     file, content = Path(given.name), given.content
-    dialect = _dialect(file, content, environment)
+    dialect = _dialect(file, content, environment, command)
     plain = {} if is_yaml(content, file.name) else given.of_client()
     is_evident = has_usual_name(file) or any(key.startswith(("spring.kafka.", "quarkus.", "mp.")) for key in plain)
     is_plain = PROTOCOL in plain or (SERVERS in plain and dialect == "unknown" and f"kafka.{PROTOCOL}" not in plain)
@@ -47,7 +51,7 @@ def application_properties(
         return plain
     application = Application(file=file, content=content, dialect=dialect, environment=environment, command=command)
     # The later ones are the application's own keys. They count only if the framework is told nothing about Kafka.
-    candidates = _of_spring(application) if dialect == "spring" else _of_quarkus(application)
+    candidates = _whichever_options_count(application) or _candidates(application)
     for index, clients in enumerate(candidates):
         if any(SERVERS in each.settings or PROTOCOL in each.settings for each in clients):
             found = choose(clients, needs_servers=needs_servers)
@@ -62,7 +66,7 @@ def application_properties(
     return {key: each for key, each in plain.items() if not re.match(r"%|spring\.", key) and key != SERVERS}
 
 
-def _dialect(file: Path, content: bytes, environment: Mapping[str, str]) -> Dialect | None:
+def _dialect(file: Path, content: bytes, environment: Mapping[str, str], command: Sequence[str]) -> Dialect | None:
     """Return None for the file of a plain client. If the file itself does not tell, its neighbours may."""
     texts = [_text(content)]
     if has_usual_name(file):
@@ -76,7 +80,7 @@ def _dialect(file: Path, content: bytes, environment: Mapping[str, str]) -> Dial
         return None
     if "QUARKUS_PROFILE" not in environment and any(name.startswith("SPRING_") for name in environment):
         return "spring"
-    return "unknown"
+    return "spring" if any(_SETS_SPRINGS_KAFKA.match(each.key) for each in assignments(command)) else "unknown"
 
 
 def _text(content: bytes) -> str:
@@ -89,6 +93,47 @@ def _texts(files: list[Path]) -> Iterable[str]:
             yield _text(read_bytes(file)) if file.is_file() else ""
         except ConfigError:
             continue  # That of a profile that is not active may be closed to this user.
+
+
+def _whichever_options_count(application: Application) -> list[list[Client]] | None:
+    """Return the clients, with a doubt about each setting that depends on an option that selects a profile.
+
+    A script may pass on any of these options, so each choice is tried. None: the results cannot be compared.
+    """
+    options = application.profile_options()
+    # Spring joins the values of an option that is repeated, and all those of `include`.
+    places = {each.key if each.key.endswith(".include") else (each.source, each.key) for each in options}
+    if not 0 < len(options) <= _PROFILE_OPTIONS_MAX or len(places) < len(options):
+        return None
+    try:
+        found = _candidates(replace(application, passed_on=()))
+        for choice in (each for count in range(len(options)) for each in combinations(options, count + 1)):
+            other = _candidates(replace(application, passed_on=choice))
+            if list(map(len, other)) != list(map(len, found)):
+                return None
+            found = [
+                [_common(ours, theirs, choice[-1]) for ours, theirs in zip(*pair, strict=True)]
+                for pair in zip(found, other, strict=True)
+            ]
+    except ConfigError:
+        return None
+    return found
+
+
+def _common(one: Client, other: Client, option: Property) -> Client:
+    """Return a client whose settings have the doubt of `option` where the two differ."""
+    settings = other.settings | one.settings
+    for name, setting in settings.items():
+        ours, theirs = one.settings.get(name), other.settings.get(name)
+        if ours is None or theirs is None or ours.value != theirs.value:
+            settings[name] = replace(setting, doubt=setting.doubt or option.doubt)
+        else:
+            settings[name] = replace(setting, doubt=ours.doubt or theirs.doubt)
+    return Client(settings, is_main=one.is_main and other.is_main)
+
+
+def _candidates(application: Application) -> list[list[Client]]:
+    return _of_spring(application) if application.dialect == "spring" else _of_quarkus(application)
 
 
 def _of_spring(application: Application) -> list[list[Client]]:

@@ -16,7 +16,13 @@ from tidegate.config.syntax import explain
 Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
 """An `unknown` application has only keys below `kafka.`. It is read as Quarkus's, but without its pitfalls."""
 
+BUILD_TOKEN: Final = re.compile(r"(?<![^\s\[{,])@(?=[\w.-]{1,200}@)")
+"""The start of `@project.version@`, which Maven replaces before the application reads the file."""
+
+_AT: Final = "\ufdd0"
+"""Stands for that `@` during parsing, since YAML lets no unquoted value begin with one. It is no character of text."""
 _TAG: Final = "tag:yaml.org,2002:"
+_OF_BUILD: Final = "has a value that the build fills in; name the built file, such as that in target/classes"
 _CHANNELS: Final = (".incoming", ".outgoing")
 """Below these, a key with dots is the name of one channel."""
 _OTHER_FLOAT: Final = re.compile(r"[-+]?([0-9][0-9_]*\.?[0-9_]*|\.[0-9_]+)[eE][-+]?[0-9]+|[-+]\.[0-9_]+")
@@ -32,7 +38,7 @@ def read_application_yaml(text: str, name: str, dialect: Dialect) -> list[dict[s
     """
     flattener = _Flattener(name, dialect)
     try:
-        documents = yaml.compose_all(text, Loader=yaml.SafeLoader)
+        documents = yaml.compose_all(BUILD_TOKEN.sub(_AT, text), Loader=yaml.SafeLoader)
         return [{each.key: each for each in flattener.flatten("", document, 0, None)} for document in documents]
     except yaml.MarkedYAMLError as error:
         line, reason = explain(error, text)
@@ -64,8 +70,11 @@ class _Flattener:
             for index, entry in enumerate(node.value):
                 yield from self.flatten(f"{path}[{index}]", entry, depth + 1, doubt)
         elif isinstance(node, yaml.SequenceNode):
-            texts = [each.value for entry in node.value for each in self.flatten(path, entry, depth + 1, doubt)]
-            yield self._property(path, node, ",".join(texts), doubt)
+            entries = [each for entry in node.value for each in self.flatten(path, entry, depth + 1, doubt)]
+            doubt = next((each.doubt for each in entries if each.doubt and each.doubt.reason == _OF_BUILD), doubt)
+            yield self._property(path, node, ",".join(each.value for each in entries), doubt)
+        elif node.value.startswith(_AT) and isinstance(node, yaml.ScalarNode) and node.style is None:
+            yield self._property(path, node, node.value, self._fault(node, _OF_BUILD))
         elif node.tag == f"{_TAG}null":
             if self._dialect == "spring":
                 yield self._property(path, node, "", doubt)
@@ -113,6 +122,7 @@ class _Flattener:
             raise ConfigError([Fault(name=self._name, reason=reason)])
 
     def _property(self, key: str, node: yaml.Node, value: str, doubt: Fault | None) -> Property:
+        key, value = key.replace(_AT, "@"), value.replace(_AT, "@")
         return Property(source=self._name, line=node.start_mark.line + 1, key=key, value=value, doubt=doubt)
 
     def _fault(self, node: yaml.Node, reason: str) -> Fault:

@@ -30,7 +30,6 @@ from tidegate.config.frameworks.sources import (
     place,
     profiles_in,
     split,
-    warn_of_import,
     with_doubt,
 )
 from tidegate.config.properties import Property
@@ -86,7 +85,7 @@ class Config:
         self._sources[:0] = self._imports()
         for key in filter(_OF_SERVER.fullmatch, self.names()):
             if (enabled := self.get(key)) and enabled.value != "false":
-                warn_of_import(enabled)
+                application.warn_of_import(enabled)
 
     def get(self, name: str, key: str | None = None) -> Property | None:
         """Return a value without placeholders, under the name `key`."""
@@ -195,6 +194,7 @@ class Config:
         application = self._application
         sources = [
             _Source(400, [application.options()]),
+            _Source(350, [application.command_variables()], of_variables=True),
             _Source(300, [application.variables()], of_variables=True),
             *(_Source(each.ordinal, [each.document], of_variables=True) for each in self._files(Path(".env"), 295)),
             *(_Source(290, [document]) for document in application.of_tests()),
@@ -242,7 +242,7 @@ class Config:
             name = re.sub("^file:(//)?", "", entry)
             paths = [path for path in (Path(name), application.file.parent / name) if os.path.exists(path)]
             if not paths:
-                warn_of_import(locations)
+                application.warn_of_import(locations)
             for path in paths:
                 others = [file for file in listed(path.parent) if file.name.startswith(f"{path.stem}-")]
                 for file in (listed(path) or [path, *others])[:FILES_MAX]:

@@ -7,13 +7,14 @@ import logging
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeAlias
 
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
+from tidegate.config.frameworks.command_line import COMMAND, assignments
 from tidegate.config.properties import Property, is_yaml, java_documents, java_options
 
 log = logging.getLogger("tidegate.config")
@@ -27,9 +28,14 @@ UNKNOWN: Final = "\0"
 """Stands for a value that is not known."""
 _OF_APPLICATION: Final = re.compile(r"application(?:-(.+))?\.(?:ya?ml|properties)")
 _SELECTION: Final = re.compile(
-    r"(?:^|\s|=)(?:--|-D)?(spring[._](?:profiles|config)[\w.-]+|spring-boot\.run\.profiles"
-    r"|quarkus[._](?:profile|config[\w.]+))=([^\s'\"]*)|\b(quarkus[: ]?dev)\b",
+    r"(?:^|[\s=,'\"])(?:--|-D)?(spring[._](?:profiles|config)[\w.-]+|spring-boot\.run\.profiles"
+    r"|quarkus[._](?:profile|config[\w.]+))=['\"]?([^\s'\"]*)|\b(quarkus[: ]?dev)\b",
     re.IGNORECASE,
+)
+_OF_PROFILES: Final = re.compile(r"spring\.profiles\.(active|include|default)|quarkus\.profile")
+_OVERRIDES: Final = (
+    "overrides the file's brokers or login, which is not followed there; "
+    "set it in the file or in the sidecar's environment, and give the command {bootstrap} as its brokers"
 )
 _RUNS_TESTS: Final = re.compile(
     r"(?:^|[\s/])(?:mvn[wd]?|gradlew?|quarkus)\s(?:[^;&|]{0,4096}?[\s:])?"
@@ -48,6 +54,8 @@ class Application:
 
     Attributes:
         command: the arguments of the program that is run, if any.
+        passed_on: those of the `profile_options` that are assumed to reach the application; None if that is open.
+        warnings: those that have been logged.
     """
 
     file: Path
@@ -55,6 +63,8 @@ class Application:
     dialect: Dialect
     environment: Mapping[str, str]
     command: Sequence[str] = ()
+    passed_on: Sequence[Property] | None = None
+    warnings: set[str] = field(default_factory=set)
 
     @property
     def has_usual_name(self) -> bool:
@@ -94,7 +104,7 @@ class Application:
         try:
             return [doubted(document, doubt) for document in self.read(file, suffix)]
         except ConfigError as error:
-            log.warning("%s; if the application has brokers or a login there, the sidecar lacks them", error)
+            self.warn(f"{error}; if the application has brokers or a login there, the sidecar lacks them")
             return []
 
     def variables(self) -> Document:
@@ -102,20 +112,58 @@ class Application:
         return {name: Property(source=name, line=None, key=name, value=text) for name, text in self.environment.items()}
 
     def options(self) -> Document:
-        """Return the system properties in Java's variables, and the options of the command that select files.
+        """Return the system properties in Java's variables, and the options of the command.
 
-        The command's other options say how to reach the sidecar. All have a doubt: a script may not pass them on.
+        All have a doubt, because a script may not pass them on; except for the profiles, if `passed_on` is known.
         """
-        found = {each.key: each for each in java_options(self.environment)}
+        found = {each.key: each for each in self._selections()}
+        if self.passed_on is not None:
+            found = {key: each for key, each in found.items() if not _OF_PROFILES.fullmatch(key)}
+            found |= {each.key: replace(each, doubt=None) for each in self.passed_on}
+        return self._with_overrides(found, of_variables=False)
+
+    def command_variables(self) -> Document:
+        """Return the variables that the command sets, as `env` does; each with a doubt."""
+        return self._with_overrides({}, of_variables=True)
+
+    def profile_options(self) -> list[Property]:
+        """Return the options that select profiles, the strongest last; each with a doubt."""
+        return [each for each in dict.fromkeys(self._selections()) if _OF_PROFILES.fullmatch(each.key)]
+
+    def warn(self, text: str) -> None:
+        """Log a warning once, however often the files are read."""
+        if text not in self.warnings:
+            self.warnings.add(text)
+            log.warning("%s", text)
+
+    def warn_of_import(self, setting: Property) -> None:
+        """Say that a source of the application's is out of reach."""
+        reason = (
+            "imports settings that the sidecar cannot read; if they have brokers or a login, the sidecar lacks them"
+        )
+        self.warn(str(at(setting, reason)))
+
+    def _selections(self) -> list[Property]:
+        """Return the system properties in Java's variables, and the options of the command that select files."""
+        found = list(java_options(self.environment))
         if self.runs_tests:
-            found["quarkus.profile"] = Property(source="the command", line=None, key="quarkus.profile", value="test")
+            found.append(Property(source=COMMAND, line=None, key="quarkus.profile", value="test"))
         for name, value, dev_mode in _SELECTION.findall(" ".join(self.command)):
             key = "quarkus.profile" if dev_mode else name.lower().replace("_", ".")
             key = _OPTION_FOR.get(key, key)
-            found[key] = Property(source="the command", line=None, key=key, value="dev" if dev_mode else value)
+            found.append(Property(source=COMMAND, line=None, key=key, value="dev" if dev_mode else value))
         variable = "SPRING_PROFILES_ACTIVE" if self.dialect == "spring" else "QUARKUS_PROFILE"
         reason = f"sets a profile, brokers or a login, which is not followed there; set a variable, such as {variable}"
-        return {key: replace(each, doubt=at(each, reason)) for key, each in found.items()}
+        return [with_doubt(each, reason) for each in found]
+
+    def _with_overrides(self, found: Document, *, of_variables: bool) -> Document:
+        """Any name counts, because a placeholder may refer to it."""
+        for key, value, is_variable in assignments(self.command):
+            if is_variable == of_variables and not _SELECTION.match(f"{key}="):
+                is_repeated = key in found and found[key].value != value
+                setting = Property(source=COMMAND, line=None, key=key, value="")
+                found[key] = replace(setting, value=UNKNOWN if is_repeated else value, doubt=setting.fault(_OVERRIDES))
+        return found
 
     def _parse(self, content: bytes, file: Path, as_yaml: bool) -> list[Document]:
         if as_yaml:
@@ -193,12 +241,6 @@ def first(candidates: Iterable[Property]) -> Property | None:
 def split(setting: Property | None) -> list[str]:
     """Return the entries of a list with commas."""
     return [entry.strip() for entry in setting.value.split(",") if entry.strip()] if setting else []
-
-
-def warn_of_import(setting: Property) -> None:
-    """Say that a source of the application's is out of reach."""
-    reason = "imports settings that the sidecar cannot read; if they have brokers or a login, the sidecar lacks them"
-    log.warning("%s", at(setting, reason))
 
 
 ELSEWHERE: Final = Fault(

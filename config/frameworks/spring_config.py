@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.frameworks.application_yaml import read_application_yaml
+from tidegate.config.frameworks.application_yaml import BUILD_TOKEN, read_application_yaml
 from tidegate.config.frameworks.sources import (
     ELSEWHERE,
     FILES_MAX,
@@ -26,7 +26,6 @@ from tidegate.config.frameworks.sources import (
     listed,
     profiles_in,
     split,
-    warn_of_import,
 )
 from tidegate.config.frameworks.spring_binding import CONDITIONAL, EMPTY_ENTRY, Binder, Source, Variables
 from tidegate.config.frameworks.spring_profiles import PROFILE, matches
@@ -56,7 +55,8 @@ class _Loader:
         self._application = application
         self._stem = "application" if application.has_usual_name else application.file.stem
         self._unread: dict[tuple[str, int | None], Property] = {}
-        self._outer = [Source(application.options()), *self._json(), Variables(application.variables())]
+        self._outer = [Source(application.options()), *self._json()]
+        self._outer += [Variables(application.command_variables()), Variables(application.variables())]
 
     def load(self) -> Binder:
         early = [each if not _condition(each) else _unconditional_only(each) for each in self._files([])]
@@ -70,7 +70,7 @@ class _Loader:
         if server := binder.get("spring.cloud.config.uri"):
             self._unread.setdefault(next(iter(self._unread), ("", None)), server)
         for setting in self._unread.values():
-            warn_of_import(setting)
+            self._application.warn_of_import(setting)
         return binder
 
     def _json(self) -> Iterator[Source]:
@@ -247,6 +247,8 @@ def _refuse_selection(source: Source) -> None:
 def _verdict(condition: Property, profiles: list[str] | Fault) -> bool | Fault:
     if isinstance(profiles, Fault):
         return profiles
+    if condition.doubt and BUILD_TOKEN.search(condition.value):
+        return condition.doubt
     if "${" in condition.value:
         return at(condition, "has a placeholder in the condition of a document, which is not followed")
     try:

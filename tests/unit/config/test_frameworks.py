@@ -4,6 +4,7 @@ The real frameworks judge many more in tests/differential/test_frameworks.py.
 """
 
 import os
+import shlex
 from pathlib import Path
 
 import pytest
@@ -207,6 +208,143 @@ def test_a_command_that_selects_another_profile(project, arguments, is_refused):
             from_arguments(command_config=file, command=arguments.split())
     else:
         assert from_arguments(command_config=file, command=arguments.split()).cluster.bootstrap_servers[0].host == "a"
+
+
+def run(file, command, **options):
+    return from_arguments(command_config=file, command=shlex.split(command), listen="127.0.0.1:7000", **options).cluster
+
+
+OF_SPRING = {PROPERTIES: f"{SERVERS}=${{HOST:a}}\n" + LOGIN.format("spring.kafka.properties.", "a", "a")}
+OF_QUARKUS = {PROPERTIES: f"{QUARKUS}${{HOST:a}}\n" + LOGIN.format("kafka.", "a", "a")}
+
+
+@pytest.mark.parametrize(
+    ("files", "command"),
+    [
+        (OF_SPRING, f"java -jar a.jar --{SERVERS}=b"),
+        (OF_SPRING, f"java -jar a.jar --{SERVERS}={{bootstrap}},b"),
+        (OF_SPRING, f"java -jar a.jar --{SERVERS}=localhost:70001"),
+        (OF_SPRING, f"java -jar a.jar --{SERVERS}=b --{SERVERS}=a"),
+        (OF_SPRING, f"java -jar a.jar --{SERVERS}={{bootstrap}} --spring.kafka.consumer.bootstrapServers[0]=b"),
+        (OF_SPRING, f"java -D{SERVERS}=b -jar a.jar"),
+        (OF_SPRING, "java -jar a.jar --HOST=b"),
+        (OF_SPRING, f"""java -jar a.jar '--spring.application.json={{"{SERVERS}": "b"}}'"""),
+        (OF_SPRING, "env SPRING_KAFKA_BOOTSTRAP_SERVERS=b ./start"),
+        (OF_SPRING, f"env 'JAVA_OPTS=-Xmx1g -D{SERVERS}=b' ./start"),
+        (OF_SPRING, "sh -c 'cd app;HOST=b ./start'"),
+        (OF_SPRING, f"mvn spring-boot:run -Dspring-boot.run.arguments=--a=1,--{SERVERS}=b"),
+        (OF_SPRING, f"./gradlew bootRun --args='--a=1 --{SERVERS}=b'"),
+        ({YML: f"{IN_YAML}a}}}}"}, f"java -jar a.jar --{SERVERS}=b"),
+        (OF_QUARKUS, f"java -Dkafka.{BOOTSTRAP}=b -jar a.jar"),
+        (OF_QUARKUS, f"java -D%prod.kafka.{BOOTSTRAP}=b -jar a.jar"),
+        (OF_QUARKUS, "env KAFKA_BOOTSTRAP_SERVERS=b ./start"),
+    ],
+)
+def test_a_command_with_other_brokers_is_refused(project, files, command):
+    with pytest.raises(ConfigError, match=r"^the command: .*overrides .*\{bootstrap\}.*--bootstrap"):
+        run(project(files), command)
+    assert run(project(files), command, bootstrap="named").bootstrap_servers[0].host == "named"
+
+
+@pytest.mark.parametrize(
+    ("files", "command"),
+    [
+        (OF_SPRING, "java -jar a.jar '--spring.kafka.properties.sasl.jaas.config=a.B required password=hunter2;'"),
+        (OF_SPRING, "java -jar a.jar --spring.kafka.properties.security.protocol=SSL"),
+        (OF_QUARKUS, "env KAFKA_SASL_MECHANISM=SCRAM-SHA-512 ./start"),
+    ],
+)
+def test_a_command_with_another_login_is_refused(project, files, command):
+    with pytest.raises(ConfigError, match=r"^the command: .*overrides .*a plain properties file") as caught:
+        run(project(files), command, bootstrap="named")
+    assert "hunter2" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("files", "command"),
+    [
+        (OF_SPRING, f"java -jar a.jar --{SERVERS}={{bootstrap}} --spring.kafka.security.protocol=SASL_PLAINTEXT"),
+        (OF_SPRING, f"java -jar a.jar --{SERVERS}=localhost:7000 --server.port=1"),
+        (OF_SPRING | {"SPRING_KAFKA_BOOTSTRAP_SERVERS": "a"}, f"java -jar a.jar --{SERVERS}=a"),
+        (OF_SPRING, f"""sh -c 'java -jar a.jar --{SERVERS}="$KAFKA_BOOTSTRAP_SERVERS"; echo done'"""),
+        (OF_SPRING, "sh -c 'HOST={bootstrap} ./start'"),
+        (OF_SPRING, f"./gradlew bootRun --args='--{SERVERS}={{bootstrap}} --a=1'"),
+        (OF_SPRING, f"./gradlew bootRun --args '--{SERVERS}={{bootstrap}} --a=1'"),
+        (OF_QUARKUS, "java -Dkafka.security.protocol=PLAINTEXT -jar a.jar"),
+    ],
+)
+def test_a_command_may_be_led_to_the_sidecar(project, files, command, caplog):
+    cluster = run(project(files), command)
+    assert (cluster.bootstrap_servers[0].host, cluster.security.protocol, caplog.messages) == ("a", "SASL_SSL", [])
+
+
+@pytest.mark.parametrize("is_in_command", [False, True])
+@pytest.mark.parametrize(
+    ("files", "option"),
+    [
+        ({YML: yaml("a"), "application-b.yml": yaml("b")}, "-Dspring.profiles.active="),
+        (
+            {YML: yaml("a"), "application-b.yml": yaml("b"), "application-dev.yml": yaml("a")},
+            "-Dspring.profiles.include=",
+        ),
+        ({PROPERTIES: f"{SERVERS}=a\n{ON}b\n{SERVERS}=b"}, "-Dspring.profiles.active="),
+        ({PROPERTIES: f"{SERVERS}=a\n{ON}b\nspring.kafka.security.protocol=SSL"}, "-Dspring.profiles.active="),
+        ({PROPERTIES: f"{QUARKUS}a\n%b.kafka.{BOOTSTRAP}=b"}, "-Dquarkus.profile="),
+    ],
+)
+def test_an_options_profile_is_refused_only_if_it_changes_the_result(project, files, option, is_in_command, caplog):
+    def with_profile(name):
+        if is_in_command:
+            return run(project(files), f"java {option}{name} -jar a.jar")
+        return run(project(files | {"JAVA_OPTS": option + name}), "./start")
+
+    assert (with_profile("dev").bootstrap_servers[0].host, caplog.messages) == ("a", [])
+    for names in ("b", "dev,b"):
+        with pytest.raises(ConfigError, match=r"^(the command|JAVA_OPTS): sets a profile"):
+            with_profile(names)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {YML: yaml("a", LOCAL_YAML), "application-local.yml": yaml("b")},
+        {YML: yaml("a"), "application-default.yml": yaml("b")},
+        {YML: yaml("a"), "application-b.yml": yaml("b"), "JAVA_OPTS": "-Dspring.profiles.active=b"},
+        {YML: yaml("a", "  profiles.group.dev: b\n"), "application-b.yml": yaml("b")},
+    ],
+)
+def test_a_profile_without_settings_may_still_change_the_result(project, files):
+    with pytest.raises(ConfigError, match=r"^(the command|JAVA_OPTS): sets a profile"):
+        run(project(files), "./start --spring.profiles.active=dev")
+
+
+def test_an_import_is_warned_of_once_whichever_profiles_are_tried(project, caplog):
+    run(project({PROPERTIES: f"{SERVERS}=a\nspring.cloud.config.uri=x"}), "./start --spring.profiles.active=dev")
+    assert len(caplog.messages) == 1
+
+
+def test_mavens_tokens_do_no_harm_among_the_applications_own_keys(project):
+    own = "info:\n  version: @project.version@\n  all: [@a@, @b@-c]\n"
+    login = "    security.protocol: SASL_SSL\n    properties:\n      sasl.mechanism: PLAIN\n"
+    login += '      sasl.jaas.config: a.PlainLoginModule required username="a" password="b @c@";\n'
+    cluster = load_cluster(None, project({YML: own + yaml("a", "  profiles.active: @profile@\n") + login}))
+    assert (cluster.bootstrap_servers[0].host, cluster.security.sasl.password_file) == ("a", Inline("", "b @c@"))
+
+
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        (yaml("@servers@"), 3),
+        (yaml("${host}") + "host: @host@\n", 4),
+        (yaml("a") + "    security.protocol: @protocol@\n", 4),
+        (yaml("a", "  profiles.active: @p@\n") + "---\n" + yaml("b", "  config.activate.on-profile: b\n"), 2),
+        (yaml("a") + "---\n" + yaml("b", "  config.activate.on-profile: @p@\n"), 6),
+        (f"{IN_YAML}[a, @b@]}}}}", 1),
+    ],
+)
+def test_mavens_token_is_refused_where_it_is_needed(project, text, line):
+    with pytest.raises(ConfigError, match=f"^{YML}:{line}: has a value that the build fills in"):
+        load_cluster(None, project({YML: text}))
 
 
 MAIN, TEST = "src/main/resources/", "src/test/resources/"
