@@ -8,7 +8,8 @@ Brokers that report no position only have to respond. They can still be asked fo
 """
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.survey import NoHead, Survey
+from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
+from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
 from tidegate.sidecar.core.cluster.view import Head
 
 NO_HEAD = (
@@ -47,7 +48,7 @@ class CatchingUp:
         missing = []
         for broker in survey.brokers:
             name = f"broker {broker.node_id}"
-            if not broker.answered:
+            if _is_unreached(broker):
                 missing.append(f"{name}: {broker.reason}")
             elif broker.offset is None:
                 self.unproven = (NO_POSITIONS,)
@@ -70,7 +71,12 @@ class CatchingUp:
         if isinstance(survey.head, NoHead) and not (survey.head.refused or has_no_positions):
             return f"the head is unknown: {survey.head.reason}"
         for broker in survey.brokers:
-            if not broker.answered:
+            if _is_unreached(broker):
                 return f"broker {broker.node_id}: {broker.reason}"
         self.head, self.target, self.unproven = survey.head, max(offsets, default=UNKNOWN_OFFSET), (NO_HEAD,)
         return None
+
+
+def _is_unreached(broker: BrokerPosition) -> bool:
+    """The response of another broker says nothing about this one."""
+    return not broker.answered or broker.reason == MISDIRECTED

@@ -13,10 +13,12 @@ from click.testing import CliRunner, Result
 import tidegate as library
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest, Handler
 from tests.support.waiting import end_at_first_pause
+from tests.unit.sidecar.net.brokers.test_node_check import checks_ids
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
 from tidegate.sidecar.net.brokers import waiter
 from tidegate.sidecar.net.brokers.waiter import _Waiter
 
@@ -111,6 +113,18 @@ async def test_brokers_without_records_are_no_obstacle(cluster: FakeCluster) -> 
     result = await wait(cluster, "--topic", "orders")
     assert result.exit_code == 0
     assert "not proven: that broker 2 serves its partitions: it supports no version of ListOffsets" in result.stderr
+
+
+@pytest.mark.usefixtures("pauses")
+@pytest.mark.parametrize("refuses_quorum", [False, True])
+async def test_wait_does_not_count_a_misdirected_broker(refuses_quorum: bool) -> None:
+    async with FakeCluster(1) as cluster:
+        broker, cluster.refuses_quorum = cluster.brokers[1], refuses_quorum
+        checks_ids(cluster, broker, lambda: 1)
+        cluster.listed = {1: broker.address, 2: broker.address}
+        result = await wait(cluster, "--brokers", "2")
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert result.stderr.endswith(f"broker 2: {MISDIRECTED}\n")
 
 
 async def test_missing_privilege_is_said(cluster: FakeCluster) -> None:
