@@ -105,6 +105,11 @@ class Surveyor:
         """As the brokers last said; None before that."""
         return self._cluster.cluster_id
 
+    @property
+    def awaited(self) -> str | None:
+        """What a login waits for before it can turn to a broker, as a clause; None if nothing."""
+        return self._watcher.connector.access.awaited
+
     async def survey(self, head: Head | NoHead | None = None) -> Survey:
         """Queries all brokers once; takes at most a few times the longest timeout.
 

@@ -78,6 +78,9 @@ async def wait_caught_up(
         async with asyncio.timeout(timeout_s):
             await waiter.run()
     except TimeoutError:
+        if not waiter.has_result:
+            awaited = f": {surveyor.awaited}" if surveyor.awaited else ""
+            raise ClusterUnreachable(f"no broker has responded in time{awaited}") from None
         raise waiter.fault or NotCaughtUp(waiter.missing, timeout_s) from None
     return CaughtUp(
         offset=waiter.rules.target,
@@ -99,13 +102,18 @@ class _Waiter:
 
     def __init__(self, surveyor: Surveyor, topics: list[str], *, effective: bool, brokers: int = 1) -> None:
         self.rules = CatchingUp(effective=effective)
-        self.fault: ClusterUnreachable | None = ClusterUnreachable("no broker has responded in time")
+        self.fault: ClusterUnreachable | None = None
         self.missing = [f"no broker has said yet whether topic {topic} is served" for topic in topics]
         self.node_ids: tuple[NodeId, ...] = ()
         self.unproven: list[str] = []
         self._surveyor = surveyor
         self._topics = topics
         self._brokers = brokers
+
+    @property
+    def has_result(self) -> bool:
+        """Whether any attempt at a snapshot has ended."""
+        return self.fault is not None or bool(self.node_ids)
 
     async def run(self) -> None:
         """Returns once nothing is missing."""

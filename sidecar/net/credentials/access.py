@@ -201,6 +201,16 @@ class Access:
         """The sidecar's own login; None without SASL."""
         return None if self._prepared.credentials is None else self
 
+    @property
+    def awaited(self) -> str | None:
+        """What a login waits for before it can turn to a broker, as a clause; None if nothing."""
+        tokens, tickets = self._prepared.tokens, self._prepared.tickets
+        if tickets is not None and tickets.is_awaited:
+            return "the login still waits for the KDC; check it, and its address in krb5.conf (KRB5_CONFIG)"
+        if tokens is not None and tokens.is_awaited:
+            return "the login still waits for a token; check its issuer"
+        return None
+
     def login_at(self, host: str) -> Login | None:
         """Returns the same for the broker with this advertised host, which a Kerberos ticket has to name."""
         access = copy.copy(self)

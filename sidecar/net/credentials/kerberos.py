@@ -53,6 +53,7 @@ class Kerberos:
         self._cache: str | None = None
         self._is_literal: dict[str, bool] = {}
         self._queues: WeakValueDictionary[str, _Queue] = WeakValueDictionary()
+        self._asking: list[str] = []
         self._renewing = threading.Lock()
         self._renewal = TokenRenewal(
             self._renew, retries=retries, noun="Kerberos ticket", timeout=(KDC_TIMEOUT_S, _SILENT_KDC)
@@ -70,7 +71,7 @@ class Kerberos:
             if not queue.fault:
                 try:
                     async with asyncio.timeout(KDC_TIMEOUT_S):
-                        return await in_thread(partial(self._context, self._cache, principal, host))
+                        return await in_thread(partial(self._context_for_login, self._cache, principal, host))
                 except (NoToken, TimeoutError) as error:
                     queue.fault = str(error) or _SILENT_KDC
                 # The KDC may have revoked the ticket-granting ticket, or the cache may have another by now.
@@ -78,6 +79,11 @@ class Kerberos:
                 # The traceback keeps this queue, and later logins must try again.
                 del self._queues[host]
         raise LoginFailed(f"no Kerberos ticket for {self._service}/{ascii(host)[1:-1]}: {queue.fault}")
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether the KDC has yet to issue a ticket that a login needs, even if that login has given up."""
+        return self._renewal.is_awaited or bool(self._asking)
 
     def refused(self) -> None:
         """Notes that a broker has refused a ticket: the service's key may have been replaced."""
@@ -104,6 +110,13 @@ class Kerberos:
             return token
         finally:
             self._renewing.release()
+
+    def _context_for_login(self, cache: str | None, principal: str, host: str) -> gss.Context:
+        self._asking.append(host)
+        try:
+            return self._context(cache, principal, host)
+        finally:
+            self._asking.remove(host)
 
     def _context(self, cache: str | None, principal: str, host: str) -> gss.Context:
         """Names the host as librdkafka does, which may be another name from DNS; failing that, as Java does."""

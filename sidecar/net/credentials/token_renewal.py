@@ -118,6 +118,11 @@ class TokenRenewal:
             raise LoginFailed(f"no {self._noun}: {self._fault or 'the login is no longer configured'}")
         return self._token.value
 
+    @property
+    def is_awaited(self) -> bool:
+        """Whether there is no valid token, and one is being fetched."""
+        return self._fetching is not None and self._now_s() >= self._token.expires_s
+
     def refused(self) -> None:
         """Notes that a broker has refused the token: it may be revoked, or its key replaced."""
         self._due_s = min(self._due_s, self._fetched_s + REFUSED_RENEWAL_S)

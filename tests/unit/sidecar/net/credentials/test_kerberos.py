@@ -26,6 +26,7 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.survey import ClusterUnreachable, surveying, wait_caught_up
 
 pytestmark = pytest.mark.slow
 
@@ -169,6 +170,29 @@ async def test_a_kdc_that_hangs_blocks_nothing(kdc, broker, monkeypatch, has_tic
     kdc.signal(signal.SIGSTOP)
     monkeypatch.setattr("tidegate.sidecar.net.credentials.kerberos.KDC_TIMEOUT_S", 0.5)
     assert "the KDC does not respond" in await fault(broker, **sasl)
+
+
+@pytest.mark.parametrize(("has_ticket", "hangs"), [(False, False), (False, True), (True, True)])
+async def test_a_wait_that_ends_first_names_the_kdc(kdc, broker, has_ticket, hangs):
+    sasl = {"principal": "app", "keytab_file": kdc.add("app")}
+    if has_ticket:
+        kdc.kinit("app", sasl.pop("keytab_file"))
+    if hangs:
+        kdc.signal(signal.SIGSTOP)
+    else:
+        kdc.stop()
+    mapping = AddressMapping.parse(f"kafka.test:9092={broker.fake.address}")
+    keys = security(**sasl)
+    del keys["sasl"]["token_retry_backoff_max_ms"]
+    login = ClusterSecurity.model_validate(keys)
+    async with surveying([HostPort("kafka.test", 9092)], login, address_map=[mapping]) as surveyor:
+        # On a busy machine the time may end before the login begins.
+        for doublings in range(6):
+            with pytest.raises(ClusterUnreachable) as caught:
+                await wait_caught_up(surveyor, topics=[], effective=False, timeout_s=0.3 * 2**doublings)
+            if "KDC" in str(caught.value):
+                break
+    assert "in time: the login still waits for the KDC" in str(caught.value)
 
 
 async def test_wrong_keytabs(kdc, broker):
