@@ -178,7 +178,7 @@ def _kept(patch: Patch) -> None:
 
 @bug("12", "what is visible counts as effective", Kind.CALM)
 def _visible(patch: Patch) -> None:
-    def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool) -> bool:
+    def satisfies(bound: Bound, broker: Broker, channel: Channel, **_: bool) -> bool:
         return bounds.is_visible(bound, broker, channel)
 
     patch.setattr(routing, "satisfies", satisfies)

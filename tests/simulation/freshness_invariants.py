@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation.requests import BrokerResponse, Note, Seen, note_of, seen_in
 from tests.simulation.trace import Violation
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import BrokersSeen, ChannelClosed, ClusterDescribed, HeadReceived
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.view import Channel
@@ -36,6 +37,8 @@ def proven_reads_are_fresh(world: "World", exchange: Exchange, note: Note, respo
     if level is Level.EVENTUAL:
         return
     applied = note.seen.written if note.without_head else max(note.seen.written, note.seen.applied)
+    if note.planned.api_key is ApiKey.DESCRIBE_ACLS and not note.without_head:
+        applied = max(applied, note.seen.listed)
     if level is Level.LINEARIZABLE and exchange.kind is Kind.READ:
         applied = max(applied, note.committed)
     if note.token is not None and not note.planned.other_cluster:

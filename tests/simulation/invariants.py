@@ -28,10 +28,10 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
-from tidegate.sidecar.core.routing.reads.decide import Forward, decide
+from tidegate.sidecar.core.routing.reads.decide import Forward, decide, is_fresh
 from tidegate.sidecar.core.routing.reads.position_waits import PositionWait
 from tidegate.sidecar.core.routing.reads.topic_creation import HeldCreation
-from tidegate.sidecar.core.sessions.bounds import Bound, satisfies
+from tidegate.sidecar.core.sessions.bounds import Bound
 
 if TYPE_CHECKING:
     from tests.simulation.driver import Driver
@@ -159,11 +159,8 @@ def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
         decision = decide(gate.channels.candidates(exchange, bound, held.follows), cluster.view, cluster.loads, NEVER)
         # What a connection has told of its broker wakes nothing: the next probe tells the same.
         channel = decision.channel if isinstance(decision, Forward) else None
-        if channel is not None and satisfies(
-            bound,
-            cluster.view.brokers[channel.node_id],
-            replace(channel, position=-1),
-            effective=exchange.request.effective,
+        if channel is not None and is_fresh(
+            exchange.request, bound, cluster.view.brokers[channel.node_id], replace(channel, position=-1)
         ):
             raise Violation("nothing_sleeps_that_could_go_on", f"{note_of(exchange)} could be sent")
     for exchange, write in gate.barrier.writes.items():

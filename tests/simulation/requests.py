@@ -81,13 +81,15 @@ class Seen:
         visible: the highest offset that it was shown, or whose write was acknowledged.
         effective: the highest offset of an acknowledged ACL change.
         written: the highest offset of an acknowledged write.
-        applied: what reads of the authorizer must show besides: an earlier one, a token, all before the session.
+        applied: what all reads of effects must show besides: a token, and all from before the session.
+        listed: what reads of the authorizer must show besides, because an earlier one has.
     """
 
     visible: int = -1
     effective: int = -1
     written: int = -1
     applied: int = -1
+    listed: int = -1
 
     def merged(self, other: "Seen") -> "Seen":
         """Returns the maximum of both."""
@@ -96,6 +98,7 @@ class Seen:
             max(self.effective, other.effective),
             max(self.written, other.written),
             max(self.applied, other.applied),
+            max(self.listed, other.listed),
         )
 
 
@@ -220,7 +223,7 @@ def seen_in(exchange: Exchange, response: BrokerResponse) -> Seen:
     if api_key in WRITES:
         return Seen(response.offset, written=response.offset)
     if api_key is ApiKey.DESCRIBE_ACLS:
-        return Seen(response.effective, applied=response.effective)
+        return Seen(response.effective, listed=response.effective)
     # Log directories, too, show only what is effective.
     return Seen(response.effective if exchange.request.effective else response.visible)
 

@@ -58,11 +58,9 @@ def test_no_seed_breaks_an_invariant(kind):
 
 
 def another_authorizer_need_only_show_it(patch):
-    def satisfies(bound, broker, channel, *, effective):
+    def satisfies(bound, broker, channel, **kind):
         without = replace(bound, effective_brokers={})
-        return bounds.is_visible(bound, broker, channel) and bounds.satisfies(
-            without, broker, channel, effective=effective
-        )
+        return bounds.is_visible(bound, broker, channel) and bounds.satisfies(without, broker, channel, **kind)
 
     patch.setattr(decide, "satisfies", satisfies)
 

@@ -44,7 +44,7 @@ _NAMING_FIELDS: Final = {
 """In the tables of these uses, and in `BEGINNINGS`."""
 _COORDINATED: Final = {0: Resource.GROUP, 1: Resource.TRANSACTIONAL_ID}
 _NOBODY: Final = Names(frozenset({(_USER, "")}))
-"""A login that needs no stored credential. Writes that concern everything still name it."""
+"""A login whose user is not known, and needs no stored credential. Writes that concern everything still name it."""
 
 
 def named_by_use(payload: bytes) -> Names:
@@ -64,7 +64,7 @@ def named_by_use(payload: bytes) -> Names:
             return _NOBODY if version else any_of(_USER)
         if api_key in (ApiKey.FIND_COORDINATOR, ApiKey.SASL_AUTHENTICATE) and len(payload) <= PAUSE_BYTES:
             body = decoder(request_table(api_key), version)(payload, start)[0]
-            return _coordinated(body) if api_key == ApiKey.FIND_COORDINATOR else _scram_user(bytes(body["auth_bytes"]))
+            return _coordinated(body) if api_key == ApiKey.FIND_COORDINATOR else _user_of(bytes(body["auth_bytes"]))
     return any_of(_USER) if payload[:2] == ApiKey.SASL_AUTHENTICATE.to_bytes(2, "big") else EVERYTHING
 
 
@@ -95,8 +95,10 @@ def _coordinated(body: dict[str, Any]) -> Names:
     return Names(frozenset((kind, key) for key in body.get("coordinator_keys", [body.get("key")])))
 
 
-def _scram_user(message: bytes) -> Names:
-    """Returns the user in the first message of SCRAM, ``n,,n=USER,r=NONCE`` (RFC 5802)."""
+def _user_of(message: bytes) -> Names:
+    """Returns the user in the first message of SCRAM, ``n,,n=USER,r=NONCE`` (RFC 5802), or of PLAIN (RFC 4616)."""
+    if message.startswith(b"\0") and message.count(b"\0") == 2:
+        return Names(frozenset({(_USER, message.split(b"\0")[1].decode(errors="replace"))}))
     parts = message.split(b",", 3)
     if len(parts) < 4 or parts[0] not in (b"n", b"y") or not parts[2].startswith(b"n="):
         return _NOBODY
@@ -114,6 +116,10 @@ _CONFIG_RESOURCES: Final = {2: _TOPIC, 32: Resource.GROUP}
 _ACL_RESOURCES: Final = {kind.value: kind for kind in (_TOPIC, Resource.GROUP, Resource.TRANSACTIONAL_ID)}
 _MATCH, _LITERAL = PATTERN_TYPES.index("MATCH"), PATTERN_TYPES.index("LITERAL")
 _WILDCARD: Final = "*"
+
+
+def _user_in(entity: list[dict[str, Any]]) -> str | None:
+    return next((part["entity_name"] for part in entity if part["entity_type"] == "user"), None)
 
 
 class WrittenNames:
@@ -152,8 +158,10 @@ class WrittenNames:
                 self._add_acl(element["resource_type_filter"], element["resource_name_filter"], pattern)
             case ApiKey.ALTER_USER_SCRAM_CREDENTIALS:
                 self._exact.add((_USER, element["name"]))
+            case ApiKey.ALTER_CLIENT_QUOTAS if user := _user_in(element["entity"]):
+                self._exact.add((_USER, user))
             case _:
-                # A broker's config or a feature concerns all; and requests do not say whose quota applies to them.
+                # A broker's config, a feature, and a quota that is not that of one user may concern anybody.
                 self._prefixes |= EVERYTHING.prefixes
 
     def _add_acl(self, resource_type: int, name: str | None, pattern: int) -> None:

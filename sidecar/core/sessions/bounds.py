@@ -373,11 +373,12 @@ def is_visible(bound: Bound, broker: Broker, channel: Channel) -> bool:
     return visible >= max(bound.visible, bound.effective, elsewhere)
 
 
-def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool) -> bool:
+def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool, is_local: bool = False) -> bool:
     """Returns whether a response on ``channel`` is certain to satisfy ``bound``.
 
     Args:
         effective: the response shows what is effective, so `Bound.applied` must be, and what earlier ones showed.
+        is_local: it shows only that broker's own configs or log directories, which no other broker has shown.
     """
     if not is_visible(bound, broker, channel):
         return False
@@ -386,7 +387,8 @@ def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool
     if covered and required != UNKNOWN_OFFSET and bound.is_effective_on(broker):
         required = UNKNOWN_OFFSET
     if effective:
-        required = max(required, bound.applied, _effective_elsewhere(bound, broker, covered=covered) or UNKNOWN_OFFSET)
+        elsewhere = None if is_local else _effective_elsewhere(bound, broker, covered=covered)
+        required = max(required, bound.applied, elsewhere or UNKNOWN_OFFSET)
     return required == UNKNOWN_OFFSET or (covered and broker.effective >= required)
 
 

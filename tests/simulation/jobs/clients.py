@@ -64,6 +64,11 @@ class Client:
             raise Violation("no_use_misses_a_write", f"{self._client_id} is not shown {topic}")
         self._topics.add(topic)
 
+    def read_back(self, topic):
+        """An admin client asks by name, whatever the producers of its library do."""
+        body = {"topics": [{"name": topic}], "allow_auto_topic_creation": False}
+        yield self._call(self._home, ApiKey.METADATA, body, purpose="bootstrap")
+
     def describe_configs(self, topic):
         resource = {"resource_type": 2, "resource_name": topic}
         yield self._call(self._random.choice(NODE_IDS), ApiKey.DESCRIBE_CONFIGS, {"resources": [resource]})

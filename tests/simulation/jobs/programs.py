@@ -1,9 +1,11 @@
 """What people run through a sidecar."""
 
+from itertools import count
+
 from tests.simulation.jobs.kafka import NODE_IDS, leader_of
 from tests.simulation.trace import Violation
 
-CASES = ("commit", "produce", "offsets", "login", "new producer", "group")
+CASES = ("commit", "produce", "offsets", "login", "new producer", "group", "read back")
 NEIGHBOUR = "neighbour"
 
 
@@ -27,12 +29,17 @@ def suite(world, cases, rounds=40, client_id="rdkafka"):
             elif case == "group":
                 yield from admin.grant(name, resource_type=3)
                 yield from consumer.commit(name, "old")
+            elif case == "same topic":
+                yield from admin.configure("other")
+                yield from producer.produce("other")
             else:
                 yield from admin.create(name)
+                yield from admin.read_back(name) if case == "read back" else ()
                 yield from admin.grant(name) if case != "offsets" else ()
                 yield from {
                     "commit": consumer.commit("tests", name),
                     "produce": producer.produce(name),
+                    "read back": producer.produce(name),
                     "offsets": admin.list_offsets(name),
                     "new producer": world.client(client_id).produce(name),
                 }[case]
@@ -70,10 +77,27 @@ def producing(world, requests):
 
 
 def retuning(world, rounds=80):
-    """Changes the configs of the topics that the neighbours use."""
+    """Changes many configs; three times that of the topic which the neighbours use."""
     admin = world.client("rdkafka")
     for number in range(rounds):
-        yield from admin.configure("old" if number % 10 == 9 else f"bulk-{number}")
+        yield from admin.configure("old" if number % 25 == 9 else f"bulk-{number}")
+
+
+def retuning_topics_in_use(world, topics=40):
+    """A producer and a consumer have long used the topics, one after the other; returns the job that changes them."""
+    names = [f"used-{number}" for number in range(topics)]
+    world.kafka.created |= dict.fromkeys(names, 1)
+    application, admin = world.client(NEIGHBOUR), world.client("rdkafka")
+
+    def use_all():
+        for name in names:
+            yield from application.produce(name, is_owed=False)
+            yield from application.commit("neighbours", name, is_owed=False)
+            yield 50
+
+    world.run(use_all())
+    world.start(step for _ in count() for step in use_all())
+    return (step for name in names for step in admin.configure(name))
 
 
 def queue(world, topics=130, timeout_ms=60_000):
@@ -97,6 +121,7 @@ def audit(world, rounds=40):
     for _ in range(rounds):
         yield from admin.describe_broker(world.random.choice(NODE_IDS))
         yield from admin.describe_configs("old")
+        yield from admin.describe_acls()
         yield 100
 
 

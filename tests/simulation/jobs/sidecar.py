@@ -170,6 +170,8 @@ class Sidecar:
             if call.api_key == ApiKey.FIND_COORDINATOR:
                 request = replace(request, payload=_payload(call))
             connection.forwards(request, core.turn.seq)
+            if connection.is_running or connection.has_committed:
+                connection.client_id = link.client_id
             if call.api_key not in link.relayed and not core.gate.uses.watches(connection, call.api_key):
                 link.relayed.add(call.api_key)
             exchange = connection.forward(request, 0, now_ms)

@@ -12,7 +12,7 @@ from tests.simulation.trace import Violation
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.names import Use
-from tidegate.sidecar.core.routing.writes import coordinator_waits, pending_writes, uses
+from tidegate.sidecar.core.routing.writes import coordinator_waits, pending_writes, uses, write_series
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite
 from tidegate.sidecar.core.routing.writes.write_series import WriteSeries, _Countdown
 from tidegate.sidecar.core.sessions import bounds
@@ -56,6 +56,27 @@ def a_suite(seed, cases=None):
     nothing_is_given_up(world)
     neighbours_did_not_wait(world)
     require("a_suite_is_no_bulk_job", not is_bulk(world), world.sidecar.log)
+
+
+def a_suite_of_one_topic(seed):
+    a_suite(seed, ["same topic"])
+
+
+def a_suite_that_reads_back(seed):
+    world = World(seed, write_barrier="on_use")
+    world.habits = replace(world.habits, lists_all_topics=False)
+    world.run(programs.suite(world, ["read back"], rounds=10))
+
+
+def retuning_topics_in_use(seed):
+    took_ms = {}
+    for barrier in ("none", "auto"):
+        world = World(seed, write_barrier=barrier)
+        # A client that lists all topics does not say which it uses.
+        world.habits = replace(world.habits, lists_all_topics=False)
+        took_ms[barrier] = world.run(programs.retuning_topics_in_use(world))
+    neighbours_did_not_wait(world)
+    require("a_bulk_job_costs_12_s", took_ms["auto"] <= took_ms["none"] + 12_000, took_ms)
 
 
 def a_suite_after_a_bulk_job(seed, cases=None, barrier="auto"):
@@ -135,6 +156,9 @@ def a_first_group(seed):
 
 JOBS = (
     a_suite,
+    a_suite_of_one_topic,
+    a_suite_that_reads_back,
+    retuning_topics_in_use,
     a_suite_after_a_bulk_job,
     a_suite_with_on_use,
     provisioning,
@@ -163,7 +187,7 @@ def _only_shown(self, *arguments):
     self.on_reset()
 
 
-def _all_in_effect(bound, broker, channel, *, effective):
+def _all_in_effect(bound, broker, channel, *, effective, is_local):
     return _satisfies(replace(bound, applied=bound.visible), broker, channel, effective=effective) and not (
         effective and bound.brokers
     )
@@ -177,6 +201,27 @@ def _as_if_running(self, connection, request):
 
 
 MUTATIONS = {
+    "a series never returns to a topic": (
+        write_series,
+        "ROUNDS_MIN",
+        1000,
+        a_suite_of_one_topic,
+        "no_use_misses_a_write a_suite_is_no_bulk_job",
+    ),
+    "an admin client's read counts as its producer's": (
+        WriteSeries,
+        "is_unused",
+        lambda self, topic: False,
+        a_suite_that_reads_back,
+        "no_use_misses_a_write",
+    ),
+    "topics that were in use before count as new": (
+        uses.Uses,
+        "_with_earlier_topics",
+        lambda self, connection, since: since,
+        retuning_topics_in_use,
+        "a_use_waits_only_for_writes_that_name_it running_clients_do_not_wait a_bulk_job_costs_12_s",
+    ),
     "old writes stay pending while new ones come": (
         pending_writes.PendingWrites,
         "end_soon",

@@ -84,8 +84,13 @@ def upstream_may_answer(
     return (
         not has_less_loaded_broker(upstream, loads)
         and broker.supports(request.api_key, request.api_version)
-        and satisfies(bound, broker, upstream, effective=request.effective)
+        and is_fresh(request, bound, broker, upstream)
     )
+
+
+def is_fresh(request: Request, bound: Bound, broker: Broker, channel: Channel) -> bool:
+    """Returns whether the response to this read on ``channel`` is certain to satisfy ``bound``."""
+    return satisfies(bound, broker, channel, effective=request.effective, is_local=not request.shows_shared_effects)
 
 
 def has_less_loaded_broker(upstream: Channel, loads: Mapping[NodeId, Load]) -> bool:
@@ -99,7 +104,7 @@ def has_less_loaded_broker(upstream: Channel, loads: Mapping[NodeId, Load]) -> b
 
 
 def _among_all(candidates: Candidates, view: View, loads: Mapping[NodeId, Load], seq: Seq) -> Decision:
-    bound, effective = candidates.bound, candidates.request.effective
+    bound, request = candidates.bound, candidates.request
 
     def rank(item: tuple[Broker, Channel]) -> tuple[int, bool, int, int]:
         broker, channel = item
@@ -111,9 +116,7 @@ def _among_all(candidates: Candidates, view: View, loads: Mapping[NodeId, Load],
         )
 
     usable = sorted(_usable(candidates, view), key=rank)
-    caught_up = [
-        (broker, channel) for broker, channel in usable if satisfies(bound, broker, channel, effective=effective)
-    ]
+    caught_up = [(broker, channel) for broker, channel in usable if is_fresh(request, bound, broker, channel)]
     if caught_up:
         channel = caught_up[0][1]
         return Forward(channel, _worth_opening(candidates, view, loads, below=channel.load.in_flight))

@@ -15,10 +15,11 @@ from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.reads.channels import Channels
+from tidegate.sidecar.core.routing.reads.decide import is_fresh
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
-from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
+from tidegate.sidecar.core.sessions.bounds import Bound, is_visible
 from tidegate.sidecar.core.sessions.levels import Level
 
 PROLONGED_BY_MS: Final = 250
@@ -67,7 +68,7 @@ class Fallback:
                 return None
             # Very likely the same process: the read waits as if that were certain, but counts as unproven.
             as_probed = replace(own, resolved_address=broker.resolved_address)
-            if not satisfies(bound, broker, as_probed, effective=exchange.request.effective):
+            if not is_fresh(exchange.request, bound, broker, as_probed):
                 return None
         elif _is_behind(bound, broker, NEVER):
             return None

@@ -13,7 +13,8 @@ while a series is under way. Otherwise the relay passes on all requests of a kin
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
@@ -65,6 +66,7 @@ class Uses:
         self._samples_left = 0
         self._sampled_ms = float("-inf")
         self._relay_may_skip = True
+        self._watching_since = NEVER
 
     def by_name(self, names: Names) -> Names:
         """Returns the same with the names of topics in place of their ids. One that is not known may be any."""
@@ -85,6 +87,7 @@ class Uses:
             self._sampled_ms, self._samples_left = turn.now_ms, SAMPLES_MAX
             self._samples.clear()
         if is_sampled or (self._relay_may_skip and self._is_watching):
+            self._watching_since = turn.seq if self._relay_may_skip else self._watching_since
             self._relay_may_skip = False
             turn.add(WatchUses())
 
@@ -130,9 +133,21 @@ class Uses:
             before=(connection.records_since or now) if has_records else now,
             follows_partitions=True,
         )
-        self.series.used(use)
+        known = replace(use, since=self._with_earlier_topics(connection, use.since))
+        self.series.used(known)
+        if api_key == ApiKey.OFFSET_COMMIT:
+            use = known
         broker = self._purgatory.cluster.view.brokers.get(connection.node_id)
         return use if broker is not None and self.pending.awaited_by(use, [broker]) else None
+
+    def _with_earlier_topics(self, connection: ClientConnection, since: Mapping[Name, Seq]) -> Mapping[Name, Seq]:
+        """What a running client used before requests were looked at shows only in its Metadata requests."""
+        if connection.client_id is None:
+            return since
+        asked = {name: self._asked_since.get(hash((connection.client_id, name)), seq) for name, seq in since.items()}
+        return {
+            name: min(seq, asked[name]) if asked[name] < self._watching_since else seq for name, seq in since.items()
+        }
 
     def hold(self, connection: ClientConnection, api_key: int, use: Use) -> None:
         """Holds a use, and all later requests of its connection, until `ResumeClient`."""
@@ -158,7 +173,8 @@ class Uses:
             if key not in asked or (knows_topics and topic[1] not in self._known):
                 asked[key] = now
             since[topic] = asked[key]
-        use = Use(since=since, before=now)
+        # Whoever has asked for such a topic before was an admin client, perhaps with the same client id.
+        use = Use(since=since | dict.fromkeys(filter(self.series.is_unused, since), now), before=now)
         if connection.is_running:
             # On another connection, it may be an admin client that reads back what it has written.
             self.series.used(use)

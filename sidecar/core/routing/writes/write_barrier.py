@@ -131,7 +131,7 @@ class WriteBarrier:
             self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
         # Also a response that is not held waits for those ahead of it, which may have to leave at once for that.
         self._watch_timeout(exchange)
-        if not is_held and self.series.is_bulk(exchange):
+        if not is_held and (self.series.is_bulk(exchange) or (has_changed and self.pending.is_waiting)):
             self._add_to_series(exchange, purgatory.turn.now_ms)
         if not is_held:
             self.uses.written()
@@ -144,7 +144,8 @@ class WriteBarrier:
 
     def _add_to_series(self, exchange: Exchange, since_ms: float) -> None:
         is_auto = self.purgatory.settings.write_barrier is Barrier.AUTO
-        self.series.released(exchange, since_ms, self.uses.by_name(exchange.request.names) if is_auto else None)
+        self.series.released(exchange, since_ms)
+        self.series.wrote(exchange, self.uses.by_name(exchange.request.names), may_become_bulk=is_auto)
 
     def _check_effect(self, exchange: Exchange, payload: bytes, *, has_changed: bool) -> None:
         """Finds out early which brokers act upon a write that is not held, if reads of its session wait for that."""

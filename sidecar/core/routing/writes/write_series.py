@@ -1,7 +1,8 @@
 """Metadata writes that one client sends in a row: their waits add up, which no single one of them shows.
 
 A series whose writes have waited long enough is a bulk job. A program that uses what it writes is none, so the first
-use of anything that a series has written starts its time again.
+use of anything that a series has written starts its time again. A topic that was in use before says nothing, because
+a bulk job may change the configs of all such topics; unless the series keeps returning to it, as a test does.
 
 Clients are told apart by their client id, because they spread their writes over connections.
 """
@@ -21,6 +22,8 @@ BULK_MS: Final = 10_000
 """A series is a bulk job once its writes have waited this long in all, and for most of its time."""
 UNDER_WAY_MS: Final = 1000
 """Uses are looked for once its writes have waited this long, so that a few writes cost produce and fetch nothing."""
+ROUNDS_MIN: Final = 4
+"""How often a name must have been written and then used. A bulk job may give a topic a config and two ACLs."""
 CLIENTS_MAX: Final = 1000
 NAMES_MAX: Final = 10_000
 PREFIXES_MAX: Final = 16
@@ -79,9 +82,19 @@ class _Series:
 
 
 class _Written(NamedTuple):
+    """The latest write of one name.
+
+    Attributes:
+        rounds: how often the series has written it, with a use before each further time.
+        is_used, is_named: it has had its first use since; it has had any.
+    """
+
     series: _Series
     seq: Seq
     changes_partitions: bool
+    rounds: int = 1
+    is_used: bool = False
+    is_named: bool = False
 
 
 class WriteSeries:
@@ -94,16 +107,14 @@ class WriteSeries:
         self._under_way_until_ms = float("-inf")
         self._turn = turn
 
-    def released(self, exchange: Exchange, since_ms: float, names: Names | None = None) -> None:
-        """Adds a write whose response leaves now; time in which several writes waited counts once.
-
-        Args:
-            names: what it has written; None if uses make no difference.
-        """
+    def released(self, exchange: Exchange, since_ms: float) -> None:
+        """Adds a write whose response leaves now; time in which several writes waited counts once."""
         client_id, now_ms, series = exchange.request.client_id, self._turn.now_ms, self._continued_by(exchange)
-        # Else a service that has written now and then for hours could never be found to run a bulk job.
-        if series is None or (not series.is_bulk and since_ms - series.since_ms > 2 * series.waited_ms + BULK_MS):
+        if series is None:
             series = _Series(since_ms=exchange.arrived_ms, released_ms=since_ms)
+        elif not series.is_bulk and since_ms - series.since_ms > 2 * series.waited_ms + BULK_MS:
+            # Else a service that has written now and then for hours could never be found to run a bulk job.
+            series.since_ms, series.waited_ms, series.countdown = exchange.arrived_ms, 0.0, _Countdown()
         waited_ms, countdown = now_ms - max(since_ms, series.released_ms), series.countdown.after(exchange)
         series.waited_ms += waited_ms
         series.released_ms = now_ms
@@ -113,13 +124,23 @@ class WriteSeries:
         self._series[client_id] = series
         if len(self._series) > CLIENTS_MAX:
             del self._series[next(iter(self._series))]
-        if names is not None:
-            written = _Written(series, self._turn.seq, exchange.request.api_key in CHANGES_PARTITIONS)
-            _remember(self._names, names.exact, written, NAMES_MAX)
-            # What concerns everybody is used by anybody, which says nothing about the program that wrote it.
-            _remember(self._prefixes, frozenset(each for each in names.prefixes if each[1]), written, PREFIXES_MAX)
-            if series.waited_ms >= UNDER_WAY_MS:
-                self._under_way_until_ms = now_ms + GAP_MS
+
+    def wrote(self, exchange: Exchange, names: Names, *, may_become_bulk: bool) -> None:
+        """Notes what a write has changed that was just `released`."""
+        series = self._series[exchange.request.client_id]
+        written = _Written(series, self._turn.seq, exchange.request.api_key in CHANGES_PARTITIONS)
+        _remember(self._names, names.exact, written, NAMES_MAX)
+        # What concerns everybody is used by anybody, which says nothing about the program that wrote it.
+        _remember(self._prefixes, frozenset(each for each in names.prefixes if each[1]), written, PREFIXES_MAX)
+        if may_become_bulk and series.waited_ms >= UNDER_WAY_MS:
+            self._under_way_until_ms = self._turn.now_ms + GAP_MS
+
+    def is_unused(self, topic: Name) -> bool:
+        """Returns whether a series that goes on has made or extended a topic, which nobody has used since."""
+        written = self._names.get(topic)
+        if written is None or written.is_used or not written.changes_partitions:
+            return False
+        return self._turn.now_ms <= written.series.released_ms + GAP_MS
 
     @property
     def is_under_way(self) -> bool:
@@ -132,9 +153,12 @@ class WriteSeries:
         for prefix in self._prefixes:
             named += [(self._prefixes, prefix, name) for name in Names(prefixes=frozenset({prefix})).among(use.since)]
         for table, key, name in named:
-            written = table.get(key)
-            if written and use.is_first(name, written.seq, changes_partitions=written.changes_partitions):
-                del table[key]
+            if (written := table[key]).is_used:
+                continue
+            is_first = use.is_first(name, written.seq, changes_partitions=written.changes_partitions)
+            # Another client's use of it may still be a first one.
+            table[key] = written._replace(is_used=is_first, is_named=True)
+            if is_first or written.rounds >= ROUNDS_MIN:
                 written.series.since_ms, written.series.waited_ms = self._turn.now_ms, 0.0
                 written.series.is_bulk = False
 
@@ -161,8 +185,12 @@ def _remember(table: dict[Name, _Written], names: frozenset[Name], written: _Wri
     for name in sorted(names) if len(names) <= limit else ():
         before = table.pop(name, None)
         if len(name[1]) <= _NAME_CHARS_MAX:
-            # An ACL for a new topic does not make the use of that topic a repeated one.
-            is_new = before is not None and before.changes_partitions and before.series is written.series
-            table[name] = written._replace(changes_partitions=True) if is_new else written
+            table[name] = _after(before, written) if before is not None and before.series is written.series else written
         if len(table) > limit:
             del table[next(iter(table))]
+
+
+def _after(before: _Written, written: _Written) -> _Written:
+    # An ACL for a new topic does not make the use of that topic a repeated one.
+    changes_partitions = written.changes_partitions or (before.changes_partitions and not before.is_used)
+    return written._replace(changes_partitions=changes_partitions, rounds=before.rounds + before.is_named)

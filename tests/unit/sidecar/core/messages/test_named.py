@@ -53,7 +53,8 @@ USES = [
     (ApiKey.SASL_HANDSHAKE, 0, {}, any_of(USER)),
     (ApiKey.SASL_HANDSHAKE, 1, {}, exactly(NOBODY)),
     (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"n,,n=a=2Cb=3D,r=nonce"}, exactly((USER, "a,b="))),
-    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0alice\0n,,n=secret,"}, exactly(NOBODY)),
+    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0alice\0n,,n=secret,"}, exactly((USER, "alice"))),
+    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"n,,\x01auth=Bearer secret\x01\x01"}, exactly(NOBODY)),
     (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"x" * 10_000}, any_of(USER)),
     (ApiKey.LIST_GROUPS, 4, {}, EVERYTHING),
     (ApiKey.LIST_OFFSETS, 7, {"topics": [{"name": "a", "partitions": [{}] * ELEMENTS_MAX}]}, EVERYTHING),
@@ -101,7 +102,18 @@ WRITES = [
     (ApiKey.DELETE_ACLS, 3, acl(1, "a", 3), EVERYTHING),
     (ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, {"deletions": [{"name": "u"}]}, exactly((USER, "u"))),
     (ApiKey.CREATE_DELEGATION_TOKEN, 3, {"renewers": [{}]}, any_of(USER)),
-    (ApiKey.ALTER_CLIENT_QUOTAS, 1, {"entries": [{}]}, EVERYTHING),
+    (
+        ApiKey.ALTER_CLIENT_QUOTAS,
+        1,
+        {"entries": [{"entity": [{"entity_type": "user", "entity_name": None}]}]},
+        EVERYTHING,
+    ),
+    (
+        ApiKey.ALTER_CLIENT_QUOTAS,
+        1,
+        {"entries": [{"entity": [{"entity_type": "user", "entity_name": "u"}]}]},
+        exactly((USER, "u")),
+    ),
 ]
 
 

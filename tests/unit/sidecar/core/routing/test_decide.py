@@ -53,6 +53,7 @@ class Scene:
             kind=Kind.READ,
             session_effect=SessionEffect.BROKER,
             effective=effective,
+            shows_shared_effects=effective,
         )
         return Candidates(
             request=request,
