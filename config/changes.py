@@ -37,6 +37,9 @@ _RELOADABLE: Final[tuple[Pattern, ...]] = tuple(
     )
 )
 
+_DIFFERENT_IF_UNSET: Final = (("consistency", "wait_timeout_ms"), ("limits", "frame_bytes"))
+"""Left out, these keys allow more than with their defaults written out."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Changes:
@@ -71,9 +74,9 @@ def changes(old: SidecarConfig, new: SidecarConfig) -> Changes:
     live = [path for path in differing if is_reloadable(path)]
     for path in live:
         _set(tree, path, after[path])
-    if "wait_timeout_ms" not in new.consistency.model_fields_set:
-        # Without the key some reads wait longer than with its default written out.
-        del tree["consistency"]["wait_timeout_ms"]
+    for section, key in _DIFFERENT_IF_UNSET:
+        if key not in getattr(new, section).model_fields_set:
+            del tree[section][key]
     config, violations = validate(SidecarConfig, tree)
     if config is None:
         raise RestartRequired("; ".join(f"{dotted(path)}: {reason}" for path, reason in violations))

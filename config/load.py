@@ -56,15 +56,15 @@ class _CommandConfig(Section):
     cluster: _CommandCluster = _CommandCluster()
 
 
-def load_sidecar(path: str | Path) -> SidecarConfig:
-    """Load the configuration of a sidecar from a file.
+def load_sidecar(path: str | Path, command: Sequence[str] = ()) -> SidecarConfig:
+    """Load the configuration of a sidecar from a file; for `command`, see `read_command_config`.
 
     Raises:
         ConfigError: with all faults of the file, sorted by line.
     """
     text = read_text(path)
     try:
-        return parse_sidecar(text, str(path))
+        return _parse(SidecarConfig, _document(text, str(path)), command)
     except ConfigError:
         from tidegate.config.properties import are_properties
 
@@ -170,14 +170,14 @@ def _with_placeholder(command: Sequence[str], listen: str | None) -> Sequence[st
     return [address.sub("{bootstrap}", word) for word in command]
 
 
-def _with_command_config(document: Document) -> Any:
+def _with_command_config(document: Document, command: Sequence[str]) -> Any:
     """Return the value of a sidecar's document, with the keys that its `cluster.command_config` sets."""
     at = ("cluster", "command_config")
     match document.value:
         case {"cluster": {"command_config": str(path), **cluster}, **sections} if path and not document.is_faulty(at):
             if validate(ClusterSecurity, cast("Plain", cluster.pop("security", None)))[0] != ClusterSecurity():
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
-            if (keys := _from_properties(path, read_bytes(path), "bootstrap_servers" not in cluster)) is None:
+            if (keys := _from_properties(path, read_bytes(path), "bootstrap_servers" not in cluster, command)) is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
             return {**sections, "cluster": {**keys, **cluster, "command_config": path}}
         case other:
@@ -275,9 +275,9 @@ def _document(text: str, name: str, environment: Mapping[str, str] | None = None
     return read_document(text, name, os.environ if environment is None else environment)
 
 
-def _parse(model: type[Model], document: Document) -> Model:
+def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) -> Model:
     try:
-        return _from_document(model, document, _with_command_config(document))
+        return _from_document(model, document, _with_command_config(document, command))
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 

@@ -303,7 +303,7 @@ class Limits(Section):
     in_flight_per_connection: Annotated[int, Whole(1, 100_000)] = 1000
     """Requests in flight at which reading from a client pauses."""
     frame_bytes: Annotated[int, Whole(1024, INT32_MAX)] = 104_857_600
-    """Maximum size of a request or response; a larger one closes its connection."""
+    """Maximum size of a request or response; a larger one closes its connection. Unset, fetches may be larger."""
     held_requests: Annotated[int, Whole(1, 1_000_000)] = 10_000
     """Maximum number of requests waiting for a broker to catch up, over all clients."""
     held_bytes: Annotated[int, Whole(1024, TIB)] = 67_108_864

@@ -14,7 +14,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
-from tidegate.config.sidecar import Limits, SidecarConfig
+from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.sidecar import logs, memory
 from tidegate.sidecar.core.exchanges.events import Tick
@@ -175,7 +175,7 @@ class App:
     def reconfigure(self, config: SidecarConfig, security: SecurityFiles) -> None:
         """Applies a configuration that differs only in keys that need no restart."""
         former, self.config = self.config, config
-        limits = self.driver.limits = _as_written(config.limits, self.driver.limits)
+        limits = self.driver.limits = config.limits
         self.driver.core.reconfigure(
             gate_settings(config), sessions_max=limits.sessions, session_idle_ms=limits.session_idle_ms
         )
@@ -442,15 +442,6 @@ class App:
         kept = [*(each for listener in listeners for each in listener.sockets()), *self._sockets.unused]
         self.for_successor = [NamedSocket(name, bound.dup()) for name, bound in kept]
         self.for_successor += [named(ADMIN, copy, is_shared=self._shared_admin) for copy in self._admin.copy_sockets()]
-
-
-def _as_written(reloaded: Limits, former: Limits) -> Limits:
-    """After a reload every key counts as set, but only an explicit `frame_bytes` limits streamed responses."""
-    if reloaded.frame_bytes != Limits().frame_bytes:
-        return reloaded
-    if reloaded.frame_bytes == former.frame_bytes and "frame_bytes" in former.model_fields_set:
-        return reloaded
-    return Limits(**reloaded.model_dump(exclude={"frame_bytes"}))
 
 
 def configured_ports(config: SidecarConfig) -> list[tuple[str, range]]:

@@ -86,7 +86,7 @@ consistency:
 limits:
   connections: 10000                      # maximum number of client connections
   in_flight_per_connection: 1000          # requests without a response before reading from the connection pauses
-  frame_bytes: 104857600                  # largest request or response; keep it at socket.request.max.bytes or above
+  # frame_bytes: 104857600                # largest request or response; unset, streamed responses may be larger
   held_requests: 10000                    # maximum number of held requests
   held_bytes: 67108864                    # maximum size of all held requests
   waiting_response_bytes: 1048576         # size of responses behind a held read before reading from the client pauses

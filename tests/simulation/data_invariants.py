@@ -89,6 +89,9 @@ def _delaying_read(connection: ClientConnection) -> Exchange | None:
 def _lists_no_brokers(driver: "Driver", connection: ClientConnection) -> bool:
     """Returns whether the client's own broker is fenced, so that its Metadata response lists no brokers."""
     broker = driver.core.cluster.view.brokers.get(connection.node_id)
+    if connection.node_id in driver.world.ever_fenced and (broker is None or not broker.up):
+        # Its clients stay, but no read is sent to a broker that the cluster does not list.
+        return True
     return broker is not None and broker.lists_no_brokers
 
 

@@ -413,8 +413,11 @@ class Driver:
         self.probes.forget(node_id)
         self._heads.forget(node_id)
         self.channels.forget(node_id)
+        # The clients of a broker that is only fenced stay.
         for client in list(self.clients.values()):
-            if client.connection.node_id == node_id:
+            if client.connection.node_id == node_id and (
+                node_id not in self.world.fenced or client.connection.end_cause
+            ):
                 client.upstream_gone()
 
     def end(self) -> None:

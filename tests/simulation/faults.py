@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation.brokers import Node
 from tests.simulation.scenario import Kind
-from tidegate.sidecar.core.cluster.events import BrokersSeen
+from tidegate.sidecar.core.cluster.events import BrokersSeen, ProbeClosed
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -31,7 +31,15 @@ class Faults:
             Kind.ELECTIONS: [self._cut, self._cut, self._resign, self._resign, self._kill, self._go_away],
             Kind.NETWORK: [self._break, self._break, self._break, self._hang, self._resign],
             Kind.PRESSURE: [self._pause, self._kill, self._break, self._resign],
-            Kind.MEMBERSHIP: [self._leave, self._come, self._move, self._swap, self._restart_sidecar],
+            Kind.MEMBERSHIP: [
+                self._fence,
+                self._fence,
+                self._leave,
+                self._come,
+                self._move,
+                self._swap,
+                self._restart_sidecar,
+            ],
             Kind.DEGRADED: [self._kill, self._break, self._pause, self._break],
         }
         fault = self._random.choice(faults[self._world.scenario.kind])
@@ -94,6 +102,30 @@ class Faults:
         self._world.restart_sidecar()
 
     # Membership
+
+    def _fence(self) -> None:
+        """A broker hangs, is fenced meanwhile, and goes on with its connections."""
+        world, node = self._world, self._any()
+        if len(self._members) < 2 or world.fenced:
+            return
+        world.fenced.add(node.node_id)
+        world.ever_fenced.add(node.node_id)
+        hang_ms = self._random.uniform(1000, 3000)
+        node.pause(hang_ms)
+        for share in (0.02, 0.1, 0.5):
+            self._clock.after(share * hang_ms, self._describe_without, node)
+        self._clock.after(hang_ms + self._random.uniform(0, 300), self._unfence)
+
+    def _describe_without(self, node: Node) -> None:
+        driver = self._world.driver
+        if not driver.dead and node.node_id in driver.probes._links:
+            driver.probes.reset(node.node_id)
+            driver.handle(ProbeClosed(node.node_id, "timeout"))
+        self._world.describe()
+
+    def _unfence(self) -> None:
+        self._world.fenced.clear()
+        self._world.describe()
 
     def _leave(self) -> None:
         if len(self._members) > 1:

@@ -68,6 +68,8 @@ class World:
         )
         self.nodes: dict[int, Node] = {}
         self.members: list[int] = []
+        self.fenced: set[int] = set()
+        self.ever_fenced: set[int] = set()
         for node_id in range(1, scenario.brokers + 1):
             self.join(node_id)
         self.generation = 0
@@ -344,7 +346,9 @@ class World:
         """Reports the members of the cluster, as discovery does."""
         driver, cluster_id = self.driver, self.cluster_id
         if not driver.dead:
-            addresses = tuple(self.address(node_id) for node_id in sorted(self.members))
+            addresses = tuple(
+                self.address(node_id) for node_id in sorted(set(self.members) - self.fenced or self.members)
+            )
             driver.handle(ClusterDescribed(cluster_id, addresses[0].node_id, addresses))
             if driver.core.cluster.cluster_id == cluster_id != self._replaced_cluster_id:
                 self.log_replaced = False

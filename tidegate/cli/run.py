@@ -99,7 +99,7 @@ def run(
 
         def configure(free: Addresses) -> SidecarConfig:
             if config_file is not None:
-                return with_addresses(load_for_server(load_sidecar, config_file), free)
+                return with_addresses(load_for_server(partial(load_sidecar, command=command), config_file), free)
             return from_options(
                 listen=listen or str(free.bind),
                 node_ports=node_ports or str(free.node_ports),

@@ -13,7 +13,7 @@ from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.frameworks import client_properties
-from tidegate.config.load import from_arguments, parse_sidecar
+from tidegate.config.load import from_arguments, load_sidecar, parse_sidecar
 from tidegate.config.properties import read_properties
 
 YML, PROPERTIES = "application.yml", "application.properties"
@@ -244,6 +244,9 @@ def test_a_command_with_other_brokers_is_refused(project, files, command):
     with pytest.raises(ConfigError, match=r"^the command: .*overrides .*\{bootstrap\}.*--bootstrap"):
         run(project(files), command)
     assert run(project(files), command, bootstrap="named").bootstrap_servers[0].host == "named"
+    Path("sidecar.yaml").write_text(f"cluster: {{command_config: {project(files)}}}")
+    with pytest.raises(ConfigError, match=r"^the command: .*overrides"):
+        load_sidecar("sidecar.yaml", shlex.split(command))
 
 
 @pytest.mark.parametrize(

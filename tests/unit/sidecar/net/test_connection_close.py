@@ -12,6 +12,7 @@ from kio.schema.metadata.v12 import MetadataRequest, MetadataResponse
 
 from tests.support.fake_broker import FakeCluster, FakeRequest, HangUp
 from tests.support.raw_client import API_VERSIONS, RawClientError, RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import PATIENCE_S, until
 from tidegate.codec import encode_request
@@ -219,7 +220,7 @@ async def test_clients_above_the_limit_are_refused(cluster: FakeCluster, caplog:
 @pytest.mark.logs("is reached")
 @pytest.mark.parametrize("limits", [{"held_requests": 1}, {"held_bytes": 1024}])
 async def test_reads_above_the_hold_limits_close_their_connection(cluster: FakeCluster, limits: dict[str, int]) -> None:
-    async with serving(str(cluster.brokers[1].address), limits=limits) as sidecar:
+    async with serving(str(cluster.brokers[1].address), consistency=PATIENT, limits=limits) as sidecar:
         async with (
             await RawConnection.open(sidecar.nodes[1], client_id="x" * 600) as first,
             await RawConnection.open(sidecar.nodes[1], client_id="x" * 600) as second,

@@ -12,6 +12,7 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.unit.sidecar.security.hostile import framed, metadata, request
 from tidegate.codec.api_keys import ApiKey
@@ -31,7 +32,7 @@ async def sasl_cluster(folder: Path, **sections: Any) -> AsyncIterator[tuple[Fak
     security = {"security": {"protocol": "SASL_PLAINTEXT", "sasl": own}}
     sasl = FakeSasl(passwords={"tidegate": PASSWORD, "alice": "alice-secret"}, raw_responses=(SCRAM_CHALLENGE, b"v="))
     async with FakeCluster(1, sasl=sasl) as cluster:
-        sections = {"consistency": {"level": "linearizable", "scope": "client_id"}, **sections}
+        sections = {"consistency": {**PATIENT, "level": "linearizable", "scope": "client_id"}, **sections}
         async with serving(str(cluster.brokers[1].address), cluster=security, **sections) as sidecar:
             cluster.commit(seen_by=())
             yield cluster, sidecar
