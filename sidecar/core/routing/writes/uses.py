@@ -168,19 +168,20 @@ class Uses:
             asked.clear()
         knows_topics = self._purgatory.settings.write_barrier.awaits_effect
         names = self.by_name(request.names)
+        is_refresh = connection.is_running and not names.prefixes
         for topic in names.exact:
             key = hash((request.client_id, topic))
-            if key not in asked or (knows_topics and topic[1] not in self._known):
-                asked[key] = now
-            since[topic] = asked[key]
-        # Whoever has asked for such a topic before was an admin client, perhaps with the same client id.
-        use = Use(since=since | dict.fromkeys(filter(self.series.is_unused, since), now), before=now)
+            is_known = key in asked and (topic[1] in self._known or not knows_topics)
+            is_refresh &= is_known
+            # Whoever has asked for a topic that nobody has used yet was an admin client, perhaps with the same id.
+            since[topic] = asked[key] = asked[key] if is_known and not self.series.is_unused(topic) else now
+        use = Use(since=since, before=now)
         if connection.is_running:
             # On another connection, it may be an admin client that reads back what it has written.
             self.series.used(use)
         if self.pending.is_waiting and self.pending.awaited_by(use, self.pending.late.awaited):
             return use, False
-        return None, connection.is_running and now not in since.values() and not names.prefixes
+        return None, is_refresh
 
     def awaited_by_metadata(self, exchange: Exchange) -> "AwaitedWrites | None":
         """Returns the writes that a Metadata response has to wait for, because a produce or fetch would not."""
