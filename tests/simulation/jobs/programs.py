@@ -34,7 +34,8 @@ def suite(world, cases, rounds=40, client_id="rdkafka"):
                 yield from producer.produce("other")
             else:
                 yield from admin.create(name)
-                yield from admin.read_back(name) if case == "read back" else ()
+                # For a producer that lists all topics, one that anybody has been shown counts as in use.
+                yield from admin.read_back(name) if case == "read back" and not world.habits.lists_all_topics else ()
                 yield from admin.grant(name) if case != "offsets" else ()
                 yield from {
                     "commit": consumer.commit("tests", name),

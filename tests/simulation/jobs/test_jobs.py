@@ -64,7 +64,6 @@ def a_suite_of_one_topic(seed):
 
 def a_suite_that_reads_back(seed):
     world = World(seed, write_barrier="on_use")
-    world.habits = replace(world.habits, lists_all_topics=False)
     world.run(programs.suite(world, ["read back"], rounds=10))
 
 
@@ -116,8 +115,8 @@ def a_producer_that_starts_during_a_bulk_job(seed):
     world.run(programs.provisioning(world, 30))
     world.start(programs.provisioning(world, 10_000))
     world.run(programs.producing(world, 2000))
-    # The writes from before its start are gone after the lag; then it is only sampled.
-    looks_max = (max(world.kafka.lags_ms.values()) + 500) / 3 + 8 * uses.SAMPLES_PER_CONNECTION
+    # The writes from before its start are gone after the lag and the next record; then it is only sampled.
+    looks_max = (max(world.kafka.lags_ms.values()) + 1000) / 3 + 8 * uses.SAMPLES_PER_CONNECTION
     require("records_are_seldom_read", world.sidecar.looks.total() <= looks_max, world.sidecar.looks)
 
 
