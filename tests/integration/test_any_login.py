@@ -126,6 +126,7 @@ async def test_a_quota_shared_with_the_clients(kafka, topic, tmp_path):
             "the log does not say that probes are throttled",
         )
         routes = [*kafka.sasl_brokers.values(), *sidecar.nodes.values()]
-        assert await asyncio.gather(*map(write_and_read, routes)) == [[FRESH] * 4] * 6
+        results = await asyncio.gather(*map(write_and_read, routes), return_exceptions=True)
+        assert results == [[FRESH] * 4] * 6, sidecar.log_tail()
         wait_for_guarantee(sidecar, "degraded")
         assert not [line for line in sidecar.log if "not ready" in line or "request failed" in line]

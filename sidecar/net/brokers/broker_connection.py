@@ -247,7 +247,7 @@ class BrokerConnection(asyncio.Protocol):
     def report_delays(self, on_delay: Callable[[float, bool], None]) -> None:
         """Says from now on when requests have to wait: for how many ms, and whether because of a quota."""
         self._on_delay = on_delay
-        self._throttled((self._muted_until_s - time.monotonic()) * 1000)
+        self.throttled((self._muted_until_s - time.monotonic()) * 1000)
 
     def check_if_idle(self, probe_timeout_ms: int) -> None:
         """Closes an idle connection soon if it leads nowhere any more; to be called before a request is sent.
@@ -365,10 +365,11 @@ class BrokerConnection(asyncio.Protocol):
             response = _api_versions_response(payload[start:], version)
         else:
             response = read_api_versions(payload, version, start)
-        self._throttled(response.throttle_time_ms)
+        self.throttled(response.throttle_time_ms)
         return response
 
-    def _throttled(self, throttle_ms: float) -> None:
+    def throttled(self, throttle_ms: float) -> None:
+        """Notes the throttle time of a response: the broker reads no request for that long."""
         if throttle_ms > 0:
             throttle_ms = min(throttle_ms, _THROTTLE_MS_MAX)
             self._muted_until_s = time.monotonic() + throttle_ms / 1000
@@ -565,7 +566,7 @@ class BrokerConnection(asyncio.Protocol):
 
         def resolve(payload: bytes) -> None:
             # The connection is muted even if nobody waits for this response any more.
-            self._throttled(_leading_throttle_ms(payload, api_key, api_version))
+            self.throttled(_leading_throttle_ms(payload, api_key, api_version))
             if not response.done():
                 response.set_result(payload)
 

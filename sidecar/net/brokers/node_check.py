@@ -7,6 +7,7 @@ row that reach the right broker end the doubt.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final, final
 
 from tidegate.codec.api_keys import ApiKey
@@ -53,10 +54,12 @@ class NodeCheck:
         ):
             return
         body = {**SOFTWARE, "cluster_id": cluster_id, "node_id": self._node_id}
-        connection.send(ApiKey.API_VERSIONS, VERSION, body, self._responded)
+        connection.send(ApiKey.API_VERSIONS, VERSION, body, partial(self._responded, connection))
 
-    def _responded(self, payload: bytes) -> None:
+    def _responded(self, connection: BrokerConnection, payload: bytes) -> None:
         response = read_api_versions(payload, VERSION, response_body_offset(payload, ApiKey.API_VERSIONS, VERSION))
+        # Else the probe behind it would time out, on each new connection again.
+        connection.throttled(response.throttle_time_ms)
         if response.error_code == ErrorCode.REBOOTSTRAP_REQUIRED:
             self._refusals += 1
             if not self.is_misdirected:

@@ -54,6 +54,17 @@ async def test_two_addresses_of_one_broker_lower_the_guarantee(caplog):
             assert [row["visible_offset"] for row in (await sidecar.get("/brokers"))[1]] == [cluster.offset, None]
 
 
+async def test_a_quota_that_the_check_exceeds_is_known_to_the_probes():
+    async with FakeCluster(1) as cluster:
+        handlers = cluster.brokers[1].handlers
+        respond = handlers[ApiKey.API_VERSIONS]
+        handlers[ApiKey.API_VERSIONS] = lambda request: (
+            respond(request) | {"throttle_time_ms": 300 * (request.api_version == 5)}
+        )
+        async with running(settings(cluster.brokers[1].address)) as sidecar:
+            await until(lambda: any(each.throttled for each in sidecar.app.driver.core.cluster.view.brokers.values()))
+
+
 async def test_a_balancer_stays_in_doubt_until_it_is_corrected():
     async with FakeCluster(2) as cluster:
         reached = itertools.cycle([1, 2, 2, 2])
