@@ -72,12 +72,8 @@ async def test_old_client_creates_a_missing_topic(
     request, response_type = raw_topics.old_metadata(version, topic_name)
     async with await RawConnection.open(sidecar.nodes[NODE]) as connection:
         (topic,) = (await connection.ask(request, response_type)).topics
-    assert topic.error_code in (ErrorCode.unknown_topic_or_partition, ErrorCode.leader_not_available)
-    await asyncio.to_thread(
-        lone_kafka.wait_until,
-        lambda: raw_topics.partition(lone_kafka.brokers[NODE], topic_name) is not None,
-        "the topic was not created",
-    )
+    assert topic.error_code == ErrorCode.none, "directly, the first response says that the topic is unknown"
+    assert await asyncio.to_thread(raw_topics.partition, lone_kafka.brokers[NODE], topic_name) is not None
 
 
 async def test_reads_work_after_the_cluster_was_formatted_anew(
