@@ -40,6 +40,7 @@ class Fallback:
         self._cluster = cluster
         self._channels = channels
         self._requirements = requirements
+        self._busy_ms = float("-inf")
 
     def channel_after_stall(
         self, exchange: Exchange, bound: Bound, follows: Channel | None, *, stall_is_over: bool
@@ -128,9 +129,9 @@ class Fallback:
     def prolongs(self, held: HeldRead, now_ms: float) -> bool:
         """Moves the deadline of a read that is about to fail, if a retry could do no better; returns whether it has.
 
-        That is so while brokers and controllers answer probes, and no broker has caught up. When it ends, the read has
-        one more timeout: it may need a second broker, and busy ones miss a probe now and then. A running client is
-        better off with an error, because it keeps what it knows.
+        That is so while brokers and controllers answer probes, and no broker has caught up. When it ends, all reads
+        have one more timeout: some need a second broker, or were queued behind another read, and busy brokers miss a
+        probe now and then. A running client is better off with an error, because it keeps what it knows.
         """
         exchange, bound, settings = held.exchange, held.bound, self.settings
         if settings.busy_timeout_ms is None or settings.on_timeout not in (OnTimeout.ERROR, OnTimeout.CLOSE):
@@ -144,12 +145,11 @@ class Fallback:
             return False
         applied = bound.applied if exchange.request.effective else UNKNOWN_OFFSET
         has_caught_up = any(bound.is_met_by(each) and each.effective >= applied for each in brokers)
-        was_prolonged = held.is_prolonged
-        held.is_prolonged = bool(may_answer) and not (has_caught_up or self._cluster.head_tracker.unavailable)
-        if held.is_prolonged or was_prolonged:
-            held.deadline_ms = min(
-                end_ms, now_ms + (PROLONGED_BY_MS if held.is_prolonged else settings.wait_timeout_ms)
-            )
+        if may_answer and not (has_caught_up or self._cluster.head_tracker.unavailable):
+            self._busy_ms = now_ms
+            held.deadline_ms = min(end_ms, now_ms + PROLONGED_BY_MS)
+        else:
+            held.deadline_ms = max(held.deadline_ms, min(end_ms, self._busy_ms + settings.wait_timeout_ms))
         return held.deadline_ms > now_ms
 
     def after_timeout(self, held: HeldRead) -> tuple[Channel | None, Outcome]:

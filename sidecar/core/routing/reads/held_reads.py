@@ -30,10 +30,9 @@ class HeldRead(DelayedOperation):
     Attributes:
         follows: the only channel that it may be sent on, behind an earlier read of its connection; None: any.
         is_visible: a broker's image has all that is required, but it is not known to be effective there.
-        is_prolonged: its deadline was moved because no broker at all had caught up.
     """
 
-    __slots__ = ("_router", "bound", "follows", "is_prolonged", "is_visible")
+    __slots__ = ("_router", "bound", "follows", "is_visible")
     exchange: Exchange
     why: WaitReason
 
@@ -43,7 +42,7 @@ class HeldRead(DelayedOperation):
         super().__init__(since_ms, deadline_ms, why, exchange, len(exchange.request.payload))
         self.bound = bound
         self.follows: Channel | None = None
-        self.is_visible = self.is_prolonged = False
+        self.is_visible = False
         self._router = router
 
     def try_complete(self, woken_by: View) -> None:

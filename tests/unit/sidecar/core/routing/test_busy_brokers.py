@@ -85,6 +85,21 @@ def test_a_prolonged_read_goes_on_when_its_broker_has_caught_up(identity):
     assert stuck.lasts(lambda lines: "send Metadata upstream" in lines, step=catch_up)[0] == pytest.approx(10, abs=0.2)
 
 
+def test_a_read_that_was_queued_behind_a_prolonged_one_has_time_to_wait_itself():
+    stuck = Stuck()
+    talk, began_ms = stuck.talk, stuck.talk.now_ms
+    client = talk.client(1, identity=None)
+    talk.request(client, METADATA, may_create=True)
+    talk.request(client, METADATA)
+    stuck.lasts(lambda _: talk.now_ms > began_ms + 5000)
+    stuck.positions = {1: 11, 2: 12}
+    stuck.lasts(lambda _: talk.last[-2].channel is not None)
+    talk.core.sessions.find("service").bound.at_least(12)
+    talk.shows(2, 12)
+    assert not [line for line in talk.respond(talk.last[-2]) + talk.wait(500) if line.startswith("refuse")]
+    assert "send Metadata upstream" in talk.shows(1, 12)
+
+
 def test_a_read_that_needs_its_own_broker_fails_in_time_if_another_has_caught_up():
     stuck = Stuck()
     stuck.positions[2] = 11
