@@ -7,7 +7,7 @@ Deciding and recording are separate calls, so that the caller can send in betwee
 event may come between the two.
 
 The result for a connection can change only with an event. So it is cached as an `UpstreamRoute` until the next one. A
-test compares both paths (`tests/unit/sidecar/core/routing/test_fast_path.py`).
+test compares both paths (`tests/unit/sidecar/core/routing/reads/test_fast_path.py`).
 """
 
 from tidegate.codec.api_keys import ApiKey

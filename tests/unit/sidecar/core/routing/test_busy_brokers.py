@@ -4,8 +4,8 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum, topics
 from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
-from tests.unit.sidecar.core.routing.test_leader_waits import find_new, topic
-from tests.unit.sidecar.core.routing.test_write_barrier import writes
+from tests.unit.sidecar.core.routing.writes.test_leader_waits import find_new, topic
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import writes
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.changes import changes
 from tidegate.config.sidecar import SidecarConfig

@@ -4,9 +4,9 @@ import pytest
 
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.test_position_waits import responded
 from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
-from tests.unit.sidecar.core.routing.test_position_waits import responded
-from tests.unit.sidecar.core.routing.test_write_barrier import conversation, writes
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, writes
 from tidegate.sidecar.core.routing.purgatory import SLICE
 from tidegate.sidecar.net.admin.reports import held_rows
 

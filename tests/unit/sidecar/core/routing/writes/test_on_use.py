@@ -4,9 +4,9 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import quorum, topics
 from tests.unit.sidecar.core.routing.test_gate import METADATA
-from tests.unit.sidecar.core.routing.test_harmless_barrier import creates, recorded
-from tests.unit.sidecar.core.routing.test_leader_waits import find_new, topic
-from tests.unit.sidecar.core.routing.test_write_barrier import (
+from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import creates, recorded
+from tests.unit.sidecar.core.routing.writes.test_leader_waits import find_new, topic
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     CONFIGS,
     conversation,
     grants,
@@ -14,7 +14,7 @@ from tests.unit.sidecar.core.routing.test_write_barrier import (
     shows_topic,
     writes,
 )
-from tests.unit.sidecar.core.routing.test_write_searches import cluster_at
+from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_at
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource

@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE
-from tests.unit.sidecar.core.routing.test_write_barrier import GIVEN_UP, PROVEN, conversation, writes, written
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import GIVEN_UP, PROVEN, conversation, writes, written
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.routing.settings import Barrier

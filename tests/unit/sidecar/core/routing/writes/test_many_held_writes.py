@@ -7,7 +7,7 @@ import pytest
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, at_rest
-from tests.unit.sidecar.core.routing.test_write_barrier import (
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     GIVEN_UP,
     PROVEN,
     conversation,

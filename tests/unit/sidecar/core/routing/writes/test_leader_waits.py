@@ -3,9 +3,9 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
+from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import METADATA
-from tests.unit.sidecar.core.routing.test_stalls import answered, sends
-from tests.unit.sidecar.core.routing.test_write_barrier import conversation, reload, writes
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, reload, writes
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import ResponseHeader, encode_response_header

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at_rest
-from tests.unit.sidecar.core.routing.test_stalls import answered, sends
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseBlocked, UpstreamClosed

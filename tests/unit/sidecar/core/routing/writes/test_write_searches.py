@@ -1,8 +1,8 @@
 """The write barrier without a head, and without positions."""
 
 from tests.unit.sidecar.core.conversation import Conversation
-from tests.unit.sidecar.core.routing.test_leader_waits import METADATA, MISSING, find_new, topic
-from tests.unit.sidecar.core.routing.test_write_barrier import GIVEN_UP, PROVEN, shows_topic, writes
+from tests.unit.sidecar.core.routing.writes.test_leader_waits import METADATA, MISSING, find_new, topic
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import GIVEN_UP, PROVEN, shows_topic, writes
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseReceived
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
