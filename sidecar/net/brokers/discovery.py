@@ -149,8 +149,11 @@ class Discovery:
             self.refresh()
 
     def also_ask(self, brokers: Sequence[HostPort]) -> None:
-        """Asks these after the bootstrap servers, which may be down by now, until the cluster has been described."""
-        self._inherited = [broker for broker in brokers if broker not in self._bootstrap]
+        """Asks these after the first bootstrap server, until the cluster has been described.
+
+        They were live a moment ago, so clients that wait for an upgrade lose time to one hung server at most.
+        """
+        self._inherited = list(brokers)
 
     async def list_brokers(self) -> Listing:
         """Asks once, and reports the brokers to the watcher.
@@ -164,8 +167,9 @@ class Discovery:
         live = [cluster.addresses[n] for n in cluster.live_by_position if n not in cluster.refused_logins]
         known = {HostPort(at.host, at.port): at.node_id for at in live}
         faults: dict[HostPort, BrokerUnavailable] = {}
+        others = list(dict.fromkeys([*self._bootstrap[:1], *self._inherited, *self._bootstrap]))
         # A live broker that takes long is throttled; one that hangs loses its connection to a probe's timeout.
-        groups = [(list(known), self._timeout_ms / 1000), (self._bootstrap + self._inherited, NEXT_SERVER_S)]
+        groups = [(list(known), self._timeout_ms / 1000), (others, NEXT_SERVER_S)]
         self._refusing.clear()
 
         async def ask(server: HostPort) -> Listing:

@@ -1,6 +1,7 @@
 """The sidecar's own connections to a broker end with its address, also one that is still being opened."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -8,11 +9,15 @@ from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
 from tests.support.sidecar_app import serving
 from tests.support.systems import needs_other_host
 from tests.support.waiting import until
+from tests.unit.sidecar.core.conversation import Conversation
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.actions import OpenChannel, Unwatch, Watch
 from tidegate.sidecar.core.cluster.events import Address, ChannelClosed, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 from tidegate.sidecar.core.exchanges.events import Event
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable, Discovery
 
 
 async def test_a_link_to_a_former_address_reports_nothing() -> None:
@@ -67,3 +72,21 @@ async def test_discovery_opens_no_connection_to_a_known_broker() -> None:
             discovery.refresh()
             await until(lambda rounds=rounds: discovery.rounds > rounds)  # type: ignore[misc]  # of this iteration
         assert [broker.accepted for broker in cluster.brokers.values()] == accepted
+
+
+async def test_after_an_upgrade_a_live_broker_is_asked_second(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each server that hangs ahead of it would add a second to the pause of all clients."""
+    first, second, third, unlisted = (HostPort("127.0.0.1", port) for port in (1, 2, 3, 4))
+    asked = []
+
+    async def refuse(self, server):
+        asked.append(server)
+        raise BrokerUnavailable("connect", "refused")
+
+    watcher = SimpleNamespace(cluster=Conversation(brokers=1).core.cluster)
+    monkeypatch.setattr(Discovery, "_ask_server", refuse)
+    discovery = Discovery(watcher, [first, second, third], timeout_ms=1000)
+    discovery.also_ask([third, unlisted, first])
+    with pytest.raises(ClusterUnreachable):
+        await discovery.list_brokers()
+    assert asked == [first, third, unlisted, second]
