@@ -11,6 +11,7 @@ from tests.simulation.requests import note_of
 from tests.simulation.trace import Violation
 from tidegate.sidecar.core.cluster.ids import NEVER
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import Event
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.sessions.apis import Kind
@@ -89,10 +90,9 @@ def _delaying_read(connection: ClientConnection) -> Exchange | None:
 def _lists_no_brokers(driver: "Driver", connection: ClientConnection) -> bool:
     """Returns whether the client's own broker is fenced, so that its Metadata response lists no brokers."""
     broker = driver.core.cluster.view.brokers.get(connection.node_id)
-    if connection.node_id in driver.world.ever_fenced and (broker is None or not broker.up):
-        # Its clients stay, but no read is sent to a broker that the cluster does not list.
-        return True
-    return broker is not None and broker.lists_no_brokers
+    if broker is None:
+        return any(exchange.rejection is Rejection.NO_BROKERS for exchange in connection.exchanges)
+    return broker.lists_no_brokers
 
 
 def no_produce_response_is_lost_for_a_read(driver: "Driver", connection: ClientConnection) -> None:

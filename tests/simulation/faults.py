@@ -109,7 +109,6 @@ class Faults:
         if len(self._members) < 2 or world.fenced:
             return
         world.fenced.add(node.node_id)
-        world.ever_fenced.add(node.node_id)
         hang_ms = self._random.uniform(1000, 3000)
         node.pause(hang_ms)
         for share in (0.02, 0.1, 0.5):

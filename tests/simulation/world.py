@@ -69,7 +69,6 @@ class World:
         self.nodes: dict[int, Node] = {}
         self.members: list[int] = []
         self.fenced: set[int] = set()
-        self.ever_fenced: set[int] = set()
         for node_id in range(1, scenario.brokers + 1):
             self.join(node_id)
         self.generation = 0

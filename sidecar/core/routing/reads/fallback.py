@@ -13,6 +13,7 @@ from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.actions import Outcome
+from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.core.routing.reads.decide import is_fresh
@@ -99,9 +100,10 @@ class Fallback:
         if self.settings.level is Level.LINEARIZABLE or bound.unreachable or exchange.rejection:
             return None
         own = self.own(exchange)
-        return (
-            own if own is not None and follows in (None, own) and self._cluster.view.brokers[own.node_id].up else None
-        )
+        if own is None or follows not in (None, own):
+            return None
+        broker = self._cluster.view.brokers.get(own.node_id)
+        return own if broker is not None and broker.up else None
 
     def freshest(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the connection to the broker with the highest position, if the order allows any."""
@@ -120,7 +122,12 @@ class Fallback:
     def own(self, exchange: Exchange) -> Channel | None:
         """Returns the connection to the client's own broker, or None if that cannot respond usefully."""
         upstream = exchange.connection.upstream
-        return upstream if upstream is not None and self._may_answer(exchange, upstream) else None
+        if upstream is None:
+            return None
+        if upstream.node_id not in self._cluster.view.brokers:
+            # A fenced broker keeps its clients, although the cluster may not list it.
+            return None if exchange.rejection is Rejection.NO_BROKERS else upstream
+        return upstream if self._may_answer(exchange, upstream) else None
 
     def has_produce_or_fetch_in_flight(self, exchange: Exchange) -> bool:
         """Returns whether any response to this read is better than closing, which would lose Produce responses."""

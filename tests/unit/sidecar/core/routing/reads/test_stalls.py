@@ -442,3 +442,14 @@ def test_acknowledgements_wait_for_a_write_if_their_broker_may_lack_earlier_ones
     answered(talk, sends(talk, producer, ApiKey.PRODUCE))
     assert talk.wait(99) == []
     assert talk.wait(1) == ["release Metadata: stalled (own write)", "send Metadata upstream"]
+
+
+def test_the_limit_holds_at_a_fenced_broker_that_the_cluster_does_not_list() -> None:
+    talk, client = behind()
+    talk.down(1)
+    talk.described(2)
+    assert 1 not in talk.core.cluster.view.brokers
+    assert answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
+    assert "send Metadata upstream" in talk.wait(100)
+    assert talk.respond(talk.last[-1]) == ["deliver"]
+    assert not client.in_flight
