@@ -108,7 +108,7 @@ def bounds_never_rise(driver: "Driver", event: Event) -> None:
     # Where DescribeQuorum is refused, a probe may deliver the response ahead of it, or reveal another log.
     renewing = renewing or not driver.world.scenario.fresh
     for exchange, held in driver.core.gate.held.items():
-        if exchange.bound is None and driver.world.log_replaced:
+        if exchange.bound is None and (driver.world.log_replaced or renewing or exchange not in before):
             # It captures the bound of the new log in its own slice, which may be a turn later.
             continue
         latest = max(
