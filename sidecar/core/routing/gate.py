@@ -97,7 +97,7 @@ class Gate:
         self._sessions = sessions
         self._turn = turn
         self._fallback = Fallback(settings, cluster, self.channels, self.requirements)
-        self._conditions: tuple[bool, ...] = ()
+        self._conditions: tuple[int, ...] = ()
 
     def reconfigure(self, settings: GateSettings) -> None:
         """Changes the settings. Held reads keep their bound and their deadline."""
@@ -387,7 +387,8 @@ class Gate:
     def run(self, *, is_tick: bool) -> None:
         """Tries a slice of the delayed operations, and delivers the responses that these let leave."""
         cluster, purgatory = self._cluster, self.purgatory
-        conditions = cluster.head_is_refused, self._fallback.withholds_reads
+        # A fenced broker that is listed again may serve the reads of the clients that stayed with it.
+        conditions = cluster.head_is_refused, self._fallback.withholds_reads, len(cluster.view.brokers)
         if conditions != self._conditions:
             self._conditions = conditions
             purgatory.wake_all()

@@ -11,6 +11,7 @@ from tidegate.sidecar.core.exchanges.events import ResponseBlocked
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings, OnTimeout
+from tidegate.sidecar.core.sessions.levels import Level
 
 
 def sends(talk: Conversation, client: ClientConnection, api_key: ApiKey) -> Exchange:
@@ -453,3 +454,13 @@ def test_the_limit_holds_at_a_fenced_broker_that_the_cluster_does_not_list() -> 
     assert "send Metadata upstream" in talk.wait(100)
     assert talk.respond(talk.last[-1]) == ["deliver"]
     assert not client.in_flight
+
+
+def test_a_read_at_a_fenced_broker_is_sent_when_that_is_listed_again() -> None:
+    talk = Conversation(level=Level.EVENTUAL)
+    at_rest(talk, 1, 2)
+    client = talk.client(1, identity=None)
+    talk.down(1)
+    talk.described(2)
+    assert talk.request(client, METADATA) == []
+    assert "send Metadata upstream" in talk.described(1, 2)
