@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 INSTALL := $(BIN)/pip install -q --disable-pip-version-check --no-compile
-BUILT_FROM := pyproject.toml $(wildcard setup.py codec/skipper.p* sidecar/core/cluster/load.p* sidecar/net/relay.p*)
+BUILT_FROM := pyproject.toml $(wildcard setup.py codec/skipper.p* sidecar/core/cluster/load.p* sidecar/net/traffic.p* sidecar/net/relay.p*)
 # Hypothesis marks its tests itself.
 SLOW := slow or kafka or hypothesis
 # Real Kafka leaves its jars here: one download for all runs.

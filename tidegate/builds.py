@@ -15,7 +15,12 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-MODULES: Final = ("tidegate.codec.skipper", "tidegate.sidecar.core.cluster.load", "tidegate.sidecar.net.relay")
+MODULES: Final = (
+    "tidegate.codec.skipper",
+    "tidegate.sidecar.core.cluster.load",
+    "tidegate.sidecar.net.traffic",
+    "tidegate.sidecar.net.relay",
+)
 INTERPRETED: Final = "TIDEGATE_INTERPRETED"
 """With this variable set, nothing is compiled, and nothing compiled is run."""
 

@@ -4,39 +4,18 @@ from cpython cimport time
 
 from tidegate.codec.skipper cimport Program, Skipper
 from tidegate.sidecar.core.cluster.load cimport Load
+from tidegate.sidecar.net.traffic cimport Count, Histogram, Traffic
 
 cdef extern from "<sys/socket.h>":
     Py_ssize_t _c_send "send"(int descriptor, const char *data, size_t length, int flags)
 
 cdef object _request_start, _response_start, _pack_size, _monotonic
-# The last bound is infinite, so no index is beyond it.
-cdef double[15] _BOUNDS
 cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX, _JOINED_BYTES_MAX, _DEFERRED_BYTES_MAX, _SPLICED_BYTES_MIN
 cdef Py_ssize_t _BURST_MIN, _BURST_MAX, _UNDEFERRED
 cdef bint _COMPILED
 
 cdef Py_ssize_t _int32(bytes data, Py_ssize_t at) except? -1
 cdef bytes _part(bytes data, Py_ssize_t start, Py_ssize_t end)
-
-
-@cython.final
-cdef class Histogram:
-    cdef readonly long long[15] counts
-    cdef readonly double total
-
-    @cython.locals(bucket=int)
-    cpdef observe(self, double seconds)
-
-
-@cython.final
-cdef class Count:
-    cdef readonly long long value
-
-
-cdef class Traffic:
-    cdef public long long client_bytes_in, client_bytes_out, broker_bytes_in, broker_bytes_out
-    cdef readonly object relayed_requests, forwarded_seconds
-    cdef readonly Skipper skipper
 
 
 @cython.final

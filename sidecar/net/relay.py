@@ -1,4 +1,4 @@
-"""The relay owns the bytes of one client connection in both directions: framing, streaming, and their counters.
+"""The relay owns the bytes of one client connection in both directions: framing and streaming.
 
     client ── from_client ──> like an earlier plain request? ── yes: noted `InFlight` ──> broker
                                   └ no ─> `Dispatcher`
@@ -9,18 +9,15 @@ It decides nothing: it repeats what the dispatcher has decided about an earlier 
 leads to is sent in one write. Large plain frames are streamed, so that one of any size takes a few kilobytes.
 
 Cython compiles this file with the declarations in ``relay.pxd`` (`tidegate.builds`). The two entries are the protocols'
-``data_received``, so a small produce or fetch runs no interpreted code as long as this file calls none for it. Even
-an attribute of a Python object costs more than the framing of a request, so the counters are compiled classes.
+``data_received``, so a small produce or fetch runs no interpreted code as long as this file calls none for it.
 """
 
 import asyncio
 import struct
 import time
-from collections import defaultdict
 from collections.abc import Callable
-from itertools import accumulate
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 from tidegate.codec import CodecError, Truncated
 from tidegate.codec.frames import add_piece
@@ -32,9 +29,7 @@ from tidegate.sidecar.core.exchanges.consistency_state import can_carry
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.net.splicing import splice
-
-if TYPE_CHECKING:
-    from tidegate.sidecar.net.clients.dispatcher import Dispatcher
+from tidegate.sidecar.net.traffic import Count, Histogram, Traffic
 
 STREAM_BYTES_MIN: Final = 65_536
 """Plain requests and their responses are streamed from this size on."""
@@ -46,11 +41,8 @@ KNOWN_MAX: Final = 64
 """The number of requests that are known for one connection: more than any client uses APIs."""
 DECISIVE_BYTES_MAX: Final = 512
 """A request is not remembered if more of its bytes would have to be compared."""
-BUCKETS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Upper bounds of the histogram buckets, in seconds."""
 
 # These are C values in the compiled build.
-_BOUNDS = (*BUCKETS, float("inf"))
 _UNAUTHENTICATED_BYTES_MAX = UNAUTHENTICATED_BYTES_MAX
 _COMPILED = COMPILED
 _JOINED_BYTES_MAX = 65_536
@@ -89,59 +81,19 @@ def wrong_size(size: int, bytes_max: int) -> CodecError:
     return CodecError(0, "frame.size", f"{size} bytes; the limit is {bytes_max} (limits.frame_bytes)")
 
 
-class Histogram:
-    """A histogram over `BUCKETS`, with a last bucket that has no upper bound."""
+class _Dispatcher(Protocol):
+    """Takes what needs a decision; `sidecar.net.clients.dispatcher` implements and explains it."""
 
-    def __init__(self) -> None:
-        self.counts = [0 for _ in _BOUNDS]
-        self.total = 0.0
-
-    def observe(self, seconds: float) -> None:
-        """Adds an observation."""
-        bucket = 0
-        while seconds > _BOUNDS[bucket]:
-            bucket += 1
-        self.counts[bucket] += 1
-        self.total += seconds
-
-    def observe_zeros(self, times: int) -> None:
-        """Adds observations of 0 s."""
-        self.counts[0] += times
-
-    def add(self, other: "Histogram") -> None:
-        """Adds the observations of another histogram."""
-        self.counts = [ours + theirs for ours, theirs in zip(self.counts, other.counts, strict=True)]
-        self.total += other.total
-
-    def cumulative(self) -> list[int]:
-        """Returns the cumulative counts, as Prometheus expects them."""
-        return list(accumulate(self.counts))
-
-
-class Count:
-    """A counter that can be looked up once and kept."""
-
-    def __init__(self) -> None:
-        self.value = 0
-
-
-class Traffic:
-    """What all relays of a sidecar count.
-
-    Attributes:
-        client_bytes_in, client_bytes_out, broker_bytes_in, broker_bytes_out: bytes on client connections, and on their
-            upstream connections.
-        relayed_requests: by (API key, decision "plain" or "silent").
-        forwarded_seconds: by API key, latency of requests whose responses were forwarded unread or on the fast path:
-            the broker's time alone.
-        skipper: for responses that have arrived whole; one for all stays in the processor's cache.
-    """
-
-    def __init__(self) -> None:
-        self.client_bytes_in = self.client_bytes_out = self.broker_bytes_in = self.broker_bytes_out = 0
-        self.relayed_requests: defaultdict[tuple[int, str], Count] = defaultdict(Count)
-        self.forwarded_seconds: defaultdict[int, Histogram] = defaultdict(Histogram)
-        self.skipper = Skipper()
+    def request(self, data: bytes, position: int) -> int: ...
+    def gated(self, request: Request, correlation_id: int, received: bytes | None, now_ms: float) -> bool: ...
+    def requests_relayed(self) -> None: ...
+    def response(self, correlation_id: int, payload: bytes, now_ms: float) -> None: ...
+    def response_begun(self, correlation_id: int, begun: bytes, size: int) -> None: ...
+    def response_streamed(self, last: bytes, tail: bytes, error_codes: frozenset[int]) -> None: ...
+    def broker_tokens(self, data: bytes) -> int: ...
+    def first_response(self) -> None: ...
+    def responses_relayed(self) -> None: ...
+    def malformed_response(self, data: bytes, error: CodecError) -> None: ...
 
 
 class Known:
@@ -462,7 +414,7 @@ class Relay:
         self._is_at_last_frame = False
         self._skipper: Skipper = None  # type: ignore[assignment]  # made for the first streamed response
 
-    def open(self, connection: ClientConnection, load: Load, dispatcher: "Dispatcher") -> None:
+    def open(self, connection: ClientConnection, load: Load, dispatcher: _Dispatcher) -> None:
         """Begins to relay; a client that is refused instead is `Side.ended`."""
         self._connection = connection
         self._dispatcher = dispatcher

@@ -10,7 +10,7 @@ from tidegate import builds
 
 SOURCES = [
     name + suffix
-    for name in ("codec/skipper", "sidecar/core/cluster/load", "sidecar/net/relay")
+    for name in ("codec/skipper", "sidecar/core/cluster/load", "sidecar/net/traffic", "sidecar/net/relay")
     for suffix in (".py", ".pxd")
 ]
 

@@ -4,9 +4,9 @@ from collections import Counter, defaultdict
 from typing import Final
 
 from tidegate.sidecar.core.exchanges.actions import Outcome
-from tidegate.sidecar.net.relay import BUCKETS as BUCKETS
-from tidegate.sidecar.net.relay import Histogram as Histogram
-from tidegate.sidecar.net.relay import Traffic
+from tidegate.sidecar.net.traffic import BUCKETS as BUCKETS
+from tidegate.sidecar.net.traffic import Histogram as Histogram
+from tidegate.sidecar.net.traffic import Traffic
 
 SIDES: Final = ("client", "broker")
 DECISIONS: Final = frozenset({"plain", "silent", "write", "forward", "route", "hold", "unproven", "local"})

@@ -41,7 +41,7 @@ from tidegate.sidecar.net.brokers.upstream import Upstream
 from tidegate.sidecar.net.clients.connection import Client
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.driver import Driver
-from tidegate.sidecar.net.relay import Traffic
+from tidegate.sidecar.net.traffic import Traffic
 
 BROKERS: Final = (1, 2)
 CLUSTER: Final = "the-cluster"

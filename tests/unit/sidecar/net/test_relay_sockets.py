@@ -9,7 +9,8 @@ from random import Random
 import pytest
 import uvloop
 
-from tidegate.sidecar.net.relay import Burst, Side, Traffic
+from tidegate.sidecar.net.relay import Burst, Side
+from tidegate.sidecar.net.traffic import Traffic
 
 
 class Line(asyncio.Protocol):
