@@ -37,9 +37,14 @@ class Cell:
     direct: bool = False
 
     @property
-    def baseline(self) -> Self:
-        """The direct client that it is compared with; that has TLS if either side of the sidecar has."""
-        return replace(self, tls=NO_TLS if self.tls == NO_TLS else TLS_TO_BROKERS, direct=True)
+    def baselines(self) -> tuple[Self, ...]:
+        """The direct clients that it is compared with: first the one that uses the same port of the brokers.
+
+        With a TLS listener also the one with TLS, like itself. That alone would not do: a broker that has just started
+        is slow at handshakes, so clients of its TLS port miss the moment in which it drops records with `acks=0`.
+        """
+        sides = (NO_TLS, TLS_TO_BROKERS) if self.tls == TLS_LISTENER else (self.tls,)
+        return tuple(replace(self, tls=side, direct=True) for side in sides)
 
     @property
     def consumes(self) -> bool:

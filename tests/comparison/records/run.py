@@ -39,7 +39,7 @@ class Run:
     """One run of an event.
 
     Attributes:
-        counts: of each copy of each cell, and of its baseline.
+        counts: of each copy of each cell, and of its baselines.
         failures: what went wrong besides.
     """
 
@@ -47,12 +47,13 @@ class Run:
     failures: Sequence[str]
 
     def excesses(self, event: Event) -> dict[Cell, dict[str, str]]:
-        """Returns the cells that are worse than their baselines, each with the figures of its harms."""
+        """Returns the cells that are worse than all their baselines, each with the figures of its harms."""
         found = {}
         for cell, copies in self.counts.items():
             if cell.direct:
                 continue
-            harms = excesses(self.counts[cell.baseline], copies, by_chance=event.by_chance)
+            first, *others = (excesses(self.counts[each], copies, by_chance=event.by_chance) for each in cell.baselines)
+            harms = {harm: figures for harm, figures in first.items() if all(harm in other for other in others)}
             if cell.library in event.rejoin and all(each.memberships_lost <= 1 for each in copies):
                 harms.pop("memberships_lost", None)
             if (pause_s := max(each.pause_s for each in copies)) >= event.pause_s_max:
@@ -116,7 +117,7 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
 
 
 def _attempt(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], copies: int) -> Run:
-    every = sorted({*cells, *(cell.baseline for cell in cells)}) * copies
+    every = sorted({*cells, *(each for cell in cells for each in cell.baselines)}) * copies
     with topics_for(kafka, every) as names, ExitStack() as stack:
         libraries = {name: stack.enter_context(Library(kafka, name)) for name in {cell.library for cell in cells}}
         sidecars = {tls: stack.enter_context(_sidecar(kafka, tls)) for tls in sorted({cell.tls for cell in cells})}

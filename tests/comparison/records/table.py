@@ -38,7 +38,7 @@ def _table(
     for label, cells in rows.items():
         if not cells:
             continue
-        direct = [verdicts[name].first.counts[cell.baseline][0] for name, cell in cells]
+        direct = [verdicts[name].first.counts[cell.baselines[0]][0] for name, cell in cells]
         through = [verdicts[name].first.counts[cell][0] for name, cell in cells]
         sums = [
             " → ".join(str(sum(getattr(each, harm) for each in route)) for route in (direct, through)) for harm in HARMS

@@ -50,17 +50,23 @@ def test_the_margin_of_chance(harm: str, direct: list[int], sidecar: list[int], 
     assert any(excesses(without, through, by_chance=HARMS)) is worse
 
 
-def test_either_side_with_tls_is_compared_with_direct_tls() -> None:
-    baselines = {cell.tls: (cell.baseline.tls, cell.baseline.direct) for cell in cells(["java"], [ACKS_ALL])}
-    direct_tls = (TLS_TO_BROKERS, True)
-    assert baselines == {NO_TLS: (NO_TLS, True), TLS_TO_BROKERS: direct_tls, TLS_LISTENER: direct_tls}
+def test_a_cell_is_compared_with_the_direct_client_of_the_same_port_and_of_the_same_protocol() -> None:
+    baselines = {cell.tls: [each.tls for each in cell.baselines if each.direct] for cell in cells(["java"], [ACKS_ALL])}
+    assert baselines == {NO_TLS: [NO_TLS], TLS_TO_BROKERS: [TLS_TO_BROKERS], TLS_LISTENER: [NO_TLS, TLS_TO_BROKERS]}
+
+
+@pytest.mark.parametrize(("plain", "tls", "worse"), [(0, 0, True), (25, 0, False), (0, 25, False)])
+def test_a_tls_listener_is_to_blame_for_what_neither_direct_client_suffers(plain, tls, worse):
+    cell = Cell("java", ACKS_ALL, TLS_LISTENER)
+    direct = {each: [Counts(lost=lost)] for each, lost in zip(cell.baselines, (plain, tls), strict=True)}
+    assert bool(Run(counts={cell: [Counts(lost=25)], **direct}, failures=[]).excesses(EVENTS["all-stop"])) is worse
 
 
 @pytest.mark.parametrize(
     ("pause_s", "found"), [(1.9, {}), (2.0, {JAVA: {"pause": "acknowledgements paused for 2.0 s"}})]
 )
 def test_ten_upgrades_limit_the_pause(pause_s: float, found: object) -> None:
-    counts = {JAVA: [Counts(pause_s=pause_s)], JAVA.baseline: [Counts()]}
+    counts = {JAVA: [Counts(pause_s=pause_s)], JAVA.baselines[0]: [Counts()]}
     assert Run(counts=counts, failures=[]).excesses(EVENTS["ten-upgrades"]) == found
 
 
@@ -69,13 +75,13 @@ def test_ten_upgrades_limit_the_pause(pause_s: float, found: object) -> None:
 )
 def test_only_kafka_go_may_join_again_after_an_upgrade_and_only_once(library, joins, worse):
     cell = Cell(library, ACKS_ALL, NO_TLS)
-    counts = {cell: [Counts(memberships_lost=joins)], cell.baseline: [Counts()]}
+    counts = {cell: [Counts(memberships_lost=joins)], cell.baselines[0]: [Counts()]}
     assert bool(Run(counts=counts, failures=[]).excesses(EVENTS["upgrade"])) is worse
 
 
 def test_a_cell_is_worse_if_it_is_so_again(monkeypatch: pytest.MonkeyPatch) -> None:
     unharmed = Counts(sent=100)
-    baselines = {FRANZ.baseline: [unharmed], JAVA.baseline: [Counts(sent=100, duplicated=1)]}
+    baselines = {FRANZ.baselines[0]: [unharmed], JAVA.baselines[0]: [Counts(sent=100, duplicated=1)]}
     first = {FRANZ: [Counts(sent=100, failed=32, error="EOF")], JAVA: [Counts(sent=100, duplicated=9)]}
     again = {FRANZ: [Counts(failed=30), Counts(failed=40)], JAVA: [Counts(duplicated=2, failed=9), Counts(failed=9)]}
     runs = iter(Run(counts=baselines | counts, failures=[]) for counts in (first, again))
