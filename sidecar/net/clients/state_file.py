@@ -49,6 +49,11 @@ class StateFile:
         self._writing: asyncio.Handle | None = None
         if path is None:
             return
+        if os.path.exists(path) and not os.path.isfile(path):
+            # A folder or a device must be neither renamed nor replaced.
+            self._path = None
+            log.warning("state_file %s cannot be used: it is not a regular file; brokers may get new ports", path)
+            return
         try:
             self.remembered = read(path)
         except StateUnreadable as error:

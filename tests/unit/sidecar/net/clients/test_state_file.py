@@ -1,5 +1,6 @@
 """The state file: what was written is read back, and an unreadable file is kept."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -70,3 +71,16 @@ def test_a_failed_write_keeps_the_old_file(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="No such file"):
         state.write(blocked, ASSIGNED, keep_backup=False)
     assert state.read(path) == ASSIGNED
+
+
+@pytest.mark.parametrize("make", [os.mkdir, os.mkfifo])
+async def test_what_is_not_a_regular_file_is_left_alone(tmp_path, caplog, make):
+    path = tmp_path / "state"
+    make(path)
+    before = path.stat()
+    file = state.StateFile(path)
+    file.changed()
+    file.flush()
+    assert list(tmp_path.iterdir()) == [path]
+    assert path.stat() == before
+    assert "cannot be used: it is not a regular file" in caplog.text
