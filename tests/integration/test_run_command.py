@@ -146,6 +146,14 @@ def sidecar_of(process):
     return sidecar
 
 
+def test_the_signal_for_an_upgrade_leaves_the_sidecar_of_a_command_running(cluster):
+    process = started("--bootstrap", cluster.bootstrap, "--", "sh", "-c", "echo; exec sleep 3600")
+    process.stdout.readline()
+    sidecar_of(process).send_signal(signal.SIGUSR2)
+    process.terminate()
+    assert "has died" not in ended(process)[-1]
+
+
 def test_run_ends_only_after_its_sidecar(cluster):
     process = started("--bootstrap", cluster.bootstrap, "--", "sh", "-c", "echo; read line; exit 7")
     process.stdout.readline()

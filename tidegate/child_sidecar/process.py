@@ -32,7 +32,7 @@ def main() -> None:
     # A buffer would swallow what follows the line.
     with open(0, "rb", buffering=0, closefd=False) as unbuffered:
         settings = json.loads(unbuffered.readline())
-    for signum in (signal.SIGTERM, signal.SIGINT):
+    for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGUSR2):
         # Who stops a whole service leaves its producers time to flush: this process ends after them.
         signal.signal(signum, signal.SIG_IGN)
     logs.configure("warning", "text", sys.stderr)

@@ -115,7 +115,7 @@ class _SidecarProcess:
 def _run_sidecar(configure: Configure, parent: socket.socket) -> int:
     # A command that is told to stop may still need Kafka, so the sidecar takes none of its signals.
     os.setsid()
-    for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+    for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2):
         signal.signal(signum, signal.SIG_IGN)
     logs.configure("warning", "text", sys.stderr)
     memory.retain_freed_memory()
