@@ -38,7 +38,15 @@ from tidegate.sidecar.net.clients.sockets import ADMIN, NamedSocket, Sockets, na
 from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.readiness_log import ReadinessLog
-from tidegate.sidecar.reloading import CHECK_INTERVAL_S, Reloader, SecurityFiles, admin_token, audit_file, listener_tls
+from tidegate.sidecar.reloading import (
+    CHECK_INTERVAL_S,
+    SIGNAL,
+    Reloader,
+    SecurityFiles,
+    admin_token,
+    audit_file,
+    listener_tls,
+)
 
 log = logging.getLogger("tidegate.app")
 
@@ -170,7 +178,7 @@ class App:
 
     def reload(self) -> None:
         """Reloads the configuration and its files."""
-        self._reloader.reload("SIGHUP")
+        self._reloader.reload(SIGNAL)
 
     def reconfigure(self, config: SidecarConfig, security: SecurityFiles) -> None:
         """Applies a configuration that differs only in keys that need no restart."""

@@ -10,12 +10,13 @@ Open connections keep their TLS context and credentials, and are closed if their
 import logging
 import os
 from collections.abc import Iterable, MutableMapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
 from tidegate.config.changes import Changes, RestartRequired, changes
 from tidegate.config.faults import ConfigError
-from tidegate.config.files import read_token
+from tidegate.config.files import file_error, read_token
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
@@ -124,8 +125,10 @@ class Reloader:
         """Reloads everything, and logs the changes, the keys that need a restart, or the errors."""
         app, ended = self._app, "refused"
         try:
+            _refuse_pipes([] if self._source is None else [self._source])
             found = _load(app.config, self._source)
             outcome = changes(app.config, found)
+            _refuse_pipes(watched_files(outcome.config, None))
             security = SecurityFiles(outcome.config, app.config)
         except ConfigError as error:
             for fault in str(error).splitlines():
@@ -183,6 +186,14 @@ def _command_config(config: SidecarConfig) -> Path | None:
     """A pipe, as of `--command-config <(...)`, cannot be read again."""
     file = config.cluster.command_config
     return None if file is None or (os.path.exists(file) and not os.path.isfile(file)) else file
+
+
+def _refuse_pipes(files: Iterable[Path]) -> None:
+    """Reading a pipe may wait forever, and all clients would wait with it."""
+    for file in files:
+        with suppress(OSError):
+            if file.is_fifo():
+                raise file_error(file, "is a pipe, which cannot be read a second time; use a regular file")
 
 
 def _load(config: SidecarConfig, source: Path | None) -> SidecarConfig:

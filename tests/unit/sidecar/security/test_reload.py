@@ -283,7 +283,7 @@ async def test_certificates_are_reloaded_without_the_audit_folder(at: Scene) -> 
     assert await at.name() == "second"
 
 
-@pytest.mark.parametrize("broken", ["configuration", "key", "audit", "entangled", "gone"])
+@pytest.mark.parametrize("broken", ["configuration", "key", "audit", "entangled", "gone", "pipe", "pipe as key"])
 async def test_an_invalid_file_changes_nothing(at: Scene, caplog: pytest.LogCaptureFixture, broken: str) -> None:
     before = at.app.config
     contexts = [listener.acceptor and listener.acceptor.context for listener in at.app._listeners]
@@ -302,6 +302,12 @@ async def test_an_invalid_file_changes_nothing(at: Scene, caplog: pytest.LogCapt
         security = {"protocol": "SSL", "ssl": {"ca_file": str(at.authority.ca_file)}}
         at.write(cluster={**at.tree["cluster"], "security": security})
         words = "the new one needs a restart (cluster.security.ssl.ca_file: has no effect"
+    elif broken.startswith("pipe"):
+        at.write()
+        file = at.file if broken == "pipe" else at.key_file
+        file.unlink()
+        os.mkfifo(file)
+        words = f"{file}: is a pipe"
     else:
         at.file.unlink()
         words = f"{at.file}: cannot be read"
