@@ -19,6 +19,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from importlib.metadata import version
 from ipaddress import ip_address
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -37,7 +38,10 @@ TRIAL_TIMEOUT_S: Final = 60.0
 _TRIAL: Final = "TIDEGATE_UPGRADE_TRIAL"
 """Makes `tidegate run` a trial. It lists the ports and addresses of the running sidecar: `FIRST-LAST,HOST:PORT,...`."""
 _BROKERS: Final = "TIDEGATE_UPGRADE_BROKERS"
-"""For the next version: the bootstrap servers and the brokers found through them, as `HOST:PORT,... HOST:PORT,...`."""
+"""For the trial and the next version: the bootstrap servers and the brokers found through them.
+
+The form is `HOST:PORT,... HOST:PORT,...`.
+"""
 _BROKERS_MAX: Final = 32
 _ACCEPTED: Final = "accepted by tidegate "
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
@@ -74,7 +78,7 @@ class Upgrader:
                 each.socket.close()
             return
         command = _command()
-        environment = {**os.environ, _BROKERS: self._known_brokers()}
+        environment = {**os.environ, _BROKERS: _known_brokers(app)}
         try:
             os.execve(command[0], command, environment | systemd.pass_on(app.for_successor))  # noqa: S606 - its job
         except OSError as error:
@@ -87,12 +91,6 @@ class Upgrader:
         if self._trial is not None:
             self._trial.cancel()
             await asyncio.wait([self._trial])
-
-    def _known_brokers(self) -> str:
-        cluster = self._app.driver.core.cluster
-        live_first = sorted(cluster.addresses.values(), key=lambda at: not cluster.view.brokers[at.node_id].up)
-        brokers = [HostPort(at.host, at.port) for at in live_first[:_BROKERS_MAX]]
-        return f"{_listed(self._app.config.cluster.bootstrap_servers)} {_listed(brokers)}"
 
     async def _try_installed(self) -> None:
         try:
@@ -112,6 +110,13 @@ def inherited_brokers(config: SidecarConfig) -> list[HostPort]:
         with suppress(ValueError):
             found.append(HostPort.parse(entry))
     return found
+
+
+def _known_brokers(app: App) -> str:
+    cluster = app.driver.core.cluster
+    live_first = sorted(cluster.addresses.values(), key=lambda at: not cluster.view.brokers[at.node_id].up)
+    brokers = [HostPort(at.host, at.port) for at in live_first[:_BROKERS_MAX]]
+    return f"{_listed(app.config.cluster.bootstrap_servers)} {_listed(brokers)}"
 
 
 def _listed(servers: Iterable[HostPort]) -> str:
@@ -136,6 +141,7 @@ async def _run_trial_process(app: App) -> str:
     command, output = _command(), b""
     environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
     environment[_TRIAL] = ",".join(f"{at.port}-{at.port},{at}" for at in app.addresses())
+    environment[_BROKERS] = _known_brokers(app)
     pipes = asyncio.subprocess
     try:
         # It has our standard input, like the next version: that may be a file of the configuration.
@@ -207,10 +213,15 @@ def run_trial(config: SidecarConfig) -> None:
     for key, bind in {**binds, "admin.bind": config.admin.bind}.items():
         if why := running.obstacle(bind):
             raise StartError(f"cannot listen on {bind}: {why}; change {key}")
+    brokers = max(1, len(inherited_brokers(config)))
     for index, listener in enumerate(config.listeners):
-        first, last = listener.node_ports.first, listener.node_ports.last
-        if all(running.obstacle(HostPort(listener.bind.host, port)) for port in range(first, last + 1)):
-            raise StartError(f"cannot listen on any port from {first} to {last}; change listeners[{index}].node_ports")
+        ports = range(listener.node_ports.first, listener.node_ports.last + 1)
+        free = (port for port in ports if not running.obstacle(HostPort(listener.bind.host, port)))
+        if (count := len(list(islice(free, brokers)))) < brokers:
+            why = (
+                f"cannot listen on a port from {ports[0]} to {ports[-1]} for each broker: {count} of {brokers} are free"
+            )
+            raise StartError(f"{why}; change listeners[{index}].node_ports")
     os.write(1, f"{_ACCEPTED}{version('tidegate')}\n".encode())
 
 

@@ -241,6 +241,15 @@ async def test_it_keeps_serving_if_the_next_version_could_not_listen(sidecar, ta
 
 
 @pytest.mark.slow
+async def test_it_keeps_serving_if_a_broker_would_get_no_port(sidecar):
+    first, last = free_ports(2)
+    change(sidecar, "listeners", node_ports=f"{first}-{last}")
+    with socket.create_server((HOST, first)):
+        assert "for each broker: 1 of 2 are free" in await upgraded(sidecar, "upgrad")
+    await upgraded(sidecar)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["a pipe", "a file"])
 async def test_a_configuration_on_standard_input_must_be_readable_again(cluster, tmp_path, kind):
     port, admin, first, last = free_ports(4)
