@@ -162,8 +162,10 @@ class Bound:
             self.head_effective = max(self.head_effective, seq)
 
     def after_broker(self, broker: Broker, seq: Seq) -> None:
-        """Requires what ``broker`` had at ``seq``."""
+        """Requires what ``broker`` had at ``seq``. A held response is recorded late, and must not lower that."""
         former = self.brokers.get(broker.node_id)
+        if former is not None and former.incarnation == broker.incarnation and former.seq > seq:
+            return
         self.brokers[broker.node_id] = AfterBroker(broker.incarnation, seq)
         if former is not None and former.incarnation != broker.incarnation:
             # The former process can no longer be probed; the head includes all that it had.
@@ -183,7 +185,9 @@ class Bound:
     def after_effective(self, broker: Broker, seq: Seq) -> None:
         """Requires what was effective on ``broker`` at ``seq``."""
         self.give_up_broker(broker.node_id, broker.incarnation)
-        self.effective_brokers[broker.node_id] = AfterEffective(broker.incarnation, seq)
+        former = self.effective_brokers.get(broker.node_id)
+        if former is None or former.seq <= seq:
+            self.effective_brokers[broker.node_id] = AfterEffective(broker.incarnation, seq)
 
     def at_least(self, offset: Offset, *, effective: bool = False) -> None:
         """Requires an offset that a broker of this cluster has reported."""

@@ -294,3 +294,12 @@ def test_a_captured_bound_does_not_move_with_its_session(
     for step in after:
         take(session, step)
     assert state(captured) == taken
+
+
+@pytest.mark.parametrize("require", [Bound.after_broker, Bound.after_effective])
+def test_a_response_that_is_recorded_late_does_not_replace_a_later_promise(require):
+    bound = Bound()
+    require(bound, broker(), Seq(60))
+    require(bound, broker(), Seq(40))
+    bound.resolve_broker(broker(probe_sent=Seq(50)))
+    assert bound.to_probe == {1}
