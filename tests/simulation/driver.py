@@ -349,6 +349,7 @@ class Driver:
         self.world.counts["without head"] += note.without_head
         if exchange.kind is Kind.READ and not note.captured:
             note.captured = True
+            self.world.forget_effects()
             note.seen = self.world.seen(exchange.connection.session_name)
             freshness_invariants.a_captured_bound_covers_what_was_seen(self, exchange, note, seq)
 

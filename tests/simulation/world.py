@@ -72,6 +72,7 @@ class World:
         for node_id in range(1, scenario.brokers + 1):
             self.join(node_id)
         self.generation = 0
+        self._sessions: dict[str, object] = {}
         self.reloads = False
         self._forwarding: dict[Process, list[Callable[[], None]]] = {}
         self._creating: Counter[Process] = Counter()
@@ -195,9 +196,12 @@ class World:
 
     def forget_effects(self) -> None:
         """For sessions that the sidecar has evicted, it does not know what they wrote, or what must be effective."""
+        sessions = self.driver.core.sessions._sessions
         for name, seen in self._seen.items():
-            if name not in self.driver.core.sessions._sessions:
+            # It may have begun again in the event that delivers a response from before its eviction.
+            if name not in sessions or self._sessions.get(name, sessions[name]) is not sessions[name]:
                 self._seen[name] = Seen(seen.visible, applied=seen.visible)
+        self._sessions.update(sessions)
 
     def seen(self, session_name: str) -> Seen:
         """Returns what a session has seen so far in the present log."""
