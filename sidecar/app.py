@@ -249,7 +249,7 @@ class App:
         cluster = self.driver.core.cluster
         if self._access.login is None or cluster.logged_in:
             return None
-        return next(iter(cluster.refused_logins.values()), None)
+        return next(iter(cluster.obstacles.refused_logins.values()), None)
 
     def _use_audit_file(self, file: AuditFile | None) -> None:
         self._audit.use(file)
@@ -365,7 +365,7 @@ class App:
                 for listener in self._listeners:
                     listener.retry()
                 if not self.draining:
-                    self._readiness_log.report(self.readiness(), self.driver.core.cluster.offer)
+                    self._readiness_log.report(self.readiness(), self.driver.core.cluster.support)
             memory.space_out_full_collections(self.driver.counters.client_connections)
             await self._until_next_review()
 
@@ -375,13 +375,13 @@ class App:
         roster = cluster.roster
         for _ in range(IDLE_INTERVALS):
             await asyncio.sleep(READINESS_INTERVAL_S)
-            is_unchanged = cluster.roster is roster and len(roster.live) == len(cluster.addresses)
-            if not (cluster.idling.is_idle and is_unchanged):
+            is_unchanged = cluster.roster is roster and len(roster.live) == len(cluster.members.addresses)
+            if not (self.driver.core.probes.is_idle and is_unchanged):
                 return
 
     def _ready_line(self) -> str:
         listeners = [(listener.advertised, self._state.ports[listener.name]) for listener in self.config.listeners]
-        return reports.ready_line(listeners, self.driver.core.cluster.addresses, self.config.admin.bind)
+        return reports.ready_line(listeners, self.driver.core.cluster.members.addresses, self.config.admin.bind)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         if loop.is_closed():

@@ -3,7 +3,7 @@
 from typing import Final
 
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar.core.cluster.pace import ACTIVE_MS, Pace
+from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS, ProbeSettings
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sidecar import Sidecar
@@ -28,11 +28,11 @@ def gate_settings(config: SidecarConfig) -> GateSettings:
 
 
 def core_of(config: SidecarConfig, start: int = 0) -> Sidecar:
-    """Returns a new core with the configured settings; for ``start`` see `Pace`."""
+    """Returns a new core with the configured settings; for ``start`` see `ProbeSettings`."""
     probe = config.cluster.probe
     return Sidecar(
         gate_settings(config),
-        pace=Pace(
+        probe_settings=ProbeSettings(
             idle_interval_ms=probe.idle_interval_ms,
             min_interval_ms=probe.min_interval_ms,
             timeout_ms=probe.timeout_ms,

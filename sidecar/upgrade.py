@@ -114,7 +114,7 @@ def inherited_brokers(config: SidecarConfig) -> list[HostPort]:
 
 def _known_brokers(app: App) -> str:
     cluster = app.driver.core.cluster
-    live_first = sorted(cluster.addresses.values(), key=lambda at: not cluster.view.brokers[at.node_id].up)
+    live_first = sorted(cluster.members.addresses.values(), key=lambda at: not cluster.view.brokers[at.node_id].up)
     brokers = [HostPort(at.host, at.port) for at in live_first[:_BROKERS_MAX]]
     return f"{_listed(app.config.cluster.bootstrap_servers)} {_listed(brokers)}"
 

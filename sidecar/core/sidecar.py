@@ -10,32 +10,27 @@ The driver (`sidecar.net.driver`) has to:
 - stop reading from a client while `ClientConnection.room` is 0.
 
 What an event tells of the brokers goes first to `Cluster`, then to `Gate`, which has everything that waits for them and
-says in return what has to be probed. The only clock is ``now_ms``, and events are ordered by sequence numbers, so the
+tells `ProbeSchedule` what it needs. The only clock is ``now_ms``, and events are ordered by sequence numbers, so the
 same events lead to the same actions.
 """
 
 from collections import Counter
+from collections.abc import Sequence
 from heapq import nsmallest
-from typing import Final, assert_never
+from typing import Final
 
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.actions import LogMessage, ResetProbe, Unwatch
+from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.events import (
     BrokersSeen,
     ChannelClosed,
     ChannelOpened,
-    ClusterDescribed,
-    HeadFailed,
-    HeadReceived,
-    LoginRefused,
+    ClusterEvent,
     PositionReceived,
-    ProbeClosed,
-    ProbeDelayed,
-    ProbeOpened,
 )
-from tidegate.sidecar.core.cluster.head import Verdict
-from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, broker_name, is_bootstrap
-from tidegate.sidecar.core.cluster.pace import ACTIVE_MS, Pace
+from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, is_bootstrap
+from tidegate.sidecar.core.cluster.probes.schedule import SUSPECT_MS, ProbeSchedule
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel, View
 from tidegate.sidecar.core.exchanges.actions import Action, CloseClient, Deliver
@@ -75,8 +70,6 @@ from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sessions.session import Sessions
 
 FORGET_INTERVAL_MS: Final = 10_000
-SUSPECT_MS: Final = 250
-"""A broker that takes longer for a routed read is probed, so that the read is rerouted if it hangs."""
 
 BATCH_BROKERS_MIN: Final = 8
 """If requests wait for so many brokers, their responses are judged together: that costs more with their number."""
@@ -90,7 +83,7 @@ class Sidecar:
 
     Args:
         settings: those of the gate.
-        pace: the intervals and the timeout of probes.
+        probe_settings: the intervals and the timeout of probes.
         sessions_max: the number of sessions that are kept.
         session_idle_ms: how long a session without clients is kept.
     """
@@ -99,12 +92,13 @@ class Sidecar:
         self,
         settings: GateSettings,
         *,
-        pace: Pace | None = None,
+        probe_settings: ProbeSettings | None = None,
         sessions_max: int = 10_000,
         session_idle_ms: int = 1_800_000,
     ) -> None:
         self.turn = Turn()
-        self.cluster = Cluster(self.turn, pace or Pace())
+        self.cluster = Cluster(self.turn, probe_settings or ProbeSettings())
+        self.probes = ProbeSchedule(self.cluster, self.turn)
         self.sessions = Sessions(sessions_max, session_idle_ms)
         self.connections: dict[int, ClientConnection] = {}
         self.gate = Gate(settings, self.cluster, self.sessions, self.turn, self.connections.values())
@@ -116,7 +110,6 @@ class Sidecar:
         self._promised_nothing = False
         self._last_id = 0
         self._forget_ms = float("-inf")
-        self._to_check: set[NodeId] = set()
 
     def reconfigure(self, settings: GateSettings, *, sessions_max: int, session_idle_ms: int) -> None:
         """Changes the settings; held reads are not rerouted because of it."""
@@ -133,11 +126,11 @@ class Sidecar:
         event has the brokers probed that it would get.
         """
         cluster = self.cluster
-        if not cluster.pace.can_idle:
+        if not self.probes.can_idle:
             return False
         probed = [node_id for node_id in cluster.logged_in if cluster.view.brokers[node_id].responds]
-        self._to_check.update(nsmallest(PROBE_FANOUT, probed, key=self._clients_of.__getitem__))
-        return bool(probed) and not any(map(cluster.was_just_probed, probed))
+        self.probes.check(nsmallest(PROBE_FANOUT, probed, key=self._clients_of.__getitem__))
+        return bool(probed) and all(map(self.probes.has_old_position, probed))
 
     def open_client(self, node_id: NodeId | None, identity: Identity | None = OWN) -> ClientConnection | None:
         """Adds a client that connected to the port of ``node_id``, or to the bootstrap port (None).
@@ -152,14 +145,13 @@ class Sidecar:
         """
 
         def rank(node_id: NodeId) -> tuple[bool, bool, int, NodeId]:
-            is_in_doubt = self.cluster.pace.can_idle and not self.cluster.was_just_probed(node_id)
-            return is_bootstrap(node_id), is_in_doubt, self._clients_of[node_id], node_id
+            return is_bootstrap(node_id), self.probes.has_old_position(node_id), self._clients_of[node_id], node_id
 
         if node_id is None:
             node_id = min(self.cluster.live, key=rank, default=None)
-        if node_id is None or node_id not in self.cluster.addresses:
+        if node_id is None or node_id not in self.cluster.members.addresses:
             return None
-        self._to_check.add(node_id)
+        self.probes.check((node_id,))
         self._last_id += 1
         self._clients_of[node_id] += 1
         connection = self.connections[self._last_id] = ClientConnection(self._last_id, node_id, identity)
@@ -191,12 +183,8 @@ class Sidecar:
             return turn.actions
         gate.run(is_tick=isinstance(event, Tick))
         self._want_probes()
-        # Probes are numbered after the event, so that they resolve the promises that it made.
-        turn.next_seq()
-        cluster.probe()
-        # New connections and the fast path are no events, but may call for a probe.
-        check_ms = now_ms + ACTIVE_MS if cluster.pace.can_idle else float("inf")
-        turn.wakeup_ms = min(gate.wakeup_ms(), cluster.wakeup_ms(), self._forget_ms + FORGET_INTERVAL_MS, check_ms)
+        probe_ms = self.probes.send()
+        turn.wakeup_ms = min(gate.wakeup_ms(), probe_ms, self._forget_ms + FORGET_INTERVAL_MS)
         return turn.actions
 
     def wakeup_ms(self) -> float:
@@ -209,7 +197,7 @@ class Sidecar:
             case RequestReceived(connection, request, correlation_id):
                 if request.kind is Kind.WRITE and request.session_effect is not SessionEffect.NONE:
                     # The barrier has to know all live brokers by the time the response arrives.
-                    self.cluster.idling.brokers_needed()
+                    self.probes.brokers_needed()
                 gate.request(connection, request, correlation_id)
             case UseRequested(connection, api_key, use):
                 if not connection.closed:
@@ -226,7 +214,7 @@ class Sidecar:
             case TokenRequested():
                 TokenRequest(gate.purgatory, self.sessions, event).begin()
             case StateRequested():
-                self.cluster.idling.looked()
+                self.probes.looked()
             case ProgramEnded():
                 gate.barrier.final_wait.begin()
             case UpstreamOpened():
@@ -258,37 +246,12 @@ class Sidecar:
             case ChannelClosed():
                 if (closed := gate.channels.closed(event)) is not None:
                     gate.channel_lost(closed)
-            case ProbeOpened(node_id, resolved_address, round_trip_ms):
-                before = self.cluster.view
-                self.cluster.probe_opened(node_id, resolved_address, round_trip_ms)
-                self._broker_changed(before, node_id)
-            case ProbeClosed(node_id):
-                self._invalidate(node_id, probe_closed=True)
-            case LoginRefused(node_id):
-                before = self.cluster.view
-                self.cluster.login_refused(event)
-                self._broker_changed(before, node_id)
-            case ProbeDelayed(node_id):
-                before = self.cluster.view
-                self.cluster.probe_delayed(event)
-                self._broker_changed(before, node_id)
-            case PositionReceived():
-                self._position_received(event)
-            case HeadReceived():
-                self._head_received(event)
-            case HeadFailed():
-                self.cluster.head_failed(event)
-                if event.refused:
-                    # The highest position may replace the head from now on.
-                    gate.head_confirmed()
-            case ClusterDescribed() | BrokersSeen():
-                self._brokers_described(event)
             case Tick():
                 if self.turn.now_ms >= self._forget_ms + FORGET_INTERVAL_MS:
                     self._forget_ms = self.turn.now_ms
                     self.sessions.forget_idle(self.turn.now_ms)
             case _:
-                assert_never(event)
+                self._cluster_event(event)
 
     # Clients
 
@@ -319,7 +282,10 @@ class Sidecar:
         else:
             self.gate.response(exchange, event.payload, event.topic_errors or {}, leader_changed=event.leader_changed)
         if self.cluster.view is not view:
-            self._position_changed(view, channel.node_id)
+            self._broker_changed(view, channel.node_id)
+        # Where DescribeQuorum is refused, the head is the highest position.
+        if self.cluster.view.head is not view.head:
+            self.gate.head_confirmed()
 
     def _leader_changed(self, exchange: Exchange, state: ConsistencyState | None) -> None:
         channel = exchange.connection.upstream
@@ -331,8 +297,8 @@ class Sidecar:
         """Takes the ConsistencyState of a response, before the response is recorded in the session."""
         exchange.token = UNKNOWN_OFFSET
         if state is None or not self.cluster.accepts_state(state, channel):
-            if self.cluster.is_foreign(state):
-                self.cluster.doubt_cluster_id()
+            if self.cluster.members.is_foreign(state):
+                self.cluster.members.doubt_cluster_id()
             return
         exchange.token = state.consistency_token
         if exchange.kind is Kind.READ:
@@ -352,9 +318,11 @@ class Sidecar:
             self.cluster.lists_no_brokers(channel.node_id)
         else:
             if rejection is Rejection.FOREIGN:
-                self.cluster.doubt_cluster_id()
+                self.cluster.members.doubt_cluster_id()
             channel.position = UNKNOWN_OFFSET
-            self._invalidate(channel.node_id, probe_closed=False)
+            before = self.cluster.view
+            self.cluster.invalidate(channel.node_id)
+            self._broker_changed(before, channel.node_id)
         self.gate.rejected(exchange, rejection)
 
     def _upstream_opened(self, event: UpstreamOpened) -> None:
@@ -383,102 +351,58 @@ class Sidecar:
 
     # The cluster
 
-    def _brokers_described(self, event: ClusterDescribed | BrokersSeen) -> None:
-        """Discovery, or a Metadata response, lists the brokers."""
-        gate, cluster = self.gate, self.cluster
-        channels = list(cluster.channels.values())
-        if isinstance(event, ClusterDescribed):
-            is_another_cluster = cluster.described(event)
-        else:
-            is_another_cluster = False
-            cluster.idling.brokers_needed()
-            cluster.seen(event.brokers)
-        gone = [action.node_id for action in self.turn.actions if isinstance(action, Unwatch)]
-        for node_id in gone:
-            gate.broker_gone(node_id)
-            if node_id not in cluster.addresses and not is_bootstrap(node_id):
-                is_fenced = node_id in cluster.fenced
-                why = "was fenced by the controllers" if is_fenced else "is no longer listed by the cluster"
-                self.turn.add(LogMessage("warning", f"broker {node_id} {why}"))
-        for channel in channels:
-            if channel.node_id in gone:
-                gate.channel_lost(channel)
-        if is_another_cluster:
+    def _cluster_event(self, event: ClusterEvent) -> None:
+        """Passes an event to the cluster, and what that has changed to the gate."""
+        cluster, gate = self.cluster, self.gate
+        if isinstance(event, BrokersSeen):
+            self.probes.brokers_needed()
+        elif isinstance(event, PositionReceived) and cluster.is_another_log(event):
             gate.reset_bounds()
-
-    def _position_received(self, event: PositionReceived) -> None:
-        if event.node_id not in self.cluster.view.brokers:
-            return
-        if self.cluster.is_another_log(event):
-            self.turn.add(LogMessage("warning", f"{Verdict.REGRESSED.value}: all sessions start again"))
-            self.gate.reset_bounds()
-        before = self.cluster.view
-        broker = self.cluster.probed(event)
-        if broker is not None and not before.brokers[event.node_id].up:
-            where = f" at metadata offset {broker.visible}" if broker.positions else ""
-            self.turn.add(LogMessage("info", f"{broker_name(event.node_id)} is up{where}"))
-        self._position_changed(before, event.node_id)
-
-    def _position_changed(self, before: View, node_id: NodeId) -> None:
-        self._broker_changed(before, node_id)
-        # Where DescribeQuorum is refused, the head is the highest position.
-        if self.cluster.view.head is not before.head:
-            self.gate.head_confirmed()
-
-    def _invalidate(self, node_id: NodeId, *, probe_closed: bool) -> None:
-        """Discards the positions of a broker that may have restarted."""
-        before = self.cluster.view
-        self.cluster.invalidate(node_id, probe_closed=probe_closed)
-        self._broker_changed(before, node_id)
+        before = cluster.view
+        change = cluster.handle(event)
+        if change.gone:
+            self._brokers_gone(change.gone)
+        for node_id in change.brokers:
+            self._broker_changed(before, node_id)
+        if change.voids_offsets:
+            gate.reset_bounds()
+        if change.has_head:
+            gate.head_confirmed()
 
     def _broker_changed(self, before: View, node_id: NodeId) -> None:
         """Tells the gate what was learned of a broker since that view, if anything."""
         was, now = before.brokers.get(node_id), self.cluster.view.brokers.get(node_id)
-        if was is None or now is None or was is now:
-            return
-        self.gate.broker_changed(was, now)
+        if was is not None and now is not None and was is not now:
+            self.gate.broker_changed(was, now)
 
-    def _head_received(self, event: HeadReceived) -> None:
-        before = self.cluster.view
-        verdict = self.cluster.head_received(event)
-        above_head = [
-            n for n, broker in self.cluster.view.brokers.items() if broker.positions != before.brokers[n].positions
-        ]
-        for node_id in above_head:
-            self._broker_changed(before, node_id)
-        if verdict is Verdict.REGRESSED or above_head:
-            self.gate.reset_bounds()
-        if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED, Verdict.TENTATIVE):
-            self.gate.head_confirmed()
+    def _brokers_gone(self, node_ids: Sequence[NodeId]) -> None:
+        members, lost = self.cluster.members, self.gate.channels.remove(node_ids)
+        for node_id in node_ids:
+            self.gate.broker_gone(node_id)
+            if node_id not in members.addresses and not is_bootstrap(node_id):
+                is_fenced = node_id in members.fenced
+                why = "was fenced by the controllers" if is_fenced else "is no longer listed by the cluster"
+                self.turn.add(LogMessage("warning", f"broker {node_id} {why}"))
+        for channel in lost:
+            self.gate.channel_lost(channel)
 
     def _reset_overdue_probes(self) -> None:
         """Closes all connections to brokers that do not respond to a probe, except for those of clients."""
-        for node_id in self.cluster.overdue():
-            self.turn.add(ResetProbe(node_id))
-            closed = self.cluster.remove_channels(node_id)
-            self._invalidate(node_id, probe_closed=True)
-            for channel in closed:
+        for event in self.probes.timed_out():
+            lost = self.gate.channels.remove([event.node_id])
+            self._cluster_event(event)
+            for channel in lost:
                 self.gate.channel_lost(channel)
 
-    def _end_idling(self) -> None:
-        """Orders the probes that no request waits for, but that should not wait for the idle interval."""
-        cluster, promised = self.cluster, self.sessions.promised
-        if self.gate.channels.silent_since_ms <= (since_ms := self.turn.now_ms - SUSPECT_MS):
-            self._to_check.update(channel.node_id for channel in self.gate.channels.silent(since_ms))
-        for node_id in self._to_check:
-            cluster.check(node_id)
-        for node_id in promised:
-            cluster.advance_probe(node_id)
-        self._to_check.clear()
-        promised.clear()
-        cluster.keep_up(self.gate.late.given_up)
-
     def _want_probes(self) -> None:
-        if self.cluster.pace.can_idle:
-            self._end_idling()
-        node_ids, head = self._wanted_probes = self.gate.wanted_probes()
-        self.cluster.head_tracker.want_through(self.gate.purgatory.wanted_heads_through())
-        if self.cluster.has_no_offsets:
-            self.cluster.want(frozenset(), head=False)
-        else:
-            self.cluster.want(self.cluster.roster.with_position & node_ids, head=head)
+        """Tells the schedule what sessions and requests need."""
+        cluster, gate, probes = self.cluster, self.gate, self.probes
+        if probes.can_idle:
+            if gate.channels.silent_since_ms <= (since_ms := self.turn.now_ms - SUSPECT_MS):
+                probes.check(channel.node_id for channel in gate.channels.silent(since_ms))
+            probes.select_pace(self.sessions.promised, gate.late.given_up)
+            self.sessions.promised.clear()
+        node_ids, head = self._wanted_probes = gate.wanted_probes()
+        if cluster.has_no_offsets:
+            node_ids, head = set(), False
+        probes.want(cluster.roster.with_position & node_ids, head=head, through=gate.purgatory.wanted_heads_through())

@@ -28,6 +28,7 @@ from tidegate.sidecar.core.cluster.actions import (
     Unwatch,
     Watch,
 )
+from tidegate.sidecar.core.cluster.guarantee import obstacle_of
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap, without_stand_ins
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.exchanges import lifecycle
@@ -237,7 +238,7 @@ class Driver:
     async def look(self) -> None:
         """Somebody looks at the cluster's state; returns when that is recent, or after half a second."""
         self.handle(StateRequested())
-        while self.core.cluster.is_catching_up and not self._closed:
+        while self.core.probes.is_catching_up and not self._closed:
             await asyncio.sleep(_LOOK_POLL_S)
             self.handle(Tick())
 
@@ -432,8 +433,8 @@ class Driver:
 
     def _destination_of(self, node_id: NodeId) -> _Destination:
         cluster = self.core.cluster
-        at = cluster.addresses.get(node_id)
-        return _Destination(cluster.cluster_id, None if at is None else (at.host, at.port))
+        at = cluster.members.addresses.get(node_id)
+        return _Destination(cluster.members.cluster_id, None if at is None else (at.host, at.port))
 
     def _review_clients(self, node_id: NodeId) -> None:
         """Closes those whose broker is another by now: they cannot tell, because its port here is the same."""
@@ -456,7 +457,7 @@ class Driver:
         if action.decision == "unproven" and client is not None:
             name = api_name(exchange.request.api_key)
             # An obstacle is logged once, with the guarantee.
-            if self.core.cluster.obstacle(exchange.connection.node_id) is None:
+            if obstacle_of(self.core.cluster, exchange.connection.node_id) is None:
                 self.warn(client.peer, f"received a possibly stale {name} response: no broker had caught up in time")
 
     def _count_given_up(self, action: GaveUp) -> None:
@@ -473,11 +474,13 @@ class Driver:
 def _refusal_for(exchange: Exchange, client: ClientHandle, cluster: Cluster, reason: str) -> bytes | None:
     """Returns the response to a read that timed out; None if only closing the connection tells this client so."""
     brokers = []
-    for address in sorted(cluster.addresses.values(), key=lambda a: a.node_id):
+    for address in sorted(cluster.members.addresses.values(), key=lambda a: a.node_id):
         at = client.listener.ports.advertised(address.node_id)
         if at is not None:
             brokers.append((address.node_id, *at, address.rack))
-    facts = ClusterFacts(cluster_id=cluster.cluster_id, controller_id=cluster.controller_id, brokers=tuple(brokers))
+    facts = ClusterFacts(
+        cluster_id=cluster.members.cluster_id, controller_id=cluster.members.controller_id, brokers=tuple(brokers)
+    )
     spares = has_delayed_acknowledgements(exchange.connection)
     try:
         return refusal(exchange, facts, reason, client.software, spares_acknowledgements=spares)

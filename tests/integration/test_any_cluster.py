@@ -29,7 +29,8 @@ from tidegate.backend.net.listener.security import Security
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import Consistency
-from tidegate.sidecar.core.cluster import evidence, obstacles
+from tidegate.sidecar.core.cluster import offset_validator
+from tidegate.sidecar.core.cluster.guarantee import SLOW, obstacle_of
 from tidegate.sidecar.core.exchanges.events import StateRequested
 from tidegate.sidecar.net.brokers import advertised_hosts
 from tidegate.sidecar.net.brokers.broker_connection import IDLE_S, connect
@@ -210,7 +211,7 @@ async def test_brokers_that_become_slower_than_the_timeout_of_probes(gateway):
         await has_guarantee(sidecar, "full")
         gateway.round_trip_s = 1.1
         known = sidecar.app.driver.core.cluster
-        await look_until(sidecar, lambda: all(known.obstacle(node_id) == obstacles.SLOW for node_id in gateway.nodes))
+        await look_until(sidecar, lambda: all(obstacle_of(known, node_id) == SLOW for node_id in gateway.nodes))
         routes = [*gateway.nodes.values(), *(node(sidecar, node_id) for node_id in gateway.nodes)]
         assert await asyncio.gather(*map(write_and_read, routes)) == [FRESH] * 6
         assert sidecar.app.readiness().guarantee == "degraded"
@@ -270,10 +271,10 @@ async def test_the_first_address_of_each_name_is_silent(gateway, monkeypatch, ca
 
 
 async def test_brokers_that_have_moved_are_late_however_long(cluster, gateway, monkeypatch, caplog):
-    monkeypatch.setattr(evidence, "STANDSTILL_MS", 0)
-    monkeypatch.setattr(evidence, "HEADS_MIN", 0)
+    monkeypatch.setattr(offset_validator, "STANDSTILL_MS", 0)
+    monkeypatch.setattr(offset_validator, "HEADS_MIN", 0)
     async with sidecar_of(gateway, write_barrier="none") as sidecar:
-        await until(lambda: sidecar.app.driver.core.cluster.evidence.has_moved)
+        await until(lambda: sidecar.app.driver.core.cluster.validator.has_moved)
         cluster.lag(60_000)
         await ask(node(sidecar, 1), write_topics(["orders"]))
         assert await topic_at(gateway.nodes[1], "orders") == STALE

@@ -8,7 +8,7 @@ from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.waiting import PATIENCE_S
 from tidegate.backend.cluster_settings import embedded
-from tidegate.sidecar.core.cluster.delays import LATE_MS
+from tidegate.sidecar.core.cluster.lateness.delays import LATE_MS
 
 pytestmark = pytest.mark.slow
 

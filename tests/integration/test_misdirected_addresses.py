@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.waiting import until
 from tests.unit.sidecar.running import running, settings
-from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
+from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.net.brokers import advertised_hosts, connector, node_check
 
 pytestmark = pytest.mark.kafka

@@ -13,7 +13,7 @@ from tests.support.sidecar import PATIENT
 from tests.support.state_client import StateClient
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.delays import Delay
+from tidegate.sidecar.core.cluster.lateness.delays import Delay
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from tidegate.sidecar.core.cluster import head, positions
 from tidegate.sidecar.core.cluster.events import HeadReceived
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
-from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.state import Change, Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
 from tidegate.sidecar.core.exchanges import connection, exchange
 from tidegate.sidecar.core.exchanges.actions import Action
@@ -103,13 +103,13 @@ def _joined(patch: Patch) -> None:
     first_seed=16475,
 )
 def _old_answer(patch: Patch) -> None:
-    head_received = Cluster.head_received
+    head_received = Cluster._head_received
 
-    def accept(self: Cluster, event: HeadReceived) -> Verdict | None:
+    def accept(self: Cluster, event: HeadReceived) -> Change:
         sent, _ = self.head_tracker._in_flight.get(event.via, (event.sent, 0.0))
         return head_received(self, replace(event, sent=sent))
 
-    patch.setattr(Cluster, "head_received", accept)
+    patch.setattr(Cluster, "_head_received", accept)
 
 
 @bug("3", "the high watermark of a leader that has not committed is accepted", Kind.ELECTIONS, "the_head_is_correct")
@@ -427,7 +427,7 @@ def _as_anybody(patch: Patch) -> None:
 
     def find_any(self: Channels, exchange: Exchange, bound: Bound, follows: Channel | None) -> Candidates:
         found = find(self, exchange, bound, follows)
-        return replace(found, channels=list(self._cluster.channels.values())) if found.channels else found
+        return replace(found, channels=list(self.established.values())) if found.channels else found
 
     patch.setattr(Channels, "candidates", find_any)
 

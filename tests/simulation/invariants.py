@@ -211,7 +211,7 @@ def loads_are_correct(driver: "Driver", _event: Event) -> None:
     """The load of a broker is the number of requests in flight, and waiting responses count with their size."""
     truth: Counter[Load] = Counter()
     purgatory = driver.core.gate.purgatory
-    loads = {channel.load for channel in driver.core.cluster.channels.values()} | set(
+    loads = {channel.load for channel in driver.core.gate.channels.established.values()} | set(
         driver.core.cluster.loads.values()
     )
     for client in driver.clients.values():

@@ -13,8 +13,8 @@ from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.sidecar.core.cluster import tentative
 from tidegate.sidecar.core.cluster.head import LEASE_MS
-from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
 from tidegate.sidecar.core.cluster.leadership import Leadership
+from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.sessions.levels import Level
 
 pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(1800)]

@@ -2,7 +2,7 @@
 
 from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
-from tidegate.sidecar.core.cluster.head_tracker import HeadTracker
+from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite, PendingWrites
 from tidegate.sidecar.core.routing.writes.uses import Uses

@@ -23,7 +23,7 @@ from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.core.cluster.head import LEASE_MS
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Offset
-from tidegate.sidecar.core.cluster.pace import IDLE_HEAD_MS, Pace
+from tidegate.sidecar.core.cluster.probes.settings import IDLE_HEAD_MS, ProbeSettings
 from tidegate.sidecar.core.exchanges.actions import TokenRefusal
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import TokenRequested
@@ -101,7 +101,7 @@ class World:
                 write_barrier=scenario.write_barrier,
                 held_requests_max=scenario.held_requests_max,
             ),
-            pace=Pace(
+            probe_settings=ProbeSettings(
                 idle_interval_ms=scenario.idle_interval_ms,
                 min_interval_ms=scenario.min_interval_ms,
                 timeout_ms=scenario.probe_timeout_ms,
@@ -353,7 +353,7 @@ class World:
                 self.address(node_id) for node_id in sorted(set(self.members) - self.fenced or self.members)
             )
             driver.handle(ClusterDescribed(cluster_id, addresses[0].node_id, addresses))
-            if driver.core.cluster.cluster_id == cluster_id != self._replaced_cluster_id:
+            if driver.core.cluster.members.cluster_id == cluster_id != self._replaced_cluster_id:
                 self.log_replaced = False
 
     def check_log_replaced(self) -> None:

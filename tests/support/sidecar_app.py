@@ -82,7 +82,7 @@ async def serving(
         async with asyncio.timeout(START_TIMEOUT_S):
             await lines.get()
         for party in app.driver.listeners:
-            for node_id in app.driver.core.cluster.addresses:
+            for node_id in app.driver.core.cluster.members.addresses:
                 at = party.ports.advertised(node_id)
                 assert at is not None, "every broker has a port"
                 sidecar.nodes[node_id] = Address(*at)

@@ -98,3 +98,6 @@ class ClusterTurn(Protocol):
 
     def add(self, action: ClusterAction) -> None:
         """Adds an action for the driver."""
+
+    def next_seq(self) -> Seq:
+        """Returns the next sequence number."""

@@ -7,8 +7,8 @@ what is missing out; `sidecar.net.brokers.waiter` takes the snapshots.
 Brokers that report no position only have to respond. They can still be asked for topics (`topic_checks`).
 """
 
+from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
 from tidegate.sidecar.core.cluster.view import Head
 

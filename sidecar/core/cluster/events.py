@@ -160,9 +160,7 @@ class BrokersSeen:
 
 
 ClusterEvent = (
-    ChannelOpened
-    | ChannelClosed
-    | ProbeOpened
+    ProbeOpened
     | ProbeClosed
     | LoginRefused
     | ProbeDelayed

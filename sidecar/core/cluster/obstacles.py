@@ -1,53 +1,47 @@
-"""What keeps the sidecar from finding out how far a broker is: each cause with its remedy, for log and reports."""
+"""What keeps the sidecar from finding out how far a broker is, although it responds. `guarantee` has the words."""
 
-from collections.abc import Collection, Mapping
 from typing import Final
 
+from tidegate.sidecar.core.cluster.actions import ClusterTurn
 from tidegate.sidecar.core.cluster.ids import NodeId
 
-NO_POSITION: Final = "no metadata position is reported; only Apache Kafka in KRaft mode has one"
-NOT_AN_OFFSET: Final = (
-    "FinalizedFeaturesEpoch of ApiVersions is 0 or above the head, so it is no metadata position; "
-    "only Apache Kafka in KRaft mode has one"
-)
-STANDSTILL: Final = (
-    "no broker's metadata position has ever moved: either FinalizedFeaturesEpoch of ApiVersions is no position on this "
-    "cluster, or all brokers have stopped reading the metadata log, which their logs would say"
-)
-NO_EVIDENCE: Final = "no broker's metadata position has followed the head yet"
-THROTTLED: Final = "probes are throttled; give the sidecar a user of its own, or raise the quota request_percentage"
-SLOW: Final = "probes take longer than cluster.probe.timeout_ms; check the load of the broker, and the network"
-OTHER_ADDRESS: Final = (
-    "a client is connected to another address of the broker's name than the probes; that ends when it reconnects"
-)
-MISDIRECTED: Final = (
-    "the advertised address leads to another broker or cluster; give each broker an address of its own in "
-    "advertised.listeners, and in any mesh, load balancer or tunnel before it"
-)
-HEAD_DENIED: Final = "CLUSTER_AUTHORIZATION_FAILED"
+THROTTLE_MS_MIN: Final = 250
+"""A read needs up to four probes, one after the other: with shorter delays they fit into a second."""
+LINGER_MS: Final = 10_000
+"""How long an obstacle counts that shows only now and then; a quota's window is about as long."""
 
 
-def no_login(reason: str) -> str:
-    """Returns the obstacle of a broker that does not let the sidecar in."""
-    return f"the sidecar cannot log in: {reason}; correct cluster.security"
+class Obstacles:
+    """The brokers that each obstacle concerns.
 
+    Attributes:
+        refused_logins: they do not let the sidecar in; with the reason.
+        misdirected: their address has led to another broker.
+        false_positions: what they report cannot be an offset.
+        slow: they count as throttled without a quota, because their probes take longer than the timeout.
+        throttled_until_ms: until when they count as throttled.
+    """
 
-def no_head(refusals: Collection[str]) -> str:
-    """Returns why there is no head, given what the brokers did with DescribeQuorum."""
-    if others := sorted(set(refusals) - {HEAD_DENIED, ""}):
-        return f"DescribeQuorum fails ({'; '.join(others)}); ask whoever runs the cluster to serve it to this login"
-    return (
-        "DescribeQuorum is refused: the sidecar's principal lacks Describe on the cluster; "
-        "grant it, if the service allows that"
-    )
+    def __init__(self, turn: ClusterTurn) -> None:
+        self.refused_logins: dict[NodeId, str] = {}
+        self.misdirected: set[NodeId] = set()
+        self.false_positions: set[NodeId] = set()
+        self.slow: set[NodeId] = set()
+        self.throttled_until_ms: dict[NodeId, float] = {}
+        self._other_address_until_ms: dict[NodeId, float] = {}
+        self._turn = turn
 
+    def other_address_used(self, node_id: NodeId) -> None:
+        """A read was forwarded on a connection that no probe covers."""
+        self._other_address_until_ms[node_id] = self._turn.now_ms + LINGER_MS
 
-def by_cause(obstacles: Mapping[NodeId, str], brokers: int) -> list[str]:
-    """Returns each cause once, with the brokers that it concerns unless these are all."""
-    concerned: dict[str, list[str]] = {}
-    for node_id, cause in sorted(obstacles.items()):
-        concerned.setdefault(cause, []).append(str(node_id))
-    return [
-        cause if len(names) == brokers else f"broker{'s' * (len(names) > 1)} {', '.join(names)}: {cause}"
-        for cause, names in concerned.items()
-    ]
+    def has_other_address(self, node_id: NodeId) -> bool:
+        """Returns whether that has happened lately."""
+        return self._turn.now_ms < self._other_address_until_ms.get(node_id, float("-inf"))
+
+    def forget(self, node_id: NodeId) -> None:
+        """Removes a broker."""
+        for brokers in (self.misdirected, self.false_positions, self.slow):
+            brokers.discard(node_id)
+        for by_broker in (self.refused_logins, self.throttled_until_ms, self._other_address_until_ms):
+            by_broker.pop(node_id, None)

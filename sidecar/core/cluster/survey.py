@@ -8,10 +8,10 @@ applied later records too; then its lag is 0, never negative.
 from dataclasses import dataclass
 
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.cluster import obstacles
+from tidegate.sidecar.core.cluster.guarantee import HEAD_DENIED, no_head, verdict_lines
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, Seq
-from tidegate.sidecar.core.cluster.offer import Offer
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.cluster.view import Head
 
 NO_DESCRIBE_QUORUM = "the brokers do not offer DescribeQuorum"
@@ -19,21 +19,6 @@ NO_POSITION = "reports no metadata position: not a KRaft broker"
 _REFUSED = (
     "DescribeQuorum was refused with CLUSTER_AUTHORIZATION_FAILED; the principal needs Describe on the cluster resource"
 )
-_VERDICTS = {
-    Offer.HEAD: (
-        "this login gets the full guarantee on this cluster: a change can be used as soon as it is acknowledged, reads "
-        "never go back, and level linearizable holds."
-    ),
-    Offer.POSITIONS: (
-        "this login gets the brokers' positions, but not the head: reads never go back, and a change can be used as "
-        "soon as it is acknowledged if brokers can be asked for it. Level linearizable does not hold."
-    ),
-    Offer.NOTHING: (
-        "this cluster shows no positions: a change can be used as soon as it is acknowledged if brokers can be asked "
-        "for it. Reads are forwarded as they come, and may go back."
-    ),
-    Offer.UNKNOWN: "it is not known yet what this login gets on this cluster.",
-}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +66,7 @@ class Survey:
     head: Head | NoHead
     brokers: tuple[BrokerPosition, ...]
     listed_at: Offset = UNKNOWN_OFFSET
-    offer: Offer = Offer.UNKNOWN
+    offer: ClusterSupport = ClusterSupport.UNKNOWN
     weaknesses: tuple[str, ...] = ()
 
     @property
@@ -91,10 +76,7 @@ class Survey:
 
     def verdict(self) -> list[str]:
         """Returns what a sidecar with this login gets, and what would give more; a line each."""
-        verdict = _VERDICTS[self.offer]
-        if self.offer is Offer.HEAD and self.weaknesses:
-            verdict = "this cluster offers this login the full guarantee, but it does not hold for all reads now."
-        return [f"Verdict: {verdict}", *(f"Why not more: {weakness}." for weakness in self.weaknesses)]
+        return verdict_lines(self.offer, self.weaknesses)
 
     def lag_records(self, position: BrokerPosition) -> int | None:
         """Returns how many committed records the broker had not applied; None if that is unknown."""
@@ -115,4 +97,4 @@ def head_since(cluster: Cluster, since: Seq) -> Head | NoHead:
     refusals = set(tracker.refusals.values())
     if refusals == {ErrorCode.UNSUPPORTED_VERSION.name}:
         return NoHead(reason=NO_DESCRIBE_QUORUM, refused=True)
-    return NoHead(reason=_REFUSED if obstacles.HEAD_DENIED in refusals else obstacles.no_head(refusals), refused=True)
+    return NoHead(reason=_REFUSED if HEAD_DENIED in refusals else no_head(refusals), refused=True)

@@ -27,7 +27,7 @@ class Broker:
         learned: when ``visible`` became known; a probe that was sent later cannot find less.
         carries_state: it implements KIP-1243: its response headers have a ConsistencyState.
         versions: the supported API versions, API key to (lowest, highest); empty until known.
-        positions: False if its position cannot be found out; `state.Cluster.obstacle` says why.
+        positions: False if its position cannot be found out; `guarantee.obstacle_of` says why.
         throttled: its probes have lately taken longer than reads should wait for them, with a quota or without.
         lists_no_brokers: at this position its Metadata responses list no broker, as those of fenced brokers may.
         resolved_address: the IP address and port that its probe connection is connected to.

@@ -6,7 +6,7 @@ from enum import Enum
 from typing import Any
 
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.events import ClusterEvent
+from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened, ClusterEvent
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, Offset
 from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Channel
@@ -210,6 +210,8 @@ Event = (
     | ResponseBlocked
     | ChannelThrottled
     | ChannelCongested
+    | ChannelOpened
+    | ChannelClosed
     | ClusterEvent
     | Tick
 )

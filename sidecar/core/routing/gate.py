@@ -23,6 +23,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.guarantee import guarantee_of
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.state import Cluster
@@ -310,7 +311,7 @@ class Gate:
         for connection in connections:
             if connection.identity == identity:
                 connection.identity = None
-        for channel in self._cluster.remove_channels(identity=identity):
+        for channel in self.channels.remove(identity=identity):
             self.channel_lost(channel)
         self.purgatory.wake_all()
 
@@ -505,7 +506,7 @@ class Gate:
             self.release_responses(connection)
             self._turn.add(CloseClient(connection, "wait_timeout", exchange))
         elif self._fallback.withholds_reads:
-            _, reasons = self._cluster.guarantee()
+            _, reasons = guarantee_of(self._cluster)
             self._turn.add(Refuse(exchange, f"level linearizable cannot be served: {'; '.join(reasons)}"))
         else:
             self._turn.add(Refuse(exchange, explain(held, now_ms)))

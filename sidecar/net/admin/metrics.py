@@ -24,9 +24,9 @@ from prometheus_client.utils import floatToGoString
 
 from tidegate.builds import running_build
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.delays import BUCKETS_MS
+from tidegate.sidecar.core.cluster.guarantee import Guarantee
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, is_bootstrap
-from tidegate.sidecar.core.cluster.state import Guarantee
+from tidegate.sidecar.core.cluster.lateness.delays import BUCKETS_MS
 from tidegate.sidecar.core.routing.writes.write_barrier import Cause
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
 from tidegate.sidecar.core.sessions.bounds import WaitReason
@@ -112,7 +112,7 @@ class SidecarCollector(Collector):
             "Requests of this sidecar without a response from the broker.",
             {node: cluster.loads[b.node_id].in_flight for node, b in brokers.items()},
         )
-        fenced = {str(node_id): 0 for node_id in cluster.fenced}
+        fenced = {str(node_id): 0 for node_id in cluster.members.fenced}
         yield _by_node(
             "broker_up",
             "Whether the broker responds to probes.",

@@ -9,8 +9,9 @@ from typing import Any, Final, TypeAlias
 
 from tidegate.config.values import HostPort
 from tidegate.context import ConsistencyContext
+from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is_bootstrap
-from tidegate.sidecar.core.cluster.state import Cluster, Guarantee
+from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 from tidegate.sidecar.core.exchanges.recent_words import sentence, write_sentence
@@ -84,7 +85,7 @@ def readiness(
         draining: the sidecar is shutting down.
         needs_login: all clients use the sidecar's login.
     """
-    guarantee, weaknesses = cluster.guarantee()
+    guarantee, weaknesses = guarantee_of(cluster)
     if without_port and guarantee is Guarantee.FULL:
         guarantee = Guarantee.DEGRADED
     blocking = ["draining"] if draining else []
@@ -104,14 +105,14 @@ def broker_rows(core: Sidecar, ports: Mapping[str, NodePorts], now_ms: float) ->
     Args:
         ports: node ports by listener name; `port` in a row is the first listener's.
     """
-    node_ids = core.cluster.addresses.keys() | core.cluster.fenced.keys()
+    node_ids = core.cluster.members.addresses.keys() | core.cluster.members.fenced.keys()
     return [
         _broker_row(core.cluster, node_id, ports, now_ms) for node_id in sorted(node_ids) if not is_bootstrap(node_id)
     ]
 
 
 def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts], now_ms: float) -> Row:
-    address = cluster.addresses.get(node_id) or cluster.fenced[node_id]
+    address = cluster.members.addresses.get(node_id) or cluster.members.fenced[node_id]
     broker, load = cluster.view.brokers.get(node_id, Broker(node_id=node_id)), cluster.loads.get(node_id)
     by_listener = {name: node_ports.port(node_id) for name, node_ports in ports.items()}
     probed_ms, lag, delay = cluster.probed_ms.get(node_id), cluster.lag(broker), cluster.delays.of(node_id)
@@ -120,7 +121,7 @@ def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts
         "address": str(HostPort(address.host, address.port)),
         "port": next(iter(by_listener.values()), None),
         "ports": by_listener,
-        "state": "fenced" if node_id in cluster.fenced else "up" if broker.up else "down",
+        "state": "fenced" if node_id in cluster.members.fenced else "up" if broker.up else "down",
         "visible_offset": _known(broker.visible),
         "effective_offset": _known(broker.effective),
         "lag_records": lag.records,
@@ -158,8 +159,8 @@ def _session_row(session: Session, cluster: Cluster, now_ms: float) -> Row:
     bound = session.bound
     offset = _required(bound)
     token = None
-    if offset is not None and cluster.cluster_id is not None:
-        token = str(ConsistencyContext(cluster.cluster_id, offset))
+    if offset is not None and cluster.members.cluster_id is not None:
+        token = str(ConsistencyContext(cluster.members.cluster_id, offset))
     return {
         "session": session.name,
         "token": token,
@@ -271,9 +272,9 @@ def cluster_line(cluster: Cluster) -> str:
     """
     brokers = (
         ("" if is_bootstrap(node_id) else f"{node_id}=") + str(HostPort(at.host, at.port))
-        for node_id, at in sorted(cluster.addresses.items())
+        for node_id, at in sorted(cluster.members.addresses.items())
     )
-    line = f"tidegate cluster: id {cluster.cluster_id or 'unknown'}, brokers {' '.join(brokers)}"
+    line = f"tidegate cluster: id {cluster.members.cluster_id or 'unknown'}, brokers {' '.join(brokers)}"
     # The text comes from brokers, and must not forge another line.
     return line if line.isprintable() else ascii(line)[1:-1]
 

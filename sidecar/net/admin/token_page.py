@@ -41,7 +41,7 @@ class TokenPage:
         Args:
             text: a token from elsewhere, which the session gains first; None: there is none.
         """
-        cluster_id = self._core.cluster.cluster_id
+        cluster_id = self._core.cluster.members.cluster_id
         if cluster_id is None:
             return HTTPStatus.SERVICE_UNAVAILABLE, {"error": "the cluster has not been described yet: see /readyz"}
         if not self._can_exist(session_name):

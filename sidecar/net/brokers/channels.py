@@ -118,7 +118,7 @@ class Channels:
             return channel.responses != responses or not channel.is_open
 
         def may_wait() -> bool:
-            known = core.cluster.channels.get((self._node_id, identity))
+            known = core.gate.channels.established.get((self._node_id, identity))
             if known is None or is_over() or channel.has_calls:
                 return False
             reads = core.gate.channels.reads_on(known)
@@ -131,7 +131,7 @@ class Channels:
             kinds = {(read.request.api_key, read.request.lists_all_topics) for read in reads}
             return len(kinds) <= 1 and all(has_only_reads(read.connection) for read in reads)
 
-        if (congested := core.cluster.channels.get((self._node_id, identity))) is not None:
+        if (congested := core.gate.channels.established.get((self._node_id, identity))) is not None:
             self._driver.handle(ChannelCongested(congested))
         if not self._driver.responses.budget.admits(channel, Claim(size, is_over, may_wait, channel.resume_reading)):
             channel.pause_reading()

@@ -114,7 +114,7 @@ class Discovery:
         self.fault: str | None = "the cluster has not been described yet"
         self.described = asyncio.Event()
         self.rounds = 0
-        self.idle_pause = IdlePause(watcher.cluster.idling)
+        self.idle_pause = IdlePause(watcher.probes)
         self._watcher = watcher
         self._cluster = watcher.cluster
         self._timeout_ms = timeout_ms
@@ -164,7 +164,9 @@ class Discovery:
             ClusterUnreachable: none of them described the cluster.
         """
         cluster = self._cluster
-        live = [cluster.addresses[n] for n in cluster.live_by_position if n not in cluster.refused_logins]
+        live = [
+            cluster.members.addresses[n] for n in cluster.live_by_position if n not in cluster.obstacles.refused_logins
+        ]
         known = {HostPort(at.host, at.port): at.node_id for at in live}
         faults: dict[HostPort, BrokerUnavailable] = {}
         others = list(dict.fromkeys([*self._bootstrap[:1], *self._inherited, *self._bootstrap]))

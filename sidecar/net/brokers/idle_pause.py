@@ -1,21 +1,21 @@
-"""The time by which an idle sidecar puts off discovery and logins (`sidecar.core.cluster.idling`)."""
+"""The time by which an idle sidecar puts off discovery and logins (`sidecar.core.cluster.probes.schedule`)."""
 
 import asyncio
 import contextlib
 
-from tidegate.sidecar.core.cluster.idling import Idling
+from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 
 
 class IdlePause:
     """A pause of one task."""
 
-    def __init__(self, idling: Idling) -> None:
-        self._idling = idling
+    def __init__(self, probes: ProbeSchedule) -> None:
+        self._probes = probes
         self._ended = asyncio.Event()
 
     async def take(self, duration_s: float) -> None:
         """Waits this long if the sidecar is idle, or until `end` is called."""
-        if self._idling.is_idle:
+        if self._probes.is_idle:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(duration_s):
                     await self._ended.wait()

@@ -32,7 +32,7 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
 from tidegate.sidecar.core.cluster.ids import Seq, broker_name
-from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry, state_in
 from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
@@ -101,11 +101,16 @@ class Link:
     """
 
     def __init__(
-        self, owner: LinkOwner, connector: Connector, address: Address, cluster: Cluster, spare: BrokerConnection | None
+        self,
+        owner: LinkOwner,
+        connector: Connector,
+        address: Address,
+        probes: ProbeSchedule,
+        spare: BrokerConnection | None,
     ) -> None:
         self.node_id = address.node_id
-        self.timeout_ms = cluster.pace.timeout_ms
-        self.idle_pause = IdlePause(cluster.idling)
+        self.timeout_ms = probes.cluster.probe_settings.timeout_ms
+        self.idle_pause = IdlePause(probes)
         self.fault: BrokerUnavailable | None = None
         self.is_closed = False
         self._server = HostPort(address.host, address.port)
@@ -116,7 +121,7 @@ class Link:
         self._was_tried = asyncio.Event()
         self._probe_connection: BrokerConnection | None = None
         self._carries_state = False
-        self._node_check = NodeCheck(address.node_id, cluster, lambda: self.start_task(self._await_correction()))
+        self._node_check = NodeCheck(address.node_id, probes.cluster, lambda: self.start_task(self._await_correction()))
         self._quorum_connection: BrokerConnection | None = None
         self._quorum_lock = asyncio.Lock()
         self._connections: dict[BrokerConnection, Callable[[str], None] | None] = {}

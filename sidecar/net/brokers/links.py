@@ -29,7 +29,7 @@ class Links(Watcher):
     """The watcher of a sidecar, with channels for routed reads and the requests that prove writes."""
 
     def __init__(self, driver: Driver, connector: Connector, bootstrap: Sequence[HostPort]) -> None:
-        super().__init__(driver, driver.core.cluster, connector)
+        super().__init__(driver, driver.core.probes, connector)
         self.discovery = Discovery(self, bootstrap, connector.timeout_ms)
         self._driver = driver
         self._channels: dict[NodeId, Channels] = {}
@@ -96,7 +96,7 @@ class Links(Watcher):
             raise LoginFailed("the listener has no SASL")
         connection = await self.link(node_id).connect(None, priority=priority)
         try:
-            async with in_time(self.cluster.pace.timeout_ms, "no response to a login in time"):
+            async with in_time(self.cluster.probe_settings.timeout_ms, "no response to a login in time"):
                 return await known_credential(connection, mechanism, username)
         finally:
             connection.close()

@@ -45,7 +45,7 @@ class NodeCheck:
 
     def ask(self, connection: BrokerConnection) -> None:
         """Names the node on a connection that needs no further login; later responses come after the result."""
-        cluster_id = self._cluster.cluster_id
+        cluster_id = self._cluster.members.cluster_id
         # Kafka takes both ids or neither.
         if (
             cluster_id is None

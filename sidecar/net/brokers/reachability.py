@@ -78,7 +78,7 @@ class Reachability:
 
     def state(self, node_id: NodeId | None) -> PortState:
         """Returns the state for the port of a broker, or for the bootstrap port (None)."""
-        listed = self._cluster.addresses
+        listed = self._cluster.members.addresses
         if node_id is None:
             states = {self.state(each) for each in listed} or {self._states[None]}
             return next(state for state in PortState if state in states)
@@ -90,7 +90,7 @@ class Reachability:
         """Returns a broker for a client of the bootstrap port while none responds to probes yet; otherwise None."""
         if self._cluster.live:
             return None
-        accepting = [node_id for node_id in self._cluster.addresses if self.state(node_id) is PortState.ACCEPTS]
+        accepting = [node_id for node_id in self._cluster.members.addresses if self.state(node_id) is PortState.ACCEPTS]
         return random.choice(accepting) if accepting else None
 
     def refused_before(self, node_id: NodeId) -> None:
@@ -134,7 +134,7 @@ class Reachability:
             if fault is not None and fault.cause in ("connect", "resolve") and self._is_news(node_id, fault):
                 self._start(node_id, self._check(node_id))
         discovery = self._links.discovery
-        has_failed = not self._cluster.addresses and discovery.rounds >= self._queues_until_round
+        has_failed = not self._cluster.members.addresses and discovery.rounds >= self._queues_until_round
         if has_failed and self._is_news(None, discovery.fault):
             self._start(None, self._check_bootstrap())
 

@@ -271,7 +271,7 @@ class Responses:
         cluster = self._driver.core.cluster
         fresh = tuple(filter(cluster.is_news, named))
         # For a broker that has moved, the event makes an idle sidecar run discovery.
-        if fresh or (cluster.idling.is_idle and any(map(cluster.has_moved, named))):
+        if fresh or (self._driver.core.probes.is_idle and any(map(cluster.members.has_moved, named))):
             self._driver.handle(BrokersSeen(fresh))
 
     def _close(self, client: ClientHandle, error: CodecError | PortsExhausted) -> None:

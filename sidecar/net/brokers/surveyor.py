@@ -15,25 +15,14 @@ from typing import Any, Final
 
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
-from tidegate.sidecar.core.cluster.actions import ResetProbe
-from tidegate.sidecar.core.cluster.events import (
-    Address,
-    ClusterDescribed,
-    ClusterEvent,
-    HeadFailed,
-    HeadReceived,
-    LoginRefused,
-    PositionReceived,
-    ProbeClosed,
-    ProbeDelayed,
-    ProbeOpened,
-)
-from tidegate.sidecar.core.cluster.evidence import TRIAL_MS
+from tidegate.sidecar.core.cluster.events import Address, ClusterEvent, PositionReceived
+from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED, guarantee_of
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
-from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
-from tidegate.sidecar.core.cluster.offer import Offer
-from tidegate.sidecar.core.cluster.pace import Pace
+from tidegate.sidecar.core.cluster.offset_validator import TRIAL_MS
+from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.cluster.survey import NO_POSITION, BrokerPosition, NoHead, Survey, head_since
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.turn import Turn
@@ -85,11 +74,12 @@ class Surveyor:
         self.log_throttle = None
         self._timeouts = timeouts
         self._turn = Turn()
-        self._cluster = Cluster(self._turn, Pace(timeout_ms=timeouts.response_ms))
+        self._cluster = Cluster(self._turn, ProbeSettings(timeout_ms=timeouts.response_ms))
+        self._probes = ProbeSchedule(self._cluster, self._turn)
         connector = Connector(
             security, timeouts.connect_ms, bootstrap=bootstrap, allowed_hosts=allowed_hosts, address_map=address_map
         )
-        self._watcher = Watcher(self, self._cluster, connector)
+        self._watcher = Watcher(self, self._probes, connector)
         self._discovery = Discovery(self._watcher, bootstrap, timeouts.response_ms)
         self._listed: dict[NodeId, Address] = {}
         self._listed_at = UNKNOWN_OFFSET
@@ -103,7 +93,7 @@ class Surveyor:
     @property
     def cluster_id(self) -> str | None:
         """As the brokers last said; None before that."""
-        return self._cluster.cluster_id
+        return self._cluster.members.cluster_id
 
     @property
     def awaited(self) -> str | None:
@@ -164,7 +154,9 @@ class Surveyor:
         return (
             found(answered=True, offset=broker.visible)
             if broker.positions
-            else found(answered=True, reason=MISDIRECTED if node in self._cluster.misdirected else NO_POSITION)
+            else found(
+                answered=True, reason=MISDIRECTED if node in self._cluster.obstacles.misdirected else NO_POSITION
+            )
         )
 
     async def call(self, node_id: NodeId, api_key: int, body: Mapping[str, Any]) -> dict[str, Any]:
@@ -209,20 +201,22 @@ class Surveyor:
 
     @property
     def _wants_head(self) -> bool:
-        if self._head_wanted_since is None or all(map(self._is_away, self._listed.keys() & self._cluster.addresses)):
+        if self._head_wanted_since is None or all(
+            map(self._is_away, self._listed.keys() & self._cluster.members.addresses)
+        ):
             return False
         head = head_since(self._cluster, self._head_wanted_since)
         return isinstance(head, NoHead) and not head.refused
 
     def _is_conclusive(self) -> bool:
-        offer, evidence = self._cluster.offer, self._cluster.evidence
-        if offer is Offer.POSITIONS:
-            return evidence.has_moved
-        return offer is Offer.NOTHING or (offer is Offer.HEAD and not evidence.awaits_head)
+        support, validator = self._cluster.support, self._cluster.validator
+        if support is ClusterSupport.POSITIONS:
+            return validator.has_moved
+        return support is ClusterSupport.NOTHING or (support is ClusterSupport.HEAD and not validator.awaits_head)
 
     def _with_offer(self, survey: Survey) -> Survey:
-        _, weaknesses = self._cluster.guarantee()
-        return replace(survey, offer=self._cluster.offer, weaknesses=tuple(weaknesses))
+        _, weaknesses = guarantee_of(self._cluster)
+        return replace(survey, offer=self._cluster.support, weaknesses=tuple(weaknesses))
 
     async def _until(self, holds: Callable[[], bool], timeout_ms: int) -> None:
         """Sends the probes that are wanted now, and returns once the condition holds or the time has passed."""
@@ -239,47 +233,26 @@ class Surveyor:
         """Takes an event of the watcher, or None when only time has passed, and sends the probes that are due."""
         if self._is_closed:
             return
-        cluster, turn, watcher = self._cluster, self._turn, self._watcher
+        cluster, probes, turn = self._cluster, self._probes, self._turn
         turn.begin(time.monotonic() * 1000)
-        self._take(event)
-        for node_id in cluster.overdue():
-            cluster.invalidate(node_id, probe_closed=True)
-            watcher.execute(ResetProbe(node_id))
+        if event is not None and cluster.handle(event).brokers and isinstance(event, PositionReceived):
+            self._has_responded(event)
+        for closed in probes.timed_out():
+            cluster.handle(closed)
         wanted = cluster.live if self._wants_evidence else self._position_wanted_since
-        cluster.want(
-            frozenset(wanted), head=self._wants_head or (self._wants_evidence and cluster.evidence.awaits_head)
-        )
-        turn.next_seq()
-        cluster.probe()
+        wants_head = self._wants_head or (self._wants_evidence and cluster.validator.awaits_head)
+        cluster.head_tracker.became_unavailable()
+        probes.want(frozenset(wanted), head=wants_head)
+        delay_ms = probes.send() - turn.now_ms
         for action in turn.actions:
             # It ignores the rest: commands have no log and no channels, and list the brokers for every snapshot.
-            watcher.execute(action)
-        cluster.head_tracker.became_unavailable()
+            self._watcher.execute(action)
         if self._timer is not None:
             self._timer.cancel()
-        if (delay_ms := cluster.wakeup_ms() - turn.now_ms) < math.inf:
+        if delay_ms < math.inf:
             self._timer = asyncio.get_running_loop().call_later(max(0.0, delay_ms) / 1000, self.handle, None)
         self._changed.set()
 
-    def _take(self, event: ClusterEvent | None) -> None:
-        cluster = self._cluster
-        match event:
-            case ClusterDescribed():
-                cluster.described(event)
-            case ProbeOpened(node_id, resolved_address):
-                cluster.probe_opened(node_id, resolved_address)
-            case ProbeClosed(node_id):
-                cluster.invalidate(node_id, probe_closed=True)
-            case LoginRefused():
-                cluster.login_refused(event)
-            case ProbeDelayed():
-                cluster.probe_delayed(event)
-            case PositionReceived(node_id, sent):
-                if cluster.probed(event) is not None and sent > self._position_wanted_since.get(node_id, sent):
-                    del self._position_wanted_since[node_id]
-            case HeadReceived():
-                cluster.head_received(event)
-            case HeadFailed():
-                cluster.head_failed(event)
-            case _:
-                pass
+    def _has_responded(self, event: PositionReceived) -> None:
+        if event.sent > self._position_wanted_since.get(event.node_id, event.sent):
+            del self._position_wanted_since[event.node_id]

@@ -1,6 +1,6 @@
 """Watches the brokers of a cluster, for the sidecar (`links`) and for the commands (`surveyor`) alike.
 
-`sidecar.core.cluster.state.Cluster` orders what to ask of which broker; the watcher has a `Link` to each that does it,
+`sidecar.core.cluster` orders what to ask of which broker; the watcher has a `Link` to each that does it,
 and the responses go back as events. `discovery` finds the brokers. Knows nothing of clients.
 """
 
@@ -8,7 +8,7 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead, ResetProbe, Unwatch, Watch
 from tidegate.sidecar.core.cluster.events import ClusterDescribed
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -21,12 +21,13 @@ class Watcher:
 
     Attributes:
         owner: takes their events.
-        cluster: what is known; only the owner changes it.
+        probes, cluster: what is planned, and what is known; only the owner changes them.
     """
 
-    def __init__(self, owner: LinkOwner, cluster: Cluster, connector: Connector) -> None:
+    def __init__(self, owner: LinkOwner, probes: ProbeSchedule, connector: Connector) -> None:
         self.owner = owner
-        self.cluster = cluster
+        self.probes = probes
+        self.cluster = probes.cluster
         self.connector = connector
         self._links: dict[NodeId, Link] = {}
         self._spare: dict[HostPort, BrokerConnection] = {}
@@ -52,7 +53,7 @@ class Watcher:
         match action:
             case Watch(address):
                 spare = self._spare.pop(HostPort(address.host, address.port), None)
-                links[address.node_id] = Link(self.owner, self.connector, address, self.cluster, spare)
+                links[address.node_id] = Link(self.owner, self.connector, address, self.probes, spare)
             case Unwatch(node_id) if node_id in links:
                 links.pop(node_id).close()
             case Probe(node_id, sent) if node_id in links:

@@ -168,9 +168,9 @@ class Listener:
         if node_id in self._open_ports or self._is_closed:
             return
         cluster = self._driver.core.cluster
-        live = [each for each in cluster.addresses if not is_bootstrap(each)]
+        live = [each for each in cluster.members.addresses if not is_bootstrap(each)]
         try:
-            fresh = self.ports.assign([node_id], cluster.addresses, live=live, fenced=cluster.fenced)
+            fresh = self.ports.assign([node_id], cluster.members.addresses, live=live, fenced=cluster.members.fenced)
         except PortsExhausted:
             if node_id not in self.without_port:
                 log.error("listener %s: no port is left for broker %d; widen its node_ports", self.name, node_id)
@@ -224,7 +224,7 @@ class Listener:
         Called regularly once the start has succeeded.
         """
         self._has_started = True
-        present = self._driver.core.cluster.addresses
+        present = self._driver.core.cluster.members.addresses
         for node_id in [*self.unbound, *self.without_port]:
             if node_id in present:
                 self.serve(node_id)

@@ -17,8 +17,8 @@ from tests.unit.sidecar.net.brokers.test_node_check import checks_ids
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
 from tidegate.sidecar.net.brokers import waiter
 from tidegate.sidecar.net.brokers.waiter import _Waiter
 

@@ -54,7 +54,7 @@ async def test_a_fenced_broker_is_reported_until_it_returns() -> None:
         core = sidecar.app.driver.core.cluster
         cluster.fenced.add(2)
         await cluster.brokers[2].stop()
-        await until(lambda: NodeId(2) not in core.addresses)
+        await until(lambda: NodeId(2) not in core.members.addresses)
         _, (_, row) = await sidecar.get("/brokers")
         assert (row["address"], row["state"], row["visible_offset"]) == (
             str(cluster.brokers[2].address),
@@ -63,7 +63,7 @@ async def test_a_fenced_broker_is_reported_until_it_returns() -> None:
         )
         cluster.fenced.clear()
         await cluster.brokers[2].start()
-        await until(lambda: NodeId(2) in core.addresses and core.view.brokers[NodeId(2)].up)
+        await until(lambda: NodeId(2) in core.members.addresses and core.view.brokers[NodeId(2)].up)
         _, (_, row) = await sidecar.get("/brokers")
         assert row["state"] == "up"
 
@@ -78,7 +78,7 @@ async def test_a_client_that_lists_a_fenced_broker_does_not_revive_it() -> None:
                 found = await client.ask(ApiKey.DESCRIBE_CLUSTER, 2, {"include_fenced_brokers": True})
             ports = {broker["broker_id"]: broker["port"] for broker in found.body["brokers"]}
             assert ports == {1: sidecar.first_port, 2: sidecar.first_port + 1}
-            assert sidecar.app.driver.core.cluster.addresses.keys() == {1}, "a write barrier would wait for it"
+            assert sidecar.app.driver.core.cluster.members.addresses.keys() == {1}, "a write barrier would wait for it"
 
 
 async def test_brokers_that_refuse_describe_quorum_are_named() -> None:

@@ -39,7 +39,7 @@ async def test_a_broker_that_does_not_serve_the_head(cluster, caplog):
 @pytest.mark.logs("metadata position has ever moved")
 async def test_a_position_that_never_follows_the_head(cluster, caplog, monkeypatch):
     for limit in ("TRIAL_MS", "STANDSTILL_MS"):
-        monkeypatch.setattr(f"tidegate.sidecar.core.cluster.evidence.{limit}", 50)
+        monkeypatch.setattr(f"tidegate.sidecar.core.cluster.offset_validator.{limit}", 50)
     cluster.commit(seen_by=())
     async with running(settings(cluster.brokers[1].address)):
         await until(lambda: cluster.commit(seen_by=()) and "have stopped reading" in caplog.text)

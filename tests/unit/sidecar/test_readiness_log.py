@@ -1,14 +1,14 @@
 """The log names why the guarantee is lowered."""
 
-from tidegate.sidecar.core.cluster.offer import Offer
+from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.net.admin.reports import Readiness
 from tidegate.sidecar.readiness_log import ReadinessLog
 
 
 def test_a_lowered_guarantee_is_explained_again_after_an_outage(caplog):
     log = ReadinessLog(lambda: None)
-    log.report(Readiness(ready=True, guarantee="degraded", reasons=("no head",)), Offer.HEAD)
-    log.report(Readiness(ready=False, guarantee="none", reasons=("no broker",)), Offer.UNKNOWN)
+    log.report(Readiness(ready=True, guarantee="degraded", reasons=("no head",)), ClusterSupport.HEAD)
+    log.report(Readiness(ready=False, guarantee="none", reasons=("no broker",)), ClusterSupport.UNKNOWN)
     for _ in range(2):
-        log.report(Readiness(ready=True, guarantee="degraded", reasons=("slow",)), Offer.HEAD)
+        log.report(Readiness(ready=True, guarantee="degraded", reasons=("slow",)), ClusterSupport.HEAD)
     assert caplog.messages.count("the guarantee is now degraded: slow") == 1

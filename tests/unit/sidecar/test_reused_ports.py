@@ -59,7 +59,7 @@ async def test_a_broker_is_in_repeated_responses_once_it_has_a_port(monkeypatch:
         await cluster.brokers.pop(2).stop()
         await until(lambda: not known.view.brokers[NodeId(2)].up)
         sidecar.app.discovery.refresh()
-        await until(lambda: 2 not in known.addresses)
+        await until(lambda: 2 not in known.members.addresses)
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             await client.api_versions()
             first = await client.ask(ALL_TOPICS, MetadataResponse)

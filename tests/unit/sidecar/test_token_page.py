@@ -28,7 +28,7 @@ class Scene:
 
     @property
     def cluster_id(self) -> str:
-        found = self.sidecar.app.driver.core.cluster.cluster_id
+        found = self.sidecar.app.driver.core.cluster.members.cluster_id
         assert found is not None
         return found
 

@@ -5,6 +5,7 @@ in normal operation; only a channel without any response means that the broker h
 reroutes the reads of a channel that hangs or closes.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -32,9 +33,14 @@ class _InFlight:
 
 
 class Channels:
-    """Keeps `Cluster.channels`, and the routed reads in flight on them."""
+    """The channels, and the routed reads in flight on them.
+
+    Attributes:
+        established: the open ones, by broker and identity.
+    """
 
     def __init__(self, cluster: Cluster, turn: Turn) -> None:
+        self.established: dict[tuple[NodeId, Identity], Channel] = {}
         self._cluster = cluster
         self._turn = turn
         self._not_before_ms: dict[tuple[NodeId, Identity], float] = {}
@@ -54,7 +60,7 @@ class Channels:
         node_id, identity = event.node_id, event.identity
         channel = self.connected(node_id, event.channel_id, event.position, event.resolved_address, identity)
         if channel is not None:
-            self._cluster.channels[node_id, identity] = channel
+            self.established[node_id, identity] = channel
             self._not_before_ms.pop((node_id, identity), None)
 
     def connected(
@@ -77,7 +83,7 @@ class Channels:
 
     def closed(self, event: ChannelClosed) -> Channel | None:
         """Removes and returns a channel that closed; None if it could not be opened, or was removed before."""
-        key, known = (event.node_id, event.identity), self._cluster.channels
+        key, known = (event.node_id, event.identity), self.established
         # If its broker or identity is gone, it is not tried again.
         if event.channel_id is None and key in self._not_before_ms:
             self._not_before_ms[key] = self._turn.now_ms + REOPEN_MS
@@ -86,9 +92,13 @@ class Channels:
     def close(self, channel: Channel) -> None:
         """Closes a channel, unless it was removed before."""
         key = channel.node_id, channel.identity
-        if self._cluster.channels.get(key) is channel:
-            del self._cluster.channels[key]
+        if self.established.get(key) is channel:
+            del self.established[key]
             self._turn.add(CloseChannel(*key))
+
+    def remove(self, node_ids: Collection[NodeId] = (), identity: Identity | None = None) -> list[Channel]:
+        """Removes and returns the channels to these brokers, or those of an identity; they are closed anyway."""
+        return [self.established.pop(key) for key in list(self.established) if key[0] in node_ids or key[1] == identity]
 
     def forget(self, node_id: NodeId | None = None, identity: Identity | None = None) -> None:
         """Removes what is known of a broker, or of an identity, that is gone."""
@@ -113,7 +123,7 @@ class Channels:
             upstream = upstream if follows is upstream else None
         elif identity is not None and not exchange.is_pinned:
             own = upstream.node_id if upstream is not None else None
-            known = self._cluster.channels
+            known = self.established
             channels = [channel for (n, who), channel in known.items() if who == identity and n != own]
             if self.avoids_congestion_until_ms(exchange) is not None and self._own_broker_will_do(exchange, bound):
                 channels = [channel for channel in channels if not self._is_congested(channel)]

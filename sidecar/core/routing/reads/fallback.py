@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.guarantee import is_impaired
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
@@ -56,7 +57,7 @@ class Fallback:
     @property
     def withholds_reads(self) -> bool:
         """Whether reads fail that other levels would serve with less of a guarantee."""
-        return self.settings.level is Level.LINEARIZABLE and self._cluster.is_impaired
+        return self.settings.level is Level.LINEARIZABLE and is_impaired(self._cluster)
 
     def channel_if_offset_unknown(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the client's own connection if waiting would bring no proof for this read, there or elsewhere."""
@@ -78,7 +79,7 @@ class Fallback:
         if any(_can_prove(brokers[n]) for n in (*found.openable, *(channel.node_id for channel in found.channels))):
             return None
         if _can_prove(broker):
-            self._cluster.other_address_used(own.node_id)
+            self._cluster.obstacles.other_address_used(own.node_id)
         return own
 
     def _channel_after_probe_failure(self, held: HeldRead) -> Channel | None:

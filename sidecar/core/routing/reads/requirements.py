@@ -83,7 +83,7 @@ class Requirements:
         state, cluster = exchange.request.state, self._cluster
         if state is None or cluster.has_no_offsets:
             return
-        if cluster.is_foreign(state):
+        if cluster.members.is_foreign(state):
             # Brokers without KIP-1243 ignore the cluster id; those with it refuse the request themselves.
             bound.unreachable = self.broker_checks_state(exchange)
             bound.client_token_since = exchange.arrived if bound.unreachable else NEVER
@@ -92,13 +92,13 @@ class Requirements:
 
     def stamp(self, exchange: Exchange, bound: Bound, channel: Channel) -> ConsistencyState | None:
         """Returns the ConsistencyState for the header of a read on ``channel``; None: none."""
-        if self._cluster.cluster_id_doubted or exchange.rejection is Rejection.FOREIGN:
+        if self._cluster.members.cluster_id_doubted or exchange.rejection is Rejection.FOREIGN:
             return None
         request, broker = exchange.request, self._cluster.view.brokers.get(channel.node_id)
-        if self._cluster.is_foreign(request.state):
+        if self._cluster.members.is_foreign(request.state):
             # The broker has to see the client's own state, and refuse it.
             return None
-        return stamp_of(request.api_key, request.api_version, bound, broker, self._cluster.cluster_id)
+        return stamp_of(request.api_key, request.api_version, bound, broker, self._cluster.members.cluster_id)
 
     def broker_checks_state(self, exchange: Exchange) -> bool:
         """Returns whether the client's own broker refuses a ConsistencyState that it cannot satisfy."""

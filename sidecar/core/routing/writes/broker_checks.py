@@ -98,7 +98,7 @@ class BrokerChecks:
         self, asker: "BrokerCheck", place: int, node_id: NodeId, check: Describe | BeginLogin, who: Identity
     ) -> None:
         """Orders a request; its answer goes to `BrokerCheck.answered`."""
-        if who != OWN and (node_id, who) not in self.purgatory.cluster.channels:
+        if who != OWN and (node_id, who) not in self._channels.established:
             self._channels.open(node_id, who)
         question = AskBroker(next(self._numbers), node_id, check, who, is_repeat=asker.has_asked(check))
         self._asked[question.number] = asker, place, question

@@ -94,7 +94,7 @@ async def fence(cluster, sidecar, node_id):
     cluster.fenced.add(node_id)
     sidecar.app.driver.links.link(node_id).reset_probe()
     await until(lambda: node_id not in known.live)
-    await until(lambda: sidecar.app.discovery.refresh() or node_id not in known.addresses)
+    await until(lambda: sidecar.app.discovery.refresh() or node_id not in known.members.addresses)
 
 
 # Silence

@@ -37,7 +37,7 @@ from tidegate.sidecar.core.cluster.events import (
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.leadership import WAKING_MS
-from tidegate.sidecar.core.cluster.pace import Pace
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
     AskBroker,
@@ -81,7 +81,7 @@ from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sidecar import Sidecar
 
 CLUSTER = "the-cluster"
-PACE = Pace(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=5000)
+PROBE_SETTINGS = ProbeSettings(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=5000)
 
 
 def address(node_id: int, *, port: int = 9092) -> Address:
@@ -124,7 +124,7 @@ class Conversation:
         settings: GateSettings | None = None,
         level: Level = Level.SESSION,
         sessions_max: int = 100,
-        pace: Pace = PACE,
+        probe_settings: ProbeSettings = PROBE_SETTINGS,
         carries_state: bool = False,
         fast: bool = False,
     ) -> None:
@@ -132,7 +132,7 @@ class Conversation:
         self.fast = fast
         self.now_ms = 1000.0
         settings = settings or GateSettings(level=level)
-        self.core = Sidecar(settings, pace=pace, sessions_max=sessions_max)
+        self.core = Sidecar(settings, probe_settings=probe_settings, sessions_max=sessions_max)
         self.probes: dict[int, Seq] = {}
         self.head_probes: dict[int, Seq] = {}
         self.last: list[Exchange] = []
@@ -243,7 +243,7 @@ class Conversation:
 
     def close_channel(self, node_id: int, identity: Identity = OWN) -> list[str]:
         """The channel to a broker closes."""
-        channel = self.core.cluster.channels[NodeId(node_id), identity]
+        channel = self.core.gate.channels.established[NodeId(node_id), identity]
         return self(ChannelClosed(NodeId(node_id), channel.channel_id, identity))
 
     def answers(self, node_id: int, answer) -> list[str]:

@@ -3,14 +3,14 @@
 import pytest
 
 from tests.support.steps import steps_of
-from tests.unit.sidecar.core.conversation import CLUSTER, PACE, Conversation, address, quorum
+from tests.unit.sidecar.core.conversation import CLUSTER, PROBE_SETTINGS, Conversation, address, quorum
 from tests.unit.sidecar.core.routing.test_gate import at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.events import BrokersSeen, ClusterDescribed, ProbeOpened
-from tidegate.sidecar.core.cluster.evidence import STANDSTILL_MS
+from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.state import Guarantee
+from tidegate.sidecar.core.cluster.offset_validator import STANDSTILL_MS
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ChannelThrottled, RequestReceived, UpstreamOpened
 from tidegate.sidecar.core.exchanges.exchange import Request
@@ -67,7 +67,7 @@ def test_no_read_is_sent_to_a_broker_whose_probe_timed_out() -> None:
     assert talk.channel(2, position=10)[-1] == "send Metadata to broker 2"
     talk.shows(1, 10)
     assert talk.reject(talk.last[-1], Rejection.NO_BROKERS) == []
-    assert talk.wait(PACE.timeout_ms)[0] == "reset probe of 2"
+    assert talk.wait(PROBE_SETTINGS.timeout_ms)[0] == "reset probe of 2"
     assert talk.last[-1].channel is None
 
 
@@ -288,13 +288,13 @@ def test_a_deposed_leader_releases_nothing() -> None:
 
 def test_the_guarantee_is_reported_with_its_reason() -> None:
     talk = Conversation(brokers=1)
-    assert talk.core.cluster.guarantee() == (Guarantee.NONE, ["no broker is reachable"])
+    assert guarantee_of(talk.core.cluster) == (Guarantee.NONE, ["no broker is reachable"])
     talk.up(1, at=10)
     talk.head(quorum(10))
-    assert talk.core.cluster.guarantee() == (Guarantee.FULL, [])
+    assert guarantee_of(talk.core.cluster) == (Guarantee.FULL, [])
     talk.wait(1000)
     talk.refuses_head()
-    guarantee, reasons = talk.core.cluster.guarantee()
+    guarantee, reasons = guarantee_of(talk.core.cluster)
     assert guarantee is Guarantee.DEGRADED
     assert "lacks Describe" in reasons[0]
 
@@ -310,12 +310,12 @@ def test_reads_do_not_wait_for_positions_that_stand_still() -> None:
     started_ms, offset, lines = talk.now_ms, 10, list[str]()
     while not lines:
         assert talk.now_ms < started_ms + 2 * STANDSTILL_MS
-        assert talk.core.cluster.guarantee() == (Guarantee.FULL, [])
+        assert guarantee_of(talk.core.cluster) == (Guarantee.FULL, [])
         offset += 1
         lines = [line for node_id in (1, 2) for line in talk.shows(node_id, 10)] + talk.head(quorum(offset))
     assert talk.now_ms >= started_ms + STANDSTILL_MS
     assert "send Metadata upstream" in lines
-    guarantee, reasons = talk.core.cluster.guarantee()
+    guarantee, reasons = guarantee_of(talk.core.cluster)
     assert (guarantee, "FinalizedFeaturesEpoch" in reasons[0]) == (Guarantee.NONE, True)
     talk.respond(talk.last[-1])
     assert talk.request(client, METADATA) == ["send Metadata upstream"]
@@ -323,7 +323,7 @@ def test_reads_do_not_wait_for_positions_that_stand_still() -> None:
     # What was written meanwhile is owed as soon as positions mean something again.
     talk.shows(2, offset)
     talk.head(quorum(offset))
-    assert talk.core.cluster.guarantee() == (Guarantee.FULL, [])
+    assert guarantee_of(talk.core.cluster) == (Guarantee.FULL, [])
     assert "send Metadata upstream" not in talk.request(client, METADATA)
 
 
@@ -334,7 +334,7 @@ def test_a_late_broker_is_no_standstill() -> None:
         talk.shows(1, 10 + offset // 4)
         talk.shows(2, 10)
         talk.head(quorum(offset))
-        assert talk.core.cluster.guarantee() == (Guarantee.FULL, [])
+        assert guarantee_of(talk.core.cluster) == (Guarantee.FULL, [])
 
 
 def test_an_idle_core_probes_once_a_second() -> None:
@@ -375,7 +375,7 @@ def test_a_new_address_proves_nothing_for_old_connections() -> None:
     talk.head(quorum(11))
     assert talk.request(client, METADATA) == ["send Metadata upstream"]
     assert talk.last[-1].recent.decision == "unproven"
-    assert talk.core.cluster.guarantee()[0] is Guarantee.DEGRADED
+    assert guarantee_of(talk.core.cluster)[0] is Guarantee.DEGRADED
 
 
 def test_a_broker_that_answers_only_probes_is_given_up() -> None:

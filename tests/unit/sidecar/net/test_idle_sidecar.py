@@ -29,8 +29,8 @@ async def brokers(monkeypatch):
 @pytest.fixture
 async def sidecar(brokers):
     async with serving(str(brokers.brokers[1].address)) as sidecar:
-        cluster = sidecar.app.driver.core.cluster
-        await until(lambda: cluster.idling.is_idle and not any(map(cluster.was_just_probed, cluster.live)))
+        probes = sidecar.app.driver.core.probes
+        await until(lambda: probes.is_idle and all(map(probes.has_old_position, probes.cluster.live)))
         yield sidecar
 
 
@@ -41,7 +41,7 @@ async def test_a_client_of_the_bootstrap_port_is_not_left_with_a_broker_that_han
 
 
 async def test_a_look_shows_the_lag_of_a_broker_that_got_stuck_meanwhile(brokers, sidecar, monkeypatch):
-    monkeypatch.setattr("tidegate.sidecar.core.cluster.idling.FIRST_LOOK_MS", 30_000)
+    monkeypatch.setattr("tidegate.sidecar.core.cluster.probes.schedule.FIRST_LOOK_MS", 30_000)
     brokers.commit(seen_by=(1, 2))
     rows = await asyncio.to_thread(SidecarAdmin(sidecar.admin).rows, "/brokers")
     assert [row["lag_records"] for row in rows] == [0, 0, 1]
@@ -51,7 +51,7 @@ async def test_scrapes_and_health_checks_leave_it_idle(sidecar):
     admin = SidecarAdmin(sidecar.admin)
     assert await asyncio.to_thread(admin.metric, "tidegate_guarantee") == 1
     assert (await asyncio.to_thread(admin.get, "/readyz"))[0] == 200
-    assert sidecar.app.driver.core.cluster.idling.is_idle
+    assert sidecar.app.driver.core.probes.is_idle
 
 
 async def test_a_write_has_the_brokers_listed_and_a_returned_one_probed(brokers, sidecar):

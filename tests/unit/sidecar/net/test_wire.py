@@ -94,7 +94,7 @@ async def test_a_broker_with_a_new_address_keeps_its_port(sidecar: ServingSideca
         await moved.start()
         with pytest.raises(RawClientError, match="closed"):
             await client.receive_frame()
-    known = sidecar.app.driver.core.cluster.addresses
+    known = sidecar.app.driver.core.cluster.members.addresses
     sidecar.app.discovery.refresh()
     await until(lambda: known[NodeId(2)].port == moved.address.port)
     before = len(mine(cluster, 2))
@@ -118,7 +118,7 @@ async def test_a_removed_broker_closes_clients_and_keeps_its_port(
         with pytest.raises(RawClientError, match="closed"):
             await client.receive_frame()
     sidecar.app.discovery.refresh()
-    await until(lambda: NodeId(2) not in sidecar.app.driver.core.cluster.addresses)
+    await until(lambda: NodeId(2) not in sidecar.app.driver.core.cluster.members.addresses)
     ports = sidecar.app.driver.listeners[0].ports
     assert ports.port(NodeId(2)) == sidecar.nodes[2].port
     ports.assign([NodeId(3)], present=())
@@ -317,7 +317,7 @@ async def test_a_throttled_routed_response_closes_the_channel(
     cluster.brokers[2].position = offset
     response = await client.receive(MetadataResponse)
     assert response.throttle_time == timedelta(milliseconds=throttle_ms)
-    assert (NodeId(2), OWN) not in sidecar.app.driver.core.cluster.channels
+    assert (NodeId(2), OWN) not in sidecar.app.driver.core.gate.channels.established
 
 
 # Versions

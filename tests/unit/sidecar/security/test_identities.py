@@ -165,8 +165,8 @@ async def test_an_identity_ends_with_its_last_client(tmp_path: Path) -> None:
         assert len(at.identities) == 0
         assert at.identities._authentications == {}
         core = at.sidecar.app.driver.core
-        assert {identity for _, identity in core.cluster.channels} <= {0}
-        assert core.cluster.view.brokers[next(iter(core.cluster.addresses))].up
+        assert {identity for _, identity in core.gate.channels.established} <= {0}
+        assert core.cluster.view.brokers[next(iter(core.cluster.members.addresses))].up
 
 
 async def test_an_unused_channel_is_closed_and_opened_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -176,7 +176,7 @@ async def test_an_unused_channel_is_closed_and_opened_again(tmp_path: Path, monk
         core = at.sidecar.app.driver.core
         assert await routed_principal(client) == "alice at 2"
         incarnation = core.cluster.view.brokers[NodeId(2)].incarnation
-        await until(lambda: not core.cluster.channels)
+        await until(lambda: not core.gate.channels.established)
         assert len(at.identities) == 1
         assert await routed_principal(client) == "alice at 2"
         assert core.cluster.view.brokers[NodeId(2)].incarnation == incarnation
@@ -302,7 +302,7 @@ async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monke
         spoiling.cancel()
         await until(lambda: len(at.identities) == 0)
         assert routed_reads > 10
-        assert {identity for _, identity in at.sidecar.app.driver.core.cluster.channels} <= {0}
+        assert {identity for _, identity in at.sidecar.app.driver.core.gate.channels.established} <= {0}
         assert at.sidecar.app.driver.counters.internal_errors == 0
 
 

@@ -247,7 +247,7 @@ async def test_new_bootstrap_servers_lead_to_their_cluster(at: Scene) -> None:
     async with FakeCluster(1, cluster_id="other") as other:
         at.write(cluster={"bootstrap_servers": [str(other.brokers[1].address)]})
         at.app.reload()
-        await until(lambda: at.app.driver.core.cluster.cluster_id == "other")
+        await until(lambda: at.app.driver.core.cluster.members.cluster_id == "other")
 
 
 async def test_the_log_level_changes_where_it_is_configured(at: Scene, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -120,7 +120,9 @@ async def test_no_secret_is_ever_shown(
             cluster.brokers[2].handlers.pop(ApiKey.SASL_AUTHENTICATE)
             async with asyncio.timeout(PATIENCE_S):
                 while "previous credentials remain in use" not in caplog.text:
-                    sidecar.app.driver.links.execute(ResetProbe(next(iter(sidecar.app.driver.core.cluster.addresses))))
+                    sidecar.app.driver.links.execute(
+                        ResetProbe(next(iter(sidecar.app.driver.core.cluster.members.addresses)))
+                    )
                     await asyncio.sleep(0.02)
             shown = await everything(admin)
     lines = [form.format(record) for record in caplog.records for form in (logs.TextFormatter(), logs.JsonFormatter())]

@@ -5,10 +5,10 @@ from heapq import heappop, heappush
 
 import pytest
 
-from tidegate.sidecar.core.cluster.bursts import BROKERS_MAX, PERIOD_MS, QUIET_MS, Bursts
-from tidegate.sidecar.core.cluster.delays import LATE_MS, Delays
-from tidegate.sidecar.core.cluster.pace import Pace
-from tidegate.sidecar.core.cluster.probing import PositionProbes
+from tidegate.sidecar.core.cluster.lateness.delays import LATE_MS, Delays
+from tidegate.sidecar.core.cluster.probes.bursts import BROKERS_MAX, PERIOD_MS, QUIET_MS, Bursts
+from tidegate.sidecar.core.cluster.probes.position_probes import PositionProbes
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.cluster.view import Broker
 
 NOOP_MS = 500
@@ -17,7 +17,7 @@ NOOP_MS = 500
 def idle(late_ms, seed, duration_ms=PERIOD_MS):
     """Returns the delays of brokers that are this late, the time at the end, and when the first one was probed."""
     rng = random.Random(seed)
-    probes, delays = PositionProbes(Pace(idle_interval_ms=10**9, start=seed, bursts=True)), Delays()
+    probes, delays = PositionProbes(ProbeSettings(idle_interval_ms=10**9, start=seed, bursts=True)), Delays()
     now_ms = started_ms = rng.uniform(10**6, 10**9)
     responses, sent_ms = [], []
     for node_id in range(len(late_ms)):

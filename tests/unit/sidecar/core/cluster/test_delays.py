@@ -5,8 +5,8 @@ from bisect import bisect_right
 
 import pytest
 
-from tidegate.sidecar.core.cluster.delays import LATE_MS, SLOT_MS, SLOTS, Delay, Delays
-from tidegate.sidecar.core.cluster.timeline import MARKS_MAX, Mark, Timeline
+from tidegate.sidecar.core.cluster.lateness.delays import LATE_MS, SLOT_MS, SLOTS, Delay, Delays
+from tidegate.sidecar.core.cluster.lateness.timeline import MARKS_MAX, Mark, Timeline
 from tidegate.sidecar.core.cluster.view import Broker
 
 NOOP_MS = 500

@@ -9,10 +9,10 @@ from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster import state, tentative
 from tidegate.sidecar.core.cluster.events import HeadReceived, ProbeOpened
+from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
 from tidegate.sidecar.core.cluster.head import Voter
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.pace import Pace
-from tidegate.sidecar.core.cluster.state import Guarantee
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.exchanges.events import StateRequested
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.sessions.levels import Level
@@ -32,9 +32,9 @@ class Running(Conversation):
     """
 
     def __init__(self, *, brokers=3, interval_ms=None, start=0, **settings):
-        pace = Pace(idle_interval_ms=interval_ms, start=start, bursts=interval_ms is None)
+        probes = ProbeSettings(idle_interval_ms=interval_ms, start=start, bursts=interval_ms is None)
         super().__init__(
-            brokers=brokers, settings=GateSettings(**{"write_barrier": Barrier.NONE} | settings), pace=pace
+            brokers=brokers, settings=GateSettings(**{"write_barrier": Barrier.NONE} | settings), probe_settings=probes
         )
         self.late_ms = dict.fromkeys(range(1, brokers + 1), 0)
         self.resumed = {}
@@ -59,7 +59,7 @@ class Running(Conversation):
             lines += self(HeadReceived(NodeId(via), self.head_probes.pop(via), self._quorum(via)))
         for node_id in positions:
             lines += self.probed(node_id, self.offset(self.late_ms[node_id]))
-        self.guarantees.add(self.core.cluster.guarantee()[0])
+        self.guarantees.add(guarantee_of(self.core.cluster)[0])
         return lines
 
     def _quorum(self, via):
@@ -250,7 +250,7 @@ def test_a_first_look_waits_for_the_lag_of_a_broker_that_has_just_got_stuck():
     core.late_ms[3] = 3000
     core(StateRequested())
     since_ms, cluster = core.now_ms, core.core.cluster
-    while cluster.is_catching_up:
+    while core.core.probes.is_catching_up:
         core.run(1)
     assert core.now_ms - since_ms <= 5
     assert cluster.view.head.offset == core.offset()
@@ -262,7 +262,7 @@ def test_a_look_does_not_wait_long_for_a_broker_that_hangs():
     core.late_ms[3] = None
     core(StateRequested())
     core.run(500)
-    assert not core.core.cluster.is_catching_up
+    assert not core.core.probes.is_catching_up
 
 
 def test_most_idle_sidecars_alert_on_a_broker_that_is_fifteen_seconds_late():
@@ -286,7 +286,7 @@ def test_a_write_ends_idling_before_it_is_sent():
     client = core.client(1)
     core.read(client)
     core.run(5000)
-    assert core.core.cluster.idling.is_idle
+    assert core.core.probes.is_idle
     assert core.request(client, ApiKey.METADATA) == ["send Metadata upstream"]
     core.respond(core.last[-1])
     assert core.request(client, ApiKey.CREATE_TOPICS) == ["idle ended", "send CreateTopics upstream"]

@@ -1,6 +1,6 @@
 """A position is compared only with heads that were confirmed before its probe was sent."""
 
-from tidegate.sidecar.core.cluster.lag import Lag, Lags
+from tidegate.sidecar.core.cluster.lateness.lag import Lag, Lags
 from tidegate.sidecar.core.cluster.view import Broker, Head
 
 

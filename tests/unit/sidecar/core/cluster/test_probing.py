@@ -8,18 +8,18 @@ import pytest
 from tests.unit.sidecar.core.conversation import quorum
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
-from tidegate.sidecar.core.cluster.head_tracker import RETRY_MS, HeadTracker
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
-from tidegate.sidecar.core.cluster.pace import Pace
-from tidegate.sidecar.core.cluster.probing import PositionProbes
+from tidegate.sidecar.core.cluster.probes.head_tracker import RETRY_MS, HeadTracker
+from tidegate.sidecar.core.cluster.probes.position_probes import PositionProbes
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.exchanges.turn import Turn
 
-PACE = Pace(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=500)
+PROBE_SETTINGS = ProbeSettings(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=500)
 ONE, TWO = NodeId(1), NodeId(2)
 
 
 def test_a_new_connection_is_probed_at_once() -> None:
-    probes = PositionProbes(PACE)
+    probes = PositionProbes(PROBE_SETTINGS)
     probes.opened(ONE)
     assert probes.due(0, Seq(1)) == [ONE]
     assert probes.due(5, Seq(2)) == [], "one is under way"
@@ -30,7 +30,7 @@ def test_a_new_connection_is_probed_at_once() -> None:
 
 
 def test_while_a_read_waits_probes_follow_each_other() -> None:
-    probes = PositionProbes(PACE)
+    probes = PositionProbes(PROBE_SETTINGS)
     probes.opened(ONE)
     probes.want(frozenset({ONE}))
     probes.due(0, Seq(1))
@@ -43,7 +43,7 @@ def test_while_a_read_waits_probes_follow_each_other() -> None:
 
 
 def test_a_broker_that_stays_behind_is_probed_less_often() -> None:
-    probes = PositionProbes(PACE)
+    probes = PositionProbes(PROBE_SETTINGS)
     sent: list[float] = []
     probes.opened(ONE)
     probes.want(frozenset({ONE}))
@@ -67,7 +67,7 @@ def test_a_broker_that_stays_behind_is_probed_less_often() -> None:
 
 
 def test_many_brokers_are_probed_less_often_each() -> None:
-    probes = PositionProbes(PACE)
+    probes = PositionProbes(PROBE_SETTINGS)
     nodes = [NodeId(number) for number in range(30)]
     for node_id in nodes:
         probes.opened(node_id)
@@ -81,7 +81,7 @@ def test_many_brokers_are_probed_less_often_each() -> None:
 
 
 def test_a_response_to_an_earlier_probe_is_ignored() -> None:
-    probes = PositionProbes(PACE)
+    probes = PositionProbes(PROBE_SETTINGS)
     assert not probes.answered(ONE, Seq(1))
     probes.opened(ONE)
     probes.due(0, Seq(1))
@@ -92,7 +92,7 @@ def test_a_response_to_an_earlier_probe_is_ignored() -> None:
 
 
 def test_a_broker_that_does_not_respond_is_overdue() -> None:
-    probes = PositionProbes(PACE)
+    probes = PositionProbes(PROBE_SETTINGS)
     probes.opened(ONE)
     probes.due(0, Seq(1))
     assert probes.wakeup_ms() == 500
@@ -104,9 +104,9 @@ def test_a_broker_that_does_not_respond_is_overdue() -> None:
 
 
 class HeadProbes:
-    def __init__(self, pace):
+    def __init__(self, probe_settings):
         self.turn = Turn()
-        self.tracker = HeadTracker(self.turn, pace)
+        self.tracker = HeadTracker(self.turn, probe_settings)
 
     def due(self, now_ms, seq, live):
         """The broker that is asked at this time, if any."""
@@ -121,7 +121,7 @@ class HeadProbes:
 
 
 def test_describe_quorum_goes_through_one_broker_at_a_time() -> None:
-    probes = HeadProbes(PACE)
+    probes = HeadProbes(PROBE_SETTINGS)
     assert probes.due(0, Seq(1), []) is None
     assert probes.due(0, Seq(1), [TWO, ONE]) == ONE
     assert probes.due(0, Seq(2), [ONE, TWO]) is None
@@ -132,12 +132,12 @@ def test_describe_quorum_goes_through_one_broker_at_a_time() -> None:
 
 
 def test_sidecars_differ_in_the_broker_that_they_send_describe_quorum_to() -> None:
-    chosen = [HeadProbes(replace(PACE, start=start)).due(0, Seq(1), [ONE, TWO]) for start in range(4)]
+    chosen = [HeadProbes(replace(PROBE_SETTINGS, start=start)).due(0, Seq(1), [ONE, TWO]) for start in range(4)]
     assert chosen == [ONE, TWO, ONE, TWO]
 
 
 def test_a_slow_describe_quorum_is_repeated_through_another_broker() -> None:
-    probes = HeadProbes(PACE)
+    probes = HeadProbes(PROBE_SETTINGS)
     probes.due(0, Seq(1), [ONE, TWO])
     assert probes.due(HEDGE_MS, Seq(2), [ONE, TWO]) is None, "nobody waits"
     probes.tracker.want(True)
@@ -145,14 +145,14 @@ def test_a_slow_describe_quorum_is_repeated_through_another_broker() -> None:
     assert probes.due(HEDGE_MS - 1, Seq(2), [ONE, TWO]) is None
     assert probes.due(HEDGE_MS, Seq(3), [ONE, TWO]) == TWO
     assert probes.due(2 * HEDGE_MS, Seq(4), [ONE, TWO]) is None, "nobody is left to ask"
-    probes.turn.begin(PACE.timeout_ms)
+    probes.turn.begin(PROBE_SETTINGS.timeout_ms)
     assert probes.tracker.became_unavailable()
     assert probes.tracker.wakeup_ms([ONE, TWO]) == float("inf")
     assert probes.answered(ONE, Seq(1)) is Verdict.CONFIRMED, "however late"
 
 
 def test_after_an_unusable_response_another_broker_is_asked_later() -> None:
-    probes = HeadProbes(PACE)
+    probes = HeadProbes(PROBE_SETTINGS)
     probes.tracker.want(True)
     probes.due(0, Seq(1), [ONE, TWO])
     probes.turn.begin(10)
@@ -162,7 +162,7 @@ def test_after_an_unusable_response_another_broker_is_asked_later() -> None:
 
 
 def test_the_broker_that_relayed_a_write_is_asked_first() -> None:
-    probes = HeadProbes(PACE)
+    probes = HeadProbes(PROBE_SETTINGS)
     probes.tracker.want(True)
     probes.tracker.prefer(TWO, Seq(1))
     assert probes.due(0, Seq(1), [ONE, TWO]) == TWO
@@ -171,7 +171,7 @@ def test_the_broker_that_relayed_a_write_is_asked_first() -> None:
 
 
 def test_a_lost_connection_ends_its_probe() -> None:
-    probes = HeadProbes(PACE)
+    probes = HeadProbes(PROBE_SETTINGS)
     probes.due(0, Seq(1), [ONE])
     probes.tracker.lost(ONE)
     assert not probes.answered(ONE, Seq(1))
@@ -179,7 +179,7 @@ def test_a_lost_connection_ends_its_probe() -> None:
 
 
 def test_the_last_of_many_awaited_brokers_is_probed_at_full_pace_at_once() -> None:
-    probes, node_ids = PositionProbes(PACE), [NodeId(n) for n in range(1, 31)]
+    probes, node_ids = PositionProbes(PROBE_SETTINGS), [NodeId(n) for n in range(1, 31)]
     for node_id in node_ids:
         probes.opened(node_id)
     probes.want(frozenset(node_ids))

@@ -141,7 +141,7 @@ def test_reads_with_tokens_put_off_idle_probes() -> None:
     exchange = read(talk)
     talk.now_ms += 900
     talk.respond(exchange, token=10)
-    before = talk.core.cluster.wakeup_ms()
+    before = talk.core.wakeup_ms()
     read_again = talk.request(exchange.connection, METADATA, api_version=FLEXIBLE)
     assert read_again == ["send Metadata upstream"]
     talk.respond(talk.last[-1], token=10)
@@ -170,7 +170,7 @@ def test_repeated_refusals_end_with_the_deadline() -> None:
     talk.now_ms += 3000
     assert talk.reject(exchange, Rejection.STALE) == []
     talk.probes.pop(1, None)
-    talk.core.cluster.want(frozenset(), head=False)
+    talk.core.probes.want(frozenset(), head=False)
     (line, refusal) = [line for line in talk.wait(0) if "Metadata" in line]
     assert line.startswith("release Metadata: error")
     assert refusal.startswith("refuse Metadata")
@@ -189,12 +189,12 @@ def test_a_broker_of_another_cluster_gets_no_stamp() -> None:
     talk = resting(1)
     exchange = read(talk)
     assert talk.reject(exchange, Rejection.FOREIGN) == ["rediscover"]
-    assert talk.core.cluster.cluster_id_doubted
+    assert talk.core.cluster.members.cluster_id_doubted
     assert talk.shows(1, 10)[-1] == "send Metadata upstream"
     assert exchange.stamp is None
     assert talk.respond(exchange, token=10) == ["deliver"]
     talk.described(1)
-    assert not talk.core.cluster.cluster_id_doubted
+    assert not talk.core.cluster.members.cluster_id_doubted
 
 
 def test_a_state_of_another_cluster_starts_discovery() -> None:
@@ -202,7 +202,7 @@ def test_a_state_of_another_cluster_starts_discovery() -> None:
     assert talk.respond(read(talk), token=99, cluster_id="another") == ["rediscover", "deliver"]
     assert broker(talk, 1).visible == 10
     talk.described(1, cluster_id="another")
-    assert talk.core.cluster.cluster_id == "another"
+    assert talk.core.cluster.members.cluster_id == "another"
 
 
 def test_a_state_counts_only_from_brokers_with_the_proposal() -> None:

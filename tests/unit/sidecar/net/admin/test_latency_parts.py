@@ -265,7 +265,7 @@ async def test_a_read_on_a_broken_channel_adds_up_times() -> None:
         other.position = offset
         await at.client.send_bytes(METADATA)
         await until(lambda: any(request.client_id == "raw-client" for request in other.asked_for(ApiKey.METADATA)))
-        await until(lambda: (NodeId(2), OWN) not in at.core.cluster.channels and bool(at.core.gate.held))
+        await until(lambda: (NodeId(2), OWN) not in at.core.gate.channels.established and bool(at.core.gate.held))
         at.pass_by(4)
         at.cluster.brokers[1].position = offset
         await at.responses(1)

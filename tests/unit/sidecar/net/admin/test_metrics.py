@@ -81,7 +81,7 @@ def known_sidecar() -> Sidecar:
 
 def test_a_fenced_broker_is_down() -> None:
     core = known_sidecar()
-    (address,) = core.cluster.addresses.values()
+    (address,) = core.cluster.members.addresses.values()
     core.handle(ClusterDescribed("c", 1, (address,), fenced=(Address(NodeId(8), "127.0.0.1", 9093),)), 1200)
     assert value(text_of(core, Counters()), "broker_up", node_id="8") == 0
 

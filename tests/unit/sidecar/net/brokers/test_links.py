@@ -45,7 +45,7 @@ async def test_a_link_to_a_former_address_reports_nothing() -> None:
         driver.links.execute(Unwatch(NodeId(2)))
         driver.links.execute(Watch(Address(NodeId(2), *moved.address)))
         driver.links.execute(OpenChannel(NodeId(2), OWN))
-        await until(lambda: (NodeId(2), OWN) in driver.core.cluster.channels)
+        await until(lambda: (NodeId(2), OWN) in driver.core.gate.channels.established)
         assert not [event for event in events if isinstance(event, ChannelClosed | ProbeClosed)], (
             "the core would take it for the end of the new link"
         )

@@ -9,7 +9,7 @@ from tests.support.waiting import until
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.cluster.obstacles import MISDIRECTED
+from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.net.brokers import connector, node_check
 
 
@@ -73,7 +73,7 @@ async def test_a_balancer_stays_in_doubt_until_it_is_corrected():
             await until_reasons(sidecar, f"broker 2: {MISDIRECTED}")
             known, first = sidecar.app.driver.core.cluster, named(cluster.brokers[2])[0].connection
             await until(lambda: len(named(cluster.brokers[2])) > 2 * node_check.CONNECTIONS_IN_A_ROW)
-            assert (known.misdirected, known.view.brokers[2].positions) == ({2}, False)
+            assert (known.obstacles.misdirected, known.view.brokers[2].positions) == ({2}, False)
             reached = itertools.repeat(2)
             assert await until_reasons(sidecar) == "full"
             await until(lambda: known.view.brokers[2].up and known.view.brokers[2].positions)
@@ -89,7 +89,7 @@ async def test_a_cluster_that_replaces_the_known_one_is_followed():
             await broker.stop()
             cluster.cluster_id = "another"
             await broker.start()
-            await until(lambda: sidecar.app.driver.core.cluster.cluster_id == "another")
+            await until(lambda: sidecar.app.driver.core.cluster.members.cluster_id == "another")
             assert await until_reasons(sidecar) == "full"
 
 

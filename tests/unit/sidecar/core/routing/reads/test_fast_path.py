@@ -142,7 +142,7 @@ class Run:
                 response = quorum((head.offset if head else 10) + more)
                 return lines + (self.talk.head_response(response) if self.talk.head_probes else [])
             case ("channel", node_id):
-                return [] if (node_id, OWN) in self.talk.core.cluster.channels else self.talk.channel(node_id)
+                return [] if (node_id, OWN) in self.talk.core.gate.channels.established else self.talk.channel(node_id)
             case ("restart", node_id):
                 lines = self.talk.down(node_id)
                 self.talk.up(node_id, at=10)

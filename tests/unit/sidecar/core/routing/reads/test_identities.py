@@ -36,7 +36,7 @@ def test_each_identity_has_a_channel_of_its_own() -> None:
     ]
     talk.channel(2, position=11, identity=ALICE)
     talk.channel(2, position=11)
-    channels = talk.core.cluster.channels
+    channels = talk.core.gate.channels.established
     assert len(channels) == 3
     for client, identity in ((alice, ALICE), (bob, BOB), (own, OWN)):
         assert [read.channel for read in client._reads_sent] == [channels[NodeId(2), identity]]
@@ -94,7 +94,7 @@ def test_reads_of_a_refused_identity_return_upstream() -> None:
     before = talk.core.cluster.view.brokers[NodeId(2)]
     assert talk(IdentityGone(ALICE)) == []
     assert talk.core.cluster.view.brokers[NodeId(2)] is before
-    assert talk.core.cluster.channels == {}
+    assert talk.core.gate.channels.established == {}
     assert (client.identity, other.identity) == (None, None)
     assert talk.shows(1, 11) == ["release Metadata: proven (broker behind)", "send Metadata upstream"]
 
@@ -105,7 +105,7 @@ def test_a_closed_channel_does_not_invalidate_its_broker() -> None:
     client = talk.client(1, identity=ALICE)
     talk.request(client, METADATA)
     talk.channel(2, position=11, identity=ALICE)
-    channel = talk.core.cluster.channels[NodeId(2), ALICE]
+    channel = talk.core.gate.channels.established[NodeId(2), ALICE]
     before = talk.core.cluster.view.brokers[NodeId(2)]
     assert talk(ChannelClosed(NodeId(2), channel.channel_id, ALICE)) == ["open channel to 2 as 1"]
     assert talk.core.cluster.view.brokers[NodeId(2)] is before

@@ -2,15 +2,16 @@
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import PACE, Conversation, address, quorum
+from tests.unit.sidecar.core.conversation import PROBE_SETTINGS, Conversation, address, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
-from tidegate.sidecar.core.cluster import obstacles, offer
+from tidegate.sidecar.core.cluster import guarantee, support
 from tidegate.sidecar.core.cluster.events import HeadFailed, LoginRefused, ProbeDelayed, ProbeOpened
-from tidegate.sidecar.core.cluster.evidence import STANDSTILL_MS
-from tidegate.sidecar.core.cluster.head_tracker import RETRY_MS
-from tidegate.sidecar.core.cluster.offer import TRANSITIONS, Finding, Offer
-from tidegate.sidecar.core.cluster.probing import SLOW_TIMEOUT_MS
-from tidegate.sidecar.core.cluster.state import LINGER_MS, Guarantee
+from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of, obstacle_of
+from tidegate.sidecar.core.cluster.obstacles import LINGER_MS
+from tidegate.sidecar.core.cluster.offset_validator import STANDSTILL_MS
+from tidegate.sidecar.core.cluster.probes.head_tracker import RETRY_MS
+from tidegate.sidecar.core.cluster.probes.position_probes import SLOW_TIMEOUT_MS
+from tidegate.sidecar.core.cluster.support import TRANSITIONS, ClusterSupport, Observation
 from tidegate.sidecar.core.sessions.levels import Level
 
 SENT = "send Metadata upstream"
@@ -24,20 +25,23 @@ def has_written(talk, **client):
 
 
 def test_the_documented_transitions_are_the_real_ones():
-    title, *rows = (line.split() for line in offer.__doc__.splitlines() if line.startswith("    "))
-    findings = [Finding[name] for name in title[3:]]
-    table = {Offer[state]: dict(zip(findings, (Offer[to] for to in row), strict=True)) for state, *row in rows}
+    title, *rows = (line.split() for line in support.__doc__.splitlines() if line.startswith("    "))
+    observations = [Observation[name] for name in title[3:]]
+    table = {
+        ClusterSupport[state]: dict(zip(observations, (ClusterSupport[to] for to in row), strict=True))
+        for state, *row in rows
+    }
     assert table == TRANSITIONS
-    assert (set(table), set(findings)) == (set(Offer), set(Finding))
+    assert (set(table), set(observations)) == (set(ClusterSupport), set(Observation))
 
 
 def test_the_full_guarantee_needs_a_position_that_follows_the_head():
     talk = Conversation(brokers=1)
     talk.up(1, at=7)
     talk.head(quorum(10))
-    assert talk.core.cluster.guarantee() == (Guarantee.DEGRADED, [obstacles.NO_EVIDENCE])
+    assert guarantee_of(talk.core.cluster) == (Guarantee.DEGRADED, [guarantee.NO_EVIDENCE])
     talk.shows(1, 8)
-    assert talk.core.cluster.guarantee() == (Guarantee.FULL, [])
+    assert guarantee_of(talk.core.cluster) == (Guarantee.FULL, [])
 
 
 def test_a_constant_is_no_position_when_the_head_passes_it():
@@ -46,11 +50,11 @@ def test_a_constant_is_no_position_when_the_head_passes_it():
     for head in range(10, 15):
         talk.head(quorum(head))
         talk.shows(1, 12)
-        assert talk.core.cluster.guarantee() == (Guarantee.NONE, [obstacles.NOT_AN_OFFSET])
+        assert guarantee_of(talk.core.cluster) == (Guarantee.NONE, [guarantee.NOT_AN_OFFSET])
     talk.shows(1, 15)
     talk.head(quorum(15))
     talk.shows(1, 15)
-    assert talk.core.cluster.offer is Offer.HEAD
+    assert talk.core.cluster.support is ClusterSupport.HEAD
 
 
 def test_positions_that_have_moved_are_trusted_for_good():
@@ -60,7 +64,7 @@ def test_positions_that_have_moved_are_trusted_for_good():
     while talk.now_ms < 3 * STANDSTILL_MS:
         talk.shows(1, 11)
         talk.head(quorum(head := head + 1))
-    assert talk.core.cluster.offer is Offer.HEAD
+    assert talk.core.cluster.support is ClusterSupport.HEAD
     assert talk.request(has_written(talk), METADATA) == []
 
 
@@ -88,7 +92,7 @@ def test_a_held_read_is_forwarded_except_at_level_linearizable(obstacle, level):
     at_rest(talk, 1)
     assert talk.request(has_written(talk), METADATA) + talk.wait(3) == []
     assert (SENT in obstacle(talk)) == (level is Level.SESSION)
-    assert talk.core.cluster.guarantee()[0] is not Guarantee.FULL
+    assert guarantee_of(talk.core.cluster)[0] is not Guarantee.FULL
     assert any(line.startswith("refuse") for line in talk.wait(3000)) == (level is Level.LINEARIZABLE)
 
 
@@ -97,11 +101,11 @@ def test_a_throttled_broker_is_not_down():
     at_rest(talk, 1)
     talk.wait(1000)
     throttles(talk)
-    assert talk.wait(PACE.timeout_ms) == []
+    assert talk.wait(PROBE_SETTINGS.timeout_ms) == []
     assert talk.wait(1000) == ["reset probe of 1"]
     talk.wait(LINGER_MS)
     talk.up(1, at=11)
-    assert talk.core.cluster.obstacle(1) is None
+    assert obstacle_of(talk.core.cluster, 1) is None
 
 
 def test_a_throttled_broker_that_is_behind_is_waited_for():
@@ -118,28 +122,30 @@ def reconnected_slowly(probe_ms):
     talk = Conversation(brokers=1)
     at_rest(talk, 1)
     talk.down(1)
-    talk(ProbeOpened(1, round_trip_ms=PACE.timeout_ms + 1))
+    talk(ProbeOpened(1, round_trip_ms=PROBE_SETTINGS.timeout_ms + 1))
     assert talk.wait(probe_ms) == []
     talk.probed(1, 11)
     return talk
 
 
 def test_a_slow_broker_is_not_down_until_it_hangs():
-    talk = reconnected_slowly(PACE.timeout_ms + 1)
-    assert talk.core.cluster.obstacle(1) == obstacles.SLOW
+    talk = reconnected_slowly(PROBE_SETTINGS.timeout_ms + 1)
+    assert obstacle_of(talk.core.cluster, 1) == guarantee.SLOW
     assert talk.request(has_written(talk), METADATA) == [SENT]
     assert "reset probe of 1" in talk.wait(SLOW_TIMEOUT_MS)
 
 
-@pytest.mark.parametrize(("probe_ms", "quick_ms"), [(1, 0), (PACE.timeout_ms + 1, LINGER_MS)], ids=["paused", "slow"])
+@pytest.mark.parametrize(
+    ("probe_ms", "quick_ms"), [(1, 0), (PROBE_SETTINGS.timeout_ms + 1, LINGER_MS)], ids=["paused", "slow"]
+)
 def test_a_broker_that_is_quick_again_is_like_any_other(probe_ms, quick_ms):
     talk = reconnected_slowly(probe_ms)
     until_ms = talk.now_ms + quick_ms
     while talk.now_ms < until_ms:
         talk.shows(1, 11)
-    assert talk.core.cluster.obstacle(1) is None
+    assert obstacle_of(talk.core.cluster, 1) is None
     assert talk.request(has_written(talk), METADATA) + talk.wait(1000) == []
-    assert "reset probe of 1" in talk.wait(PACE.timeout_ms)
+    assert "reset probe of 1" in talk.wait(PROBE_SETTINGS.timeout_ms)
 
 
 def test_a_broker_without_position_answers_only_if_no_other_can():

@@ -5,11 +5,11 @@ import pytest
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.pace import Pace
-from tidegate.sidecar.core.cluster.state import Guarantee
+from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.messages.disposition import plain_request
 
-PACE = Pace(timeout_ms=2500)
+PROBE_SETTINGS = ProbeSettings(timeout_ms=2500)
 
 
 def away(talk: Conversation, *node_ids: int, at: int) -> None:
@@ -22,7 +22,7 @@ def away(talk: Conversation, *node_ids: int, at: int) -> None:
 
 
 def test_a_sidecar_started_without_controllers_serves_metadata() -> None:
-    talk = Conversation(brokers=1, pace=PACE)
+    talk = Conversation(brokers=1, probe_settings=PROBE_SETTINGS)
     talk.up(1, at=10)
     client = talk.client(1)
     assert talk.request(client, METADATA) == []
@@ -32,18 +32,18 @@ def test_a_sidecar_started_without_controllers_serves_metadata() -> None:
 
 
 def test_the_guarantee_is_degraded_until_the_head_is_known() -> None:
-    talk = Conversation(brokers=1, pace=PACE)
+    talk = Conversation(brokers=1, probe_settings=PROBE_SETTINGS)
     talk.up(1, at=10)
-    assert talk.core.cluster.guarantee() == (
+    assert guarantee_of(talk.core.cluster) == (
         Guarantee.DEGRADED,
         ["head not confirmed: no response to DescribeQuorum yet"],
     )
     talk.head(quorum(10))
-    assert talk.core.cluster.guarantee() == (Guarantee.FULL, [])
+    assert guarantee_of(talk.core.cluster) == (Guarantee.FULL, [])
 
 
 def test_only_reads_of_who_has_written_wait_for_controllers() -> None:
-    talk = Conversation(brokers=1, pace=PACE)
+    talk = Conversation(brokers=1, probe_settings=PROBE_SETTINGS)
     at_rest(talk, 1)
     writer, other = talk.client(1), talk.client(1)
     writer.session_name, other.session_name = "writer", "other"
@@ -58,7 +58,7 @@ def test_only_reads_of_who_has_written_wait_for_controllers() -> None:
 
 
 def test_each_broker_is_asked_once_while_controllers_are_away() -> None:
-    talk = Conversation(pace=PACE)
+    talk = Conversation(probe_settings=PROBE_SETTINGS)
     at_rest(talk, 1, 2)
     writer = talk.client(1)
     talk.request(writer, CREATE)
@@ -76,7 +76,7 @@ def test_each_broker_is_asked_once_while_controllers_are_away() -> None:
 
 
 def test_describe_quorum_of_a_client_delays_no_reads() -> None:
-    talk = Conversation(brokers=1, pace=PACE)
+    talk = Conversation(brokers=1, probe_settings=PROBE_SETTINGS)
     at_rest(talk, 1)
     monitor, reader = talk.client(1), talk.client(1)
     away(talk, 1, at=10)
@@ -98,7 +98,7 @@ def test_find_coordinator_does_not_require_the_head() -> None:
 
 
 def test_positions_of_a_dead_broker_count_without_controllers() -> None:
-    talk = Conversation(pace=PACE)
+    talk = Conversation(probe_settings=PROBE_SETTINGS)
     at_rest(talk, 1, 2)
     reader = talk.client(1)
     talk.shows(1, 12)
@@ -119,7 +119,7 @@ def test_one_broker_that_refuses_describe_quorum_is_skipped() -> None:
     talk.wait(1000)
     assert len(talk.head_probes) == 1, "another one is asked, not in half a minute"
     talk.head_response(quorum(10))
-    assert talk.core.cluster.guarantee()[1] == []
+    assert guarantee_of(talk.core.cluster)[1] == []
 
 
 def test_the_first_read_probes_when_describe_quorum_is_refused() -> None:

@@ -1,4 +1,4 @@
-"""How often brokers and the head are probed.
+"""The intervals at which brokers and the head are probed.
 
 There is one sidecar for each instance of an application, so what an idle one sends, a cluster gets thousands of times.
 With the default intervals, no broker gets more than one request in five seconds from it, `bursts` and discovery
@@ -9,14 +9,14 @@ from dataclasses import dataclass
 from typing import Final
 
 ACTIVE_MS: Final = 1000
-"""The interval while no request waits, but there is a reason to keep up: `idling` has the reasons."""
+"""The interval while no request waits, but there is a reason to keep up: `schedule` has the reasons."""
 IDLE_POSITION_MS: Final = 20_000
 IDLE_HEAD_MS: Final = 45_000
 """The average intervals by default."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pace:
+class ProbeSettings:
     """The ``cluster.probe`` section of the configuration, in ms.
 
     Attributes:

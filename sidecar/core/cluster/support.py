@@ -1,6 +1,6 @@
-"""What a cluster offers to this login, as one state; `state.Cluster` reports a `Finding` after everything it learns.
+"""What a cluster supports for this login, as one state; `state.Cluster` makes an `Observation` whenever it learns.
 
-    from \\ finding   NO_BROKER  NO_POSITIONS  NO_HEAD    BOTH  PENDING
+    from \\ observed  NO_BROKER  NO_POSITIONS  NO_HEAD    BOTH  PENDING
     UNKNOWN          UNKNOWN    NOTHING       POSITIONS  HEAD  UNKNOWN
     HEAD             UNKNOWN    NOTHING       POSITIONS  HEAD  HEAD
     POSITIONS        UNKNOWN    NOTHING       POSITIONS  HEAD  POSITIONS
@@ -15,7 +15,7 @@ from enum import Enum, auto
 from typing import Final
 
 
-class Offer(Enum):
+class ClusterSupport(Enum):
     """What can be found out about the metadata log.
 
     Attributes:
@@ -31,7 +31,7 @@ class Offer(Enum):
     NOTHING = "nothing"
 
 
-class Finding(Enum):
+class Observation(Enum):
     """What the latest responses of all brokers amount to; the first that applies."""
 
     NO_BROKER = auto()
@@ -42,14 +42,14 @@ class Finding(Enum):
 
 
 _CONCLUSIVE: Final = {
-    Finding.NO_BROKER: Offer.UNKNOWN,
-    Finding.NO_POSITIONS: Offer.NOTHING,
-    Finding.NO_HEAD: Offer.POSITIONS,
-    Finding.BOTH: Offer.HEAD,
+    Observation.NO_BROKER: ClusterSupport.UNKNOWN,
+    Observation.NO_POSITIONS: ClusterSupport.NOTHING,
+    Observation.NO_HEAD: ClusterSupport.POSITIONS,
+    Observation.BOTH: ClusterSupport.HEAD,
 }
-TRANSITIONS: Final[Mapping[Offer, Mapping[Finding, Offer]]] = {
-    Offer.UNKNOWN: {**_CONCLUSIVE, Finding.PENDING: Offer.UNKNOWN},
-    Offer.HEAD: {**_CONCLUSIVE, Finding.PENDING: Offer.HEAD},
-    Offer.POSITIONS: {**_CONCLUSIVE, Finding.PENDING: Offer.POSITIONS},
-    Offer.NOTHING: {**_CONCLUSIVE, Finding.PENDING: Offer.UNKNOWN},
+TRANSITIONS: Final[Mapping[ClusterSupport, Mapping[Observation, ClusterSupport]]] = {
+    ClusterSupport.UNKNOWN: {**_CONCLUSIVE, Observation.PENDING: ClusterSupport.UNKNOWN},
+    ClusterSupport.HEAD: {**_CONCLUSIVE, Observation.PENDING: ClusterSupport.HEAD},
+    ClusterSupport.POSITIONS: {**_CONCLUSIVE, Observation.PENDING: ClusterSupport.POSITIONS},
+    ClusterSupport.NOTHING: {**_CONCLUSIVE, Observation.PENDING: ClusterSupport.UNKNOWN},
 }

@@ -9,7 +9,7 @@ from math import inf, nextafter
 from typing import NamedTuple
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.timeline import Mark, Timeline
+from tidegate.sidecar.core.cluster.lateness.timeline import Mark, Timeline
 from tidegate.sidecar.core.cluster.view import Broker, Head
 
 

@@ -15,7 +15,7 @@ from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset, Seq, broker_name
 from tidegate.sidecar.core.cluster.leadership import Leadership
-from tidegate.sidecar.core.cluster.pace import IDLE_HEAD_MS, Pace
+from tidegate.sidecar.core.cluster.probes.settings import IDLE_HEAD_MS, ProbeSettings
 from tidegate.sidecar.core.cluster.tentative import TentativeHeads
 from tidegate.sidecar.core.cluster.view import Head
 
@@ -40,7 +40,7 @@ class HeadTracker:
         is_active: the active interval applies, for a reason that the tracker does not know.
     """
 
-    def __init__(self, turn: ClusterTurn, pace: Pace) -> None:
+    def __init__(self, turn: ClusterTurn, settings: ProbeSettings) -> None:
         self.refusals: dict[NodeId, str] = {}
         self.faulty: set[NodeId] = set()
         self.unavailable = False
@@ -49,14 +49,14 @@ class HeadTracker:
         self.is_active = False
         self.tentative = TentativeHeads()
         self._turn = turn
-        self._pace = pace
+        self._settings = settings
         self._in_flight: dict[NodeId, tuple[Seq, float]] = {}
         # When each broker that has refused may be asked again.
         self._refused: dict[NodeId, float] = {}
         self._not_before_ms = float("-inf")
         self._last_sent_ms = float("-inf")
         self._idle_interval_ms = 0.0
-        self._attempts = pace.start
+        self._attempts = settings.start
         self._preferred: NodeId | None = None
         self._wanted = False
         self._wanted_through: frozenset[NodeId] = frozenset()
@@ -109,7 +109,7 @@ class HeadTracker:
 
     @property
     def _pauses(self) -> bool:
-        return self._pace.can_idle and not (self.needs_lease and self._pace.idle_interval_ms is None)
+        return self._settings.can_idle and not (self.needs_lease and self._settings.idle_interval_ms is None)
 
     @property
     def _is_in_doubt(self) -> bool:
@@ -161,9 +161,9 @@ class HeadTracker:
         """Returns whether `unavailable` begins now."""
         if self.unavailable or self._unanswered_ms is None:
             return False
-        self.unavailable = self._turn.now_ms >= self._unanswered_ms + self._pace.timeout_ms
+        self.unavailable = self._turn.now_ms >= self._unanswered_ms + self._settings.timeout_ms
         if self.unavailable and self.problem is None:
-            self.problem = f"no broker has responded to DescribeQuorum within {self._pace.timeout_ms} ms"
+            self.problem = f"no broker has responded to DescribeQuorum within {self._settings.timeout_ms} ms"
         return self.unavailable
 
     def lost(self, node_id: NodeId) -> None:
@@ -210,7 +210,7 @@ class HeadTracker:
                 via = min(needed, key=lambda node_id: self._confirmed_through.get(node_id, NEVER))
             self._preferred = None
             self._in_flight[via] = (seq, now_ms)
-            self._last_sent_ms, self._idle_interval_ms = now_ms, self._pace.idle_ms(IDLE_HEAD_MS, seq)
+            self._last_sent_ms, self._idle_interval_ms = now_ms, self._settings.idle_ms(IDLE_HEAD_MS, seq)
             if self._unanswered_ms is None:
                 self._unanswered_ms = now_ms
             self._turn.add(ProbeHead(via, seq))
@@ -219,7 +219,7 @@ class HeadTracker:
         """Returns when `probe` next has something to send, or `unavailable` may begin."""
         wakeup = self._due_ms(live)
         if self._unanswered_ms is not None and not self.unavailable:
-            wakeup = min(wakeup, self._unanswered_ms + self._pace.timeout_ms)
+            wakeup = min(wakeup, self._unanswered_ms + self._settings.timeout_ms)
         return wakeup
 
     def _due_ms(self, live: Collection[NodeId]) -> float:
@@ -228,21 +228,22 @@ class HeadTracker:
 
     def _interval_ms(self, live: Collection[NodeId]) -> float:
         """Returns the time from the last request to the next."""
-        pace, is_unanswered = self._pace, self._unanswered_ms is not None
+        settings, is_unanswered = self._settings, self._unanswered_ms is not None
         if self._last_was_refused and any(n not in self._refused and n not in self._in_flight for n in live):
             # Probably all refuse, and reads wait until that is known.
             return RETRY_MS
         if self._in_flight:
-            return HEDGE_MS if self._wanted else pace.timeout_ms
+            return HEDGE_MS if self._wanted else settings.timeout_ms
         if self._wanted:
             is_blocked = self._is_in_doubt and (self.needs_lease or self.tentative.is_blocked(live))
-            return max(RETRY_MS if is_blocked else 0, pace.min_interval_ms)
+            return max(RETRY_MS if is_blocked else 0, settings.min_interval_ms)
         if self._pauses and not self.is_active and (self._last_was_refused or not is_unanswered):
             return self._idle_interval_ms
         if self._pauses and is_unanswered and self.problem is None:
             return HEDGE_MS
         # Far from the cluster, interval and round trip together would look like a silence (`leadership`).
-        return max(pace.active_interval_ms - max(0.0, self._round_trip_ms - HEDGE_MS), pace.active_interval_ms / 2)
+        active_ms = settings.active_interval_ms
+        return max(active_ms - max(0.0, self._round_trip_ms - HEDGE_MS), active_ms / 2)
 
     def _first_free_ms(self, live: Collection[NodeId]) -> float:
         """Returns when one of these brokers may be asked."""

@@ -1,14 +1,13 @@
-"""The schedule of probes: when to request the position of which broker.
+"""The position probes in flight, and when each broker's next one is due.
 
 While a read waits, the next probe follows the last response, at least ``min_interval_ms`` after the last probe;
-otherwise the active or the idle interval of `pace` applies. One probe serves all reads that wait, so the cost does not
-grow with the request rate, and hardly with the number of brokers. Responses to reads that carry the position count as
-probes.
+otherwise the active or the idle interval applies. One probe serves all reads that wait, so the cost does not grow with
+the request rate, and hardly with the number of brokers. Responses to reads that carry the position count as probes.
 """
 
-from tidegate.sidecar.core.cluster.bursts import BROKERS_MAX, Bursts
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Offset, Seq
-from tidegate.sidecar.core.cluster.pace import IDLE_POSITION_MS, Pace
+from tidegate.sidecar.core.cluster.probes.bursts import BROKERS_MAX, Bursts
+from tidegate.sidecar.core.cluster.probes.settings import IDLE_POSITION_MS, ProbeSettings
 
 SLOW_TIMEOUT_MS = 10_000
 """The timeout of probes to a broker that is slower than the configured one; opening a connection may take as long."""
@@ -19,7 +18,7 @@ probes: a write barrier waits for all brokers, and 30 of them would keep the eve
 
 
 WAITED_PART = 0.05
-LATE_INTERVAL_MS = 50
+BEHIND_INTERVAL_MS_MAX = 50
 """A broker that stays behind is probed after another twentieth of the time that requests have waited for it, at most
 after this time: many sidecars that probe it every few milliseconds would keep it from catching up."""
 ADVANCE_MS = 2 * IDLE_POSITION_MS
@@ -64,30 +63,30 @@ class _Probe:
 class PositionProbes:
     """Position probes, one at a time for each broker whose probe connection is open."""
 
-    def __init__(self, pace: Pace) -> None:
-        self._pace = pace
+    def __init__(self, settings: ProbeSettings) -> None:
+        self._settings = settings
         self._probes: dict[NodeId, _Probe] = {}
         # When each probe is due, or overdue if it is in flight. Whatever that depends on is followed by `_plan`.
         self._next_ms: dict[NodeId, float] = {}
         self._earliest_ms: float | None = None
         self._none_overdue_before_ms = float("inf")
         self._wanted: frozenset[NodeId] = frozenset()
-        self._wanted_interval_ms: float = pace.min_interval_ms
+        self._wanted_interval_ms: float = settings.min_interval_ms
         self._bursts: Bursts | None = None
         self._is_active = False
 
     def opened(self, node_id: NodeId, round_trip_ms: float = 0.0) -> None:
         """A probe connection opened; its first probe is due at once, and gets more time if the broker needs it."""
-        timeout_ms = self._pace.timeout_ms
+        timeout_ms = self._settings.timeout_ms
         self._probes[node_id] = _Probe(max(timeout_ms, SLOW_TIMEOUT_MS) if round_trip_ms > timeout_ms else timeout_ms)
         self._plan(node_id)
 
     def was_slow(self, node_id: NodeId, now_ms: float) -> bool:
         """Returns whether the probe that has just been answered got more time, and needed it.
 
-        So it takes two late responses: one also comes from a broker that resumes after a pause, and may be far behind.
+        So it takes two slow responses: one also comes from a broker that resumes after a pause, and may be far behind.
         """
-        probe, timeout_ms = self._probes[node_id], self._pace.timeout_ms
+        probe, timeout_ms = self._probes[node_id], self._settings.timeout_ms
         return probe.timeout_ms > timeout_ms and now_ms > max(probe.sent_ms, probe.muted_until_ms) + timeout_ms
 
     def sent_ms(self, node_id: NodeId) -> float:
@@ -96,8 +95,8 @@ class PositionProbes:
 
     def reset_timeout(self, node_id: NodeId) -> None:
         """The broker's probes get the configured time again."""
-        if self._probes[node_id].timeout_ms != self._pace.timeout_ms:
-            self._probes[node_id].timeout_ms = self._pace.timeout_ms
+        if self._probes[node_id].timeout_ms != self._settings.timeout_ms:
+            self._probes[node_id].timeout_ms = self._settings.timeout_ms
             self._plan(node_id)
 
     def closed(self, node_id: NodeId) -> None:
@@ -122,8 +121,8 @@ class PositionProbes:
         if node_ids == self._wanted:
             return
         before, self._wanted = self._wanted, node_ids
-        interval_ms = self._pace.min_interval_ms * max(1.0, len(node_ids) / FULL_PACE_MAX)
-        self._wanted_interval_ms = min(interval_ms, self._pace.active_interval_ms)
+        interval_ms = self._settings.min_interval_ms * max(1.0, len(node_ids) / FULL_PACE_MAX)
+        self._wanted_interval_ms = min(interval_ms, self._settings.active_interval_ms)
         for node_id in before - node_ids:
             self.moved(node_id)
         for node_id in node_ids - before:
@@ -189,8 +188,8 @@ class PositionProbes:
 
     def due(self, now_ms: float, seq: Seq) -> list[NodeId]:
         """Returns the brokers to probe now, and marks them as probed at ``seq``."""
-        if self._bursts is None and self._pace.bursts:
-            self._bursts = Bursts(self._pace.start, now_ms)
+        if self._bursts is None and self._settings.bursts:
+            self._bursts = Bursts(self._settings.start, now_ms)
         if now_ms < self.wakeup_ms():
             return []
         due = [n for n, at_ms in self._next_ms.items() if at_ms <= now_ms and not self._probes[n].in_flight]
@@ -218,13 +217,13 @@ class PositionProbes:
         return self._earliest_ms
 
     def _idle_interval_ms(self, node_id: NodeId, probe: _Probe) -> float:
-        return self._pace.idle_ms(IDLE_POSITION_MS, node_id, probe.sent)
+        return self._settings.idle_ms(IDLE_POSITION_MS, node_id, probe.sent)
 
     def _plan_idle(self, node_id: NodeId, probe: _Probe) -> None:
         """Plans the idle probe after the one that has just been sent."""
         interval_ms = self._idle_interval_ms(node_id, probe)
         is_instead = probe.is_advanced and not (probe.is_requested or self._is_active or node_id in self._wanted)
-        if is_instead and self._pace.idle_interval_ms is None:
+        if is_instead and self._settings.idle_interval_ms is None:
             probe.idle_ms = max(probe.idle_ms, probe.sent_ms) + interval_ms
         else:
             probe.idle_ms = max(probe.idle_ms, probe.sent_ms + interval_ms)
@@ -233,10 +232,10 @@ class PositionProbes:
     def _unwanted_due_ms(self, probe: _Probe) -> float:
         due_ms, sent_ms = probe.idle_ms, probe.sent_ms
         if self._is_active or probe.is_requested or probe.is_advanced:
-            due_ms = min(due_ms, sent_ms + self._pace.active_interval_ms)
+            due_ms = min(due_ms, sent_ms + self._settings.active_interval_ms)
         if self._bursts is None or not 1 < len(self._probes) <= BROKERS_MAX:
             return due_ms
-        return min(due_ms, max(self._bursts.next_round_ms(sent_ms), sent_ms + self._pace.min_interval_ms))
+        return min(due_ms, max(self._bursts.next_round_ms(sent_ms), sent_ms + self._settings.min_interval_ms))
 
     def _plan(self, node_id: NodeId) -> None:
         probe = self._probes[node_id]
@@ -245,8 +244,8 @@ class PositionProbes:
             self._none_overdue_before_ms = min(self._none_overdue_before_ms, next_ms)
         elif node_id in self._wanted:
             waited_ms = 0.0 if probe.awaited_since_ms is None else probe.sent_ms - probe.awaited_since_ms
-            late_ms = min(waited_ms * WAITED_PART, LATE_INTERVAL_MS)
-            probe.not_before_ms = max(probe.sent_ms + late_ms, probe.muted_until_ms)
+            pause_ms = min(waited_ms * WAITED_PART, BEHIND_INTERVAL_MS_MAX)
+            probe.not_before_ms = max(probe.sent_ms + pause_ms, probe.muted_until_ms)
             next_ms = max(probe.sent_ms + self._wanted_interval_ms, probe.not_before_ms)
         else:
             next_ms = max(self._unwanted_due_ms(probe), probe.muted_until_ms)

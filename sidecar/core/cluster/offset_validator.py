@@ -2,7 +2,7 @@
 
 A position is FinalizedFeaturesEpoch in an ApiVersions response. That it follows the log is observed of Apache Kafka,
 and promised by no KIP. With a constant every read would wait until it times out; with a number above the head none
-would wait at all. Once a position has moved, brokers that stand still are late, however long that lasts.
+would wait at all. Once a position has moved, brokers that stand still are behind, however long that lasts.
 
 Knows neither reads nor sessions.
 """
@@ -44,7 +44,7 @@ class _Epochs:
         return self.is_above is False and self.latest >= self.first_head
 
 
-class Evidence:
+class OffsetValidator:
     """Compares the epochs of all brokers with their earlier ones, and with the head.
 
     Attributes:
@@ -99,7 +99,7 @@ class Evidence:
         for epochs in self._brokers.values():
             if epochs.is_above is False:
                 continue
-            # The head passes every constant one day.
+            # A constant epoch ends up below the head, so it counts only once it has moved.
             if epochs.sample <= head and (epochs.has_moved or not epochs.is_above):
                 epochs.is_above, epochs.first_head = False, head
                 self.stands_still &= not epochs.was_level

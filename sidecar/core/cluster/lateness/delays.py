@@ -16,7 +16,7 @@ from statistics import median_low
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.timeline import Mark, Timeline
+from tidegate.sidecar.core.cluster.lateness.timeline import Mark, Timeline
 from tidegate.sidecar.core.cluster.view import Broker
 
 LATE_MS: Final = 100

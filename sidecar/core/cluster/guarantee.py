@@ -1,0 +1,131 @@
+"""What the state of the cluster means for the guarantee, in users' words: each weakness with its remedy.
+
+Only reads `state.Cluster`. The log, the reports and `tidegate lag` all say what is written here.
+"""
+
+from collections.abc import Collection, Mapping
+from enum import Enum
+from typing import Final
+
+from tidegate.sidecar.core.cluster.ids import NodeId, without_stand_ins
+from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.support import ClusterSupport
+
+NO_POSITION: Final = "no metadata position is reported; only Apache Kafka in KRaft mode has one"
+NOT_AN_OFFSET: Final = (
+    "FinalizedFeaturesEpoch of ApiVersions is 0 or above the head, so it is no metadata position; "
+    "only Apache Kafka in KRaft mode has one"
+)
+STANDSTILL: Final = (
+    "no broker's metadata position has ever moved: either FinalizedFeaturesEpoch of ApiVersions is no position on this "
+    "cluster, or all brokers have stopped reading the metadata log, which their logs would say"
+)
+NO_EVIDENCE: Final = "no broker's metadata position has followed the head yet"
+THROTTLED: Final = "probes are throttled; give the sidecar a user of its own, or raise the quota request_percentage"
+SLOW: Final = "probes take longer than cluster.probe.timeout_ms; check the load of the broker, and the network"
+OTHER_ADDRESS: Final = (
+    "a client is connected to another address of the broker's name than the probes; that ends when it reconnects"
+)
+MISDIRECTED: Final = (
+    "the advertised address leads to another broker or cluster; give each broker an address of its own in "
+    "advertised.listeners, and in any mesh, load balancer or tunnel before it"
+)
+HEAD_DENIED: Final = "CLUSTER_AUTHORIZATION_FAILED"
+_VERDICTS: Final = {
+    ClusterSupport.HEAD: (
+        "this login gets the full guarantee on this cluster: a change can be used as soon as it is acknowledged, reads "
+        "never go back, and level linearizable holds."
+    ),
+    ClusterSupport.POSITIONS: (
+        "this login gets the brokers' positions, but not the head: reads never go back, and a change can be used as "
+        "soon as it is acknowledged if brokers can be asked for it. Level linearizable does not hold."
+    ),
+    ClusterSupport.NOTHING: (
+        "this cluster shows no positions: a change can be used as soon as it is acknowledged if brokers can be asked "
+        "for it. Reads are forwarded as they come, and may go back."
+    ),
+    ClusterSupport.UNKNOWN: "it is not known yet what this login gets on this cluster.",
+}
+
+
+class Guarantee(Enum):
+    """What the sidecar can guarantee now; the value is that of the metric `tidegate_guarantee`."""
+
+    FULL = 1.0
+    DEGRADED = 0.5
+    NONE = 0.0
+
+
+def guarantee_of(cluster: Cluster) -> tuple[Guarantee, list[str]]:
+    """Returns what the sidecar can guarantee now, and the reasons if that is not everything."""
+    live, tracker = without_stand_ins(cluster.live), cluster.head_tracker
+    if not live:
+        return Guarantee.NONE, ["no broker is reachable"]
+    reasons = _by_cause({n: cause for n in live if (cause := obstacle_of(cluster, n))}, len(live))
+    if cluster.support is ClusterSupport.NOTHING:
+        return Guarantee.NONE, reasons
+    if cluster.support is ClusterSupport.POSITIONS and tracker.refusals:
+        reasons.append(no_head(tracker.refusals.values()))
+    elif tracker.problem:
+        reasons.append(f"head not confirmed: {tracker.problem}")
+    elif cluster.view.head is None:
+        reasons.append("head not confirmed: no response to DescribeQuorum yet")
+    elif cluster.support is not ClusterSupport.HEAD:
+        reasons.append(NO_EVIDENCE)
+    return (Guarantee.DEGRADED if reasons else Guarantee.FULL), reasons
+
+
+def obstacle_of(cluster: Cluster, node_id: NodeId) -> str | None:
+    """Returns why reads of a live broker may be forwarded without a proof; None if they are not."""
+    broker, obstacles = cluster.view.brokers.get(node_id), cluster.obstacles
+    if broker is None or not broker.up:
+        return None
+    if node_id in obstacles.refused_logins:
+        return f"the sidecar cannot log in: {obstacles.refused_logins[node_id]}; correct cluster.security"
+    if node_id in obstacles.misdirected:
+        return MISDIRECTED
+    if not broker.positions:
+        return NOT_AN_OFFSET if node_id in obstacles.false_positions else NO_POSITION
+    if cluster.validator.stands_still:
+        return STANDSTILL
+    if broker.throttled:
+        return SLOW if node_id in obstacles.slow else THROTTLED
+    return OTHER_ADDRESS if obstacles.has_other_address(node_id) else None
+
+
+def is_impaired(cluster: Cluster) -> bool:
+    """Returns whether the cluster claims to have a head and positions, but one of them is not to be had."""
+    obstacles = cluster.obstacles
+    if cluster.has_no_offsets:
+        has_obstacle = obstacles.refused_logins or obstacles.false_positions or obstacles.misdirected
+        return bool(has_obstacle) or cluster.validator.stands_still
+    return bool(cluster.head_tracker.faulty) and cluster.head_is_refused
+
+
+def verdict_lines(support: ClusterSupport, weaknesses: Collection[str]) -> list[str]:
+    """Returns what a sidecar with a login gets, and what would give more."""
+    verdict = _VERDICTS[support]
+    if support is ClusterSupport.HEAD and weaknesses:
+        verdict = "this cluster offers this login the full guarantee, but it does not hold for all reads now."
+    return [f"Verdict: {verdict}", *(f"Why not more: {weakness}." for weakness in weaknesses)]
+
+
+def no_head(refusals: Collection[str]) -> str:
+    """Returns why there is no head, given what the brokers did with DescribeQuorum."""
+    if others := sorted(set(refusals) - {HEAD_DENIED, ""}):
+        return f"DescribeQuorum fails ({'; '.join(others)}); ask whoever runs the cluster to serve it to this login"
+    return (
+        "DescribeQuorum is refused: the sidecar's principal lacks Describe on the cluster; "
+        "grant it, if the service allows that"
+    )
+
+
+def _by_cause(obstacles: Mapping[NodeId, str], brokers: int) -> list[str]:
+    """Returns each cause once, with the brokers that it concerns unless these are all."""
+    concerned: dict[str, list[str]] = {}
+    for node_id, cause in sorted(obstacles.items()):
+        concerned.setdefault(cause, []).append(str(node_id))
+    return [
+        cause if len(names) == brokers else f"broker{'s' * (len(names) > 1)} {', '.join(names)}: {cause}"
+        for cause, names in concerned.items()
+    ]

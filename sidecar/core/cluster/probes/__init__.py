@@ -1,0 +1,10 @@
+"""When to probe. `schedule.ProbeSchedule` takes every reason for a probe, and alone has probes sent.
+
+    pace     while                                                   a position             the head
+    wanted   a request waits for it                                  min_interval_ms        min_interval_ms
+    active   somebody looks, or a broker that was given up is live   1 s                    1 s
+    idle     nothing else                                            20 s, and `bursts`     45 s
+
+`settings` has these intervals. `position_probes` and `head_tracker` apply them to the requests in flight, and lengthen
+them where probes would burden the cluster.
+"""
