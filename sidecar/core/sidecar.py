@@ -400,7 +400,7 @@ class Sidecar:
         if probes.can_idle:
             if gate.channels.silent_since_ms <= (since_ms := self.turn.now_ms - SUSPECT_MS):
                 probes.check(channel.node_id for channel in gate.channels.silent(since_ms))
-            probes.select_pace(self.sessions.promised, gate.late.given_up)
+            probes.select_pace(self.sessions.promised, gate.given_up.node_ids)
             self.sessions.promised.clear()
         node_ids, head = self._wanted_probes = gate.wanted_probes()
         if cluster.has_no_offsets:

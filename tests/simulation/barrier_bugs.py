@@ -23,7 +23,9 @@ ASLEEP = "nothing_sleeps_that_could_go_on"
 @bug("own", "the response to a write waits for one broker only", Kind.LAG, EVERYWHERE)
 def _one(patch: pytest.MonkeyPatch) -> None:
     behind = HeldWrite._behind
-    patch.setattr(HeldWrite, "_behind", lambda self: [] if any(map(self._has, self._late.awaited)) else behind(self))
+    patch.setattr(
+        HeldWrite, "_behind", lambda self: [] if any(map(self._has, self._given_up.still_awaited)) else behind(self)
+    )
 
 
 @bug("own", "the write barrier takes visible for effective", Kind.CALM, EVERYWHERE)

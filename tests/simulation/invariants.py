@@ -165,7 +165,7 @@ def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
             raise Violation("nothing_sleeps_that_could_go_on", f"{note_of(exchange)} could be sent")
     for exchange, write in gate.barrier.writes.items():
         is_first = gate.barrier.first_of(exchange.connection) is write
-        if is_first and not gate.late.without_position and all(map(write.bound.is_met_by, gate.late.awaited)):
+        if is_first and not cluster.without_position and all(map(write.bound.is_met_by, gate.given_up.still_awaited)):
             raise Violation("nothing_sleeps_that_could_go_on", f"the response to {note_of(exchange)} could leave")
 
 

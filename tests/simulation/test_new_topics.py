@@ -46,7 +46,7 @@ class DriverWithTopics(Driver):
             return
         for node_id in exchange.new_topics.leaders:
             process = self.process_of.get((node_id, 0))
-            if process is not None and process.alive and node_id not in self.core.gate.barrier.late:
+            if process is not None and process.alive and node_id not in self.core.gate.barrier.given_up:
                 self.world.counts["leaders checked"] += 1
                 if process.effective < offset:
                     raise Violation("leaders_serve_the_topic", f"broker {node_id} lacks {offset}")

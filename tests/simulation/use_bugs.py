@@ -26,7 +26,7 @@ def _first_broker(patch):
     try_complete = PendingWrites.try_complete
 
     def end_early(self, woken_by):
-        if any(map(self.bound.is_met_by, self.late.awaited)):
+        if any(map(self.bound.is_met_by, self.given_up.still_awaited)):
             self._end()
         else:
             try_complete(self, woken_by)

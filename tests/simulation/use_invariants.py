@@ -38,7 +38,7 @@ def _process(driver, node_id):
     if not world.scenario.fresh or broker is None or broker.incarnation or node_id > world.scenario.brokers:
         return None
     process = driver.process_of.get((node_id, 0))
-    is_given_up = node_id in driver.acknowledged.given_up or node_id in driver.core.gate.late
+    is_given_up = node_id in driver.acknowledged.given_up or node_id in driver.core.gate.given_up
     return process if process is not None and process.alive and not is_given_up else None
 
 

@@ -137,6 +137,21 @@ class Cluster:
         return tuple(node_id for node_id in live if node_id not in refused) if refused else live
 
     @property
+    def with_position(self) -> list[Broker]:
+        """The brokers whose positions tell what they have, live or not."""
+        if self.has_no_offsets:
+            return []
+        brokers = self._brokers.values()
+        return list(brokers) if len(self.roster.with_position) == len(brokers) else [b for b in brokers if b.positions]
+
+    @property
+    def without_position(self) -> list[NodeId]:
+        """The live brokers whose positions are unknown, or mean nothing."""
+        if self.has_no_offsets:
+            return [node_id for node_id, broker in self._brokers.items() if broker.up]
+        return list(self.roster.live_without_position)
+
+    @property
     def has_no_offsets(self) -> bool:
         """Whether no live broker has a position, so that reads cannot be gated."""
         return self.support is ClusterSupport.NOTHING

@@ -60,7 +60,7 @@ def has_delayed_acknowledgements(connection: ClientConnection) -> bool:
 
 
 def has_only_reads(connection: ClientConnection) -> bool:
-    """Returns whether all requests in flight are gated reads, so that a late response delays nothing else."""
+    """Returns whether all requests in flight are gated reads, so that a held response delays nothing else."""
     return not connection.relayed.count and all(each.kind is Kind.READ for each in connection.exchanges)
 
 

@@ -50,7 +50,7 @@ from tidegate.sidecar.core.routing.reads.topic_creation import TopicCreation
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks
 from tidegate.sidecar.core.routing.writes.coordinator_waits import CoordinatorWaits
-from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.leader_waits import HeldMetadata, LeaderWaits
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.writes.uses import Uses
@@ -84,13 +84,13 @@ class Gate:
         self.stalls = Stalls(settings.stall_limit_ms)
         self.channels = Channels(cluster, turn)
         self.checks = BrokerChecks(self.purgatory, self.channels)
-        self.late = LateBrokers(self.purgatory)
-        pending, known = PendingWrites(self.checks, self.late), KnownTopics()
+        self.given_up = GivenUpBrokers(self.purgatory)
+        pending, known = PendingWrites(self.checks, self.given_up), KnownTopics()
         self.uses = Uses(self.purgatory, pending, WriteSeries(turn), known, connections)
         self.requirements = Requirements(settings.level, cluster, sessions, pending, turn)
-        self.leader_waits = LeaderWaits(self.checks, self.late, known, self.uses)
-        self.barrier = WriteBarrier(self.checks, self.late, self.requirements, known, self.uses)
-        self.coordinator_waits = CoordinatorWaits(self.checks, self.late)
+        self.leader_waits = LeaderWaits(self.checks, self.given_up, known, self.uses)
+        self.barrier = WriteBarrier(self.checks, self.given_up, self.requirements, known, self.uses)
+        self.coordinator_waits = CoordinatorWaits(self.checks, self.given_up)
         self.creation = TopicCreation(self.purgatory, self)
         self.prevented = PreventedReads(turn)
         self.recent = RecentReads()
@@ -336,7 +336,7 @@ class Gate:
         if broker.incarnation != before.incarnation:
             self._give_up_promises(broker.node_id, broker.incarnation, before.visible)
         self.prevented.broker_changed(broker)
-        self.late.broker_changed(broker)
+        self.given_up.broker_changed(broker)
         self.barrier.final_wait.broker_changed(before, broker)
         self.purgatory.broker_changed(before, broker)
 
@@ -347,7 +347,7 @@ class Gate:
         self._sessions.broker_gone(node_id)
         self._give_up_promises(node_id, GONE, UNKNOWN_OFFSET)
         self.checks.broker_gone(node_id)
-        self.late.forget(node_id)
+        self.given_up.forget(node_id)
         self.barrier.final_wait.broker_gone(node_id)
         for connection in dict.fromkeys(exchange.connection for exchange in self.barrier.writes):
             if connection.node_id == node_id:

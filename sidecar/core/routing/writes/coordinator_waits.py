@@ -34,7 +34,7 @@ from tidegate.sidecar.core.messages.requests import request_body
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Purgatory, awaited_at
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
-from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
 NEW_MS: Final = 30_000
@@ -73,9 +73,9 @@ class _InternalTopic:
 class CoordinatorWaits:
     """Decides which FindCoordinator responses are held."""
 
-    def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
+    def __init__(self, questions: BrokerChecks, given_up: GivenUpBrokers) -> None:
         self.questions = questions
-        self.late = late
+        self.given_up = given_up
         self._topics: dict[int, _InternalTopic] = {}
 
     def reset(self) -> None:
@@ -163,7 +163,7 @@ class HeldCoordinators(HeldResponse):
         checks: Mapping[NodeId, Check],
     ) -> None:
         super().__init__(waits.questions.purgatory, WaitReason.NEW_COORDINATOR, exchange, payload)
-        self._late = waits.late
+        self._given_up = waits.given_up
         self._topic = topic
         brokers = self._purgatory.cluster.view.brokers
         self._asking = {
@@ -180,12 +180,12 @@ class HeldCoordinators(HeldResponse):
         silent: list[Broker] = []
         for node_id, check in list(self._asking.items()):
             broker = view.brokers.get(node_id)
-            if broker is None or not broker.responds or self._late.has_given_up(node_id):
+            if broker is None or not broker.responds or self._given_up.includes(node_id):
                 del self._asking[node_id]
                 continue
             retry_ms = min(retry_ms, check.ask())
             self._topic.was_missing |= check.was_late
-            has_position = node_id not in self._late.without_position
+            has_position = node_id not in self._purgatory.cluster.without_position
             if check.result is CheckResult.UNKNOWN and has_position and bound and not bound.is_met_by(broker):
                 silent.append(broker)
             elif check.result is not None:

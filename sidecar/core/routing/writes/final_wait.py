@@ -93,7 +93,7 @@ class FinalWait(DelayedOperation):
         bound, pending = self._bound, self._pending
         if bound is None or not pending.is_possible:
             return []
-        return [broker for broker in pending.late.with_position if broker.up and not bound.is_met_by(broker)]
+        return [broker for broker in pending.cluster.with_position if broker.up and not bound.is_met_by(broker)]
 
     def _warn(self, text: str, brokers: list[Broker]) -> None:
         node_ids = ", ".join(str(broker.node_id) for broker in brokers)

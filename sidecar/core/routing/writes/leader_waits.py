@@ -27,7 +27,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
-from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.uses import AwaitedWrites, Uses
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
@@ -43,12 +43,12 @@ class LeaderWaits:
         waits: by the checksum of their topics.
     """
 
-    def __init__(self, questions: BrokerChecks, late: LateBrokers, known: KnownTopics, uses: Uses) -> None:
+    def __init__(self, questions: BrokerChecks, given_up: GivenUpBrokers, known: KnownTopics, uses: Uses) -> None:
         self.known = known
         self._uses = uses
         self.waits: dict[int, LeaderWait] = {}
         self.questions = questions
-        self.late = late
+        self.given_up = given_up
         self._purgatory = questions.purgatory
 
     @property
@@ -107,8 +107,8 @@ class LeaderWait(DelayedOperation):
             elif source.probe_sent > self._received:
                 self._offset = source.visible
         for node_id, led in list(self.leaders.items()):
-            broker, is_late = brokers.get(node_id), self._waits.late.has_given_up(node_id)
-            if broker is None or not broker.responds or is_late or self._is_ready(broker, led):
+            broker, is_given_up = brokers.get(node_id), self._waits.given_up.includes(node_id)
+            if broker is None or not broker.responds or is_given_up or self._is_ready(broker, led):
                 del self.leaders[node_id]
             elif led.partitions and broker.has_logs and (not led.appeared or self._shows(broker)):
                 if node_id not in self._asking:
@@ -129,7 +129,7 @@ class LeaderWait(DelayedOperation):
         """Gives up the leaders that are not ready."""
         self._end()
         for node_id in self.leaders:
-            self._waits.late.give_up(node_id)
+            self._waits.given_up.add(node_id)
             text = f"broker {node_id} was not ready for a topic that it leads within consistency.wait_timeout_ms"
             self._purgatory.turn.add(LogMessage("warning", f"{text}: clients are sent to it all the same"))
 

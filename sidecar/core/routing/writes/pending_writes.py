@@ -18,7 +18,7 @@ from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, awaited_at
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks, EffectChecks, WriteChecks
-from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -138,11 +138,11 @@ class PendingWrites(DelayedOperation):
         is_silent: its end is not logged, because another wait goes on for the same writes.
     """
 
-    def __init__(self, questions: BrokerChecks, late: LateBrokers) -> None:
+    def __init__(self, questions: BrokerChecks, given_up: GivenUpBrokers) -> None:
         super().__init__(0.0, 0.0)
         self.writes: deque[PendingWrite] = deque()
         self.bound = Bound()
-        self.late = late
+        self.given_up = given_up
         self.is_silent = False
         self._in_the_way_before = NEVER
         self._questions = questions
@@ -154,7 +154,7 @@ class PendingWrites(DelayedOperation):
     @property
     def is_possible(self) -> bool:
         """Whether head and positions can tell later who has a write. Else only the barrier lets a session read it."""
-        return not (self.cluster.head_is_refused or self.cluster.has_no_offsets or self.late.without_position)
+        return not (self.cluster.head_is_refused or self.cluster.has_no_offsets or self.cluster.without_position)
 
     def add(self, write: Exchange, payload: bytes, names: Names) -> None:
         """The response to this write leaves, or has left, before all brokers are known to act upon it."""
@@ -164,7 +164,7 @@ class PendingWrites(DelayedOperation):
             purgatory.add(self, NOTHING)
         elif self._only_session != session_name:
             self._only_session = None
-        while writes and all(map(writes[0].is_at, self.late.awaited)):
+        while writes and all(map(writes[0].is_at, self.given_up.still_awaited)):
             writes.popleft()
         if len(writes) >= WRITES_MAX:
             writes[1].absorb(writes[0])
@@ -197,14 +197,14 @@ class PendingWrites(DelayedOperation):
         """Gives up the brokers that are behind."""
         behind = self._behind()
         self._end()
-        self.late.give_up_lagging(behind, self.bound)
+        self.given_up.add_lagging(behind, self.bound)
         names = f"broker{'s' * (len(behind) > 1)} {', '.join(str(broker.node_id) for broker in behind)}"
         text = f"acknowledged writes were not known to be in effect on {names} within consistency.wait_timeout_ms"
         if not self.is_silent:
             self._purgatory.turn.add(LogMessage("warning", text))
 
     def _behind(self) -> list[Broker]:
-        behind = (broker for broker in self.late.awaited if not self.bound.is_met_by(broker))
+        behind = (broker for broker in self.given_up.still_awaited if not self.bound.is_met_by(broker))
         return [broker for broker in behind if not all(write.is_at(broker) for write in reversed(self.writes))]
 
     def _end(self) -> None:
@@ -239,6 +239,6 @@ class PendingWrites(DelayedOperation):
             names_them: it asks for what one of the writes names, or for everything. Else a running client's read
                 does not wait.
         """
-        if not self.is_waiting or self._only_session == connection.session_name or connection.node_id in self.late:
+        if not self.is_waiting or self._only_session == connection.session_name or connection.node_id in self.given_up:
             return None
         return None if connection.is_running and not names_them else self._for_reads

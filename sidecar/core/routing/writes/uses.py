@@ -179,7 +179,7 @@ class Uses:
         if connection.is_running:
             # On another connection, it may be an admin client that reads back what it has written.
             self.series.used(use)
-        if self.pending.is_waiting and self.pending.awaited_by(use, self.pending.late.awaited):
+        if self.pending.is_waiting and self.pending.awaited_by(use, self.pending.given_up.still_awaited):
             return use, False
         return None, is_refresh
 
@@ -219,13 +219,13 @@ class AwaitedWrites:
 
     def next(self) -> Awaited | None:
         """Has brokers asked for one write, and returns what to wait for; None if nothing is left."""
-        brokers, late = self.brokers, self.pending.late
+        brokers, given_up = self.brokers, self.pending.given_up
         self.is_proven &= len(brokers) == len(self._node_ids)
         while self.writes:
             # The latest comes first: by the time that it is proven, the positions have proven most others.
             write = self.writes[-1]
             behind = [broker for broker in brokers if not write.is_at(broker)]
-            node_ids = frozenset(b.node_id for b in behind if b.responds and b.node_id not in late)
+            node_ids = frozenset(b.node_id for b in behind if b.responds and b.node_id not in given_up)
             if node_ids and self.pending.is_possible:
                 write.find_out(node_ids)
                 return Awaited(Probes(brokers=node_ids), key=write)
@@ -269,7 +269,7 @@ class HeldUse(DelayedOperation):
         awaited = self._awaited
         self._purgatory.complete(self, Outcome.STALLED if self._delays_records else Outcome.GIVEN_UP)
         if awaited.writes and not self._delays_records:
-            awaited.pending.late.give_up_lagging(awaited.brokers, awaited.writes[-1].bound)
+            awaited.pending.given_up.add_lagging(awaited.brokers, awaited.writes[-1].bound)
 
     def on_complete(self, outcome: Outcome) -> None:
         """Lets the request go on, if its client is still there."""

@@ -11,7 +11,7 @@ as it shows the deletion, and whether it serves a topic, enforces an ACL or know
 With `on_use`, and with `auto` during a bulk job (`write_series`), a response is not held: it becomes one of the
 `pending_writes`, and its `uses` wait instead.
 
-No write may fail because it is held. A broker that is later than ``wait_timeout_ms`` is given up (`late_brokers`), a
+No write may fail because it is held. A broker is given up after ``wait_timeout_ms`` (`given_up_brokers`), a
 response leaves before the timeout in its request, and that to a write which changed nothing is not held at all.
 """
 
@@ -23,6 +23,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics
+from tidegate.sidecar.core.cluster.lateness.write_delay import WriteDelay
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.actions import GaveUp, Outcome
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -37,7 +38,7 @@ from tidegate.sidecar.core.routing.writes.access_writes import ACCESS_WRITES_MAX
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks, EffectChecks, WriteChecks
 from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
 from tidegate.sidecar.core.routing.writes.final_wait import FinalWait
-from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.routing.writes.write_searches import WriteSearch
 from tidegate.sidecar.core.routing.writes.write_series import BULK_MS
@@ -71,8 +72,8 @@ _FASTER_WITH_HEAD: Final = (
 class Cause(Enum):
     """Why a response leaves although a broker may not show the change yet."""
 
-    LATE = "late"
-    """The broker did not catch up within ``wait_timeout_ms``."""
+    OVERDUE = "late"
+    """The broker did not catch up within ``wait_timeout_ms``. The value is a released label of a metric."""
     STALLED = "stalled"
     """The response could wait no longer: others of its connection waited behind it, or the connection ended."""
     TIMEOUT = "timeout"
@@ -86,18 +87,22 @@ class WriteBarrier:
 
     Attributes:
         writes: the held writes by exchange, the oldest first.
-        late: the brokers that were given up.
         pending: the writes that were acknowledged early.
     """
 
     def __init__(
-        self, questions: BrokerChecks, late: LateBrokers, requirements: Requirements, known: KnownTopics, uses: Uses
+        self,
+        questions: BrokerChecks,
+        given_up: GivenUpBrokers,
+        requirements: Requirements,
+        known: KnownTopics,
+        uses: Uses,
     ) -> None:
         self.questions = questions
         self.requirements = requirements
         self.purgatory = questions.purgatory
         self.writes: dict[Exchange, HeldWrite] = self.purgatory.of_kind(HeldWrite)
-        self.late = late
+        self.given_up = given_up
         self.pending = requirements.pending
         self.deleted = DeletedTopics(known)
         self.uses = uses
@@ -117,7 +122,7 @@ class WriteBarrier:
             return False
         has_changed = outcome is not WriteOutcome.NOTHING
         if has_changed and request.api_key == ApiKey.DELETE_TOPICS:
-            self.deleted.add(request, payload, purgatory.turn.seq, self.late.awaited)
+            self.deleted.add(request, payload, purgatory.turn.seq, self.given_up.still_awaited)
         is_held = has_changed and not self._waits_on_use(exchange)
         if is_held:
             write = HeldWrite(self, exchange, payload)
@@ -153,7 +158,7 @@ class WriteBarrier:
         if session is None or exchange.request.session_effect is not SessionEffect.HEAD_EFFECTIVE:
             return
         if has_changed and session.can_prove_effect and len(purgatory.of_kind(AccessWrite)) < ACCESS_WRITES_MAX:
-            purgatory.add(AccessWrite(self.questions, self.late, session, exchange, payload))
+            purgatory.add(AccessWrite(self.questions, self.given_up, session, exchange, payload))
         else:
             session.effect_proven(purgatory.turn.seq, ())
 
@@ -168,18 +173,18 @@ class WriteBarrier:
             # The sidecar of a factory logs nothing below a warning.
             text = f"metadata writes in a row of client {exchange.request.client_id!r} {waited}. {advice}"
             self.purgatory.turn.add(LogMessage("warning", text))
-        return on_use and not self.deleted.are_created_by(exchange.request, self.late.awaited)
+        return on_use and not self.deleted.are_created_by(exchange.request, self.given_up.still_awaited)
 
     def head_confirmed(self, head: Head) -> None:
         """Takes a new head."""
-        self.late.head_confirmed(head.offset)
+        self.given_up.head_confirmed(head.offset)
         self.pending.head_confirmed(head)
         self.deleted.head_confirmed(head)
         self.final_wait.head_confirmed(head)
 
     def reset(self) -> None:
         """The log is another one."""
-        self.late.reset()
+        self.given_up.reset()
         self.deleted.reset()
         self.final_wait.forget_writes()
 
@@ -197,7 +202,7 @@ class WriteBarrier:
     def reconfigure(self) -> None:
         """Applies a shorter timeout, or a lower barrier, to the held writes; the caller wakes them."""
         settings = self.purgatory.settings
-        self.late.wait_timeout_ms = settings.wait_timeout_ms
+        self.given_up.wait_timeout_ms = settings.wait_timeout_ms
         for write in self.writes.values():
             write.deadline_ms = min(write.deadline_ms, write.since_ms + settings.wait_timeout_ms)
             if not settings.write_barrier.awaits_effect:
@@ -218,7 +223,7 @@ class WriteBarrier:
 
     def is_only_pending(self, connection: ClientConnection) -> bool:
         """Returns whether writes are pending, and the broker of this connection lacks no other that it has to show."""
-        return self.pending.is_waiting and not self.holds(connection) and connection.node_id not in self.late
+        return self.pending.is_waiting and not self.holds(connection) and connection.node_id not in self.given_up
 
     def may_ask(self, write: "HeldWrite") -> bool:
         """Returns whether a write is among those that may ask brokers now."""
@@ -247,16 +252,14 @@ class HeldWrite(HeldResponse):
         self.size += len(exchange.request.payload)
         self.leave_ms = NEVER_MS
         self._barrier = barrier
-        self._late = barrier.late
+        self._given_up = barrier.given_up
         self._checks = WriteChecks(exchange.request, payload)
         self._effect = EffectChecks(barrier.questions, exchange, self._checks)
         self._search: WriteSearch | None = None
         self._waited_for: tuple[NodeId, ...] = ()
-        self._was_missed = False
-        self._late_ms: float | None = None
+        self._delay = WriteDelay(barrier.purgatory.cluster, self.received, self.since_ms)
         self._lacking: dict[NodeId, Broker] = {}
         self._lacking_revision = 0
-        self._measured_revision = barrier.purgatory.cluster.revision
         self.on_reset()
 
     @property
@@ -278,15 +281,15 @@ class HeldWrite(HeldResponse):
         purgatory, connection = self._purgatory, self.exchange.connection
         self._resolve(woken_by)
         self._search_if_needed()
-        self._measure_lateness(woken_by)
+        self._measure_delay(woken_by)
         behind = self._behind()
         offset = self.bound.visible
         showing = (
-            [] if self.bound.head_promised else self._late.without_late([b for b in behind if b.visible >= offset])
+            [] if self.bound.head_promised else self._given_up.removed_from([b for b in behind if b.visible >= offset])
         )
         retry_ms = self._effect.ask(self, showing) if showing and self._barrier.may_ask(self) else NEVER_MS
         missing = chain((broker.node_id for broker in behind if not self._has(broker)), self._not_found())
-        is_everywhere = all(self._late.has_given_up(node_id, self.exchange.request.api_key) for node_id in missing)
+        is_everywhere = all(self._given_up.includes(node_id, self.exchange.request.api_key) for node_id in missing)
         # Behind a response that waits, it would only start the stall clock of that one.
         if is_everywhere and self._barrier.first_of(connection) is self:
             self.release()
@@ -299,11 +302,13 @@ class HeldWrite(HeldResponse):
         else:
             purgatory.watch(self, self._awaited(behind), min(retry_ms, self.leave_ms))
             if not self.bound.head_promised:
-                self._waited_for = tuple(islice((b.node_id for b in behind if b.node_id not in self._late), NAMED_MAX))
+                self._waited_for = tuple(
+                    islice((b.node_id for b in behind if b.node_id not in self._given_up), NAMED_MAX)
+                )
 
     def on_expiration(self) -> None:
         """Releases the response, and gives up the brokers that lack the write."""
-        self.release(Cause.LATE)
+        self.release(Cause.OVERDUE)
 
     def on_stall(self) -> None:
         """Releases the response."""
@@ -311,14 +316,12 @@ class HeldWrite(HeldResponse):
 
     def lateness_ms(self) -> float:
         """Returns how long it took until all brokers showed the write, if a probe has found one without it."""
-        self._measure_lateness(self._purgatory.cluster.view)
-        held_ms = self._purgatory.turn.now_ms - self.since_ms
-        late_ms = held_ms * self._was_missed if self._late_ms is None else self._late_ms
-        return max(late_ms, 0.0 if self._search is None else self._search.late_ms)
+        self._measure_delay(self._purgatory.cluster.view)
+        return max(self._delay.ms(self._purgatory.turn.now_ms), 0.0 if self._search is None else self._search.late_ms)
 
     def progress(self) -> Progress:
         """Returns the offset that all brokers have to reach."""
-        awaited = self._late.awaited
+        awaited = self._given_up.still_awaited
         return Progress(self.bound.offset, bool(awaited) and all(self.bound.is_shown_by(b) for b in awaited))
 
     # Which brokers have it
@@ -349,7 +352,7 @@ class HeldWrite(HeldResponse):
             return []
         basis = cluster.roster, bound.head_promised, bound.visible, bound.effective
         if basis != self._lacking_for:
-            lacking = {broker.node_id: broker for broker in self._late.with_position if not self._has(broker)}
+            lacking = {broker.node_id: broker for broker in cluster.with_position if not self._has(broker)}
         else:
             for node_id in lacking.keys() & {
                 *cluster.changed_since(self._lacking_revision),
@@ -367,7 +370,7 @@ class HeldWrite(HeldResponse):
         """Returns the brokers without a position that have not shown the object of the write."""
         if self._purgatory.settings.write_barrier is Barrier.NONE:
             return []
-        return [node_id for node_id in self._late.without_position if node_id not in self._found]
+        return [node_id for node_id in self._purgatory.cluster.without_position if node_id not in self._found]
 
     @property
     def _found(self) -> dict[NodeId, bool]:
@@ -383,10 +386,11 @@ class HeldWrite(HeldResponse):
         return awaited_at(self.bound, behind)
 
     def _search_if_needed(self) -> None:
-        is_needed = (self._purgatory.cluster.lacks_head and self.bound.head_promised) or self._late.without_position
+        cluster = self._purgatory.cluster
+        is_needed = (cluster.lacks_head and self.bound.head_promised) or cluster.without_position
         if is_needed and self._search is None and self._barrier.may_ask(self):
             questions = self._barrier.questions
-            self._search = WriteSearch(self, self.exchange, self.received, self._checks, questions, self._late)
+            self._search = WriteSearch(self, self.exchange, self.received, self._checks, questions, self._given_up)
             self._search.offset = self.bound.offset
             self._purgatory.add(self._search)
 
@@ -395,20 +399,9 @@ class HeldWrite(HeldResponse):
             self._purgatory.remove(self._search)
         self._search = None
 
-    def _measure_lateness(self, woken_by: View) -> None:
-        """Notes how long it took until all brokers showed the write, if a probe has found one without it."""
-        if self._late_ms is not None or self.bound.head_promised:
-            return
-        cluster, offset = self._purgatory.cluster, self.bound.visible
-        cluster.delays.written(offset, self.since_ms)
-        # Each broker wakes the write, so only those with news are looked at.
-        changed = (cluster.view.brokers[node_id] for node_id in cluster.changed_since(self._measured_revision))
-        news = self._late.without_late([broker for broker in changed if broker.positions])
-        self._measured_revision = cluster.revision
-        seen = chain(news, (woken_by.brokers.get(broker.node_id, broker) for broker in news))
-        self._was_missed = self._was_missed or any(broker.was_below(offset, self.received) for broker in seen)
-        if all(broker.visible >= offset for broker in self._late.awaited):
-            self._late_ms = (self._purgatory.turn.now_ms - self.since_ms) * self._was_missed
+    def _measure_delay(self, woken_by: View) -> None:
+        if not self.bound.head_promised:
+            self._delay.update(self.bound.visible, woken_by, self._given_up.node_ids, self._purgatory.turn.now_ms)
 
     # Releasing
 
@@ -418,16 +411,16 @@ class HeldWrite(HeldResponse):
         Args:
             cause: why it does not wait for the brokers that are behind; None: all of them were given up before.
         """
-        exchange, late, behind, found = self.exchange, self._late, self._behind(), self._found
-        if cause is Cause.LATE:
-            late.give_up_lagging(behind, self.bound)
+        exchange, given_up, behind, found = self.exchange, self._given_up, self._behind(), self._found
+        if cause is Cause.OVERDUE:
+            given_up.add_lagging(behind, self.bound)
             is_unlocated = self._purgatory.cluster.lacks_head and self.bound.head_promised
             if not found and (is_unlocated or not behind):
                 cause = Cause.UNPROVEN
         causes = {node_id: Cause.UNPROVEN for node_id, is_proven in found.items() if not is_proven}
         for node_id in (*(broker.node_id for broker in behind), *self._not_found()):
-            was_given_up = late.has_given_up(node_id, exchange.request.api_key)
-            causes[node_id] = Cause.LATE if cause is None or was_given_up else cause
+            was_given_up = given_up.includes(node_id, exchange.request.api_key)
+            causes[node_id] = Cause.OVERDUE if cause is None or was_given_up else cause
         for why in Cause:
             if node_ids := tuple(node_id for node_id in sorted(causes) if causes[node_id] is why):
                 self._purgatory.turn.add(GaveUp(exchange, node_ids, why.value))
@@ -448,16 +441,22 @@ class HeldWrite(HeldResponse):
         )
         if outcome is not Outcome.PROVEN:
             # Else clients that never wait for the whole timeout would wait for a dead broker every time.
-            self._late.give_up_overdue(b for b in self._late.awaited if not b.up or b.probe_sent > self.received)
+            self._given_up.add_overdue(
+                b for b in self._given_up.still_awaited if not b.up or b.probe_sent > self.received
+            )
         on_use = (
             purgatory.settings.write_barrier in (Barrier.ON_USE, Barrier.AUTO) and self._barrier.pending.is_possible
         )
-        if on_use and purgatory.turn.now_ms < self.deadline_ms and not all(map(self._has, self._late.awaited)):
+        if (
+            on_use
+            and purgatory.turn.now_ms < self.deadline_ms
+            and not all(map(self._has, self._given_up.still_awaited))
+        ):
             self._barrier.leave_to_uses(self.exchange, self.payload)
         elif outcome is not Outcome.PROVEN:
             self._barrier.final_wait.add(effective=self._needs_effect)
         if session is not None and self.exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE:
-            brokers = self._late.with_position
+            brokers = purgatory.cluster.with_position
             proven = [b for b in brokers if self._effect.has_passed(b) or (self._has(b) and self.bound.effective >= 0)]
             if session.effect_proven(self.received, proven):
                 purgatory.wake_all()

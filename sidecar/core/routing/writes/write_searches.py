@@ -16,7 +16,7 @@ from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks, WriteChecks
-from tidegate.sidecar.core.routing.writes.late_brokers import LateBrokers
+from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker
 
@@ -43,7 +43,7 @@ class WriteSearch(DelayedOperation):
         received: Seq,
         checks: WriteChecks,
         questions: BrokerChecks,
-        late: LateBrokers,
+        given_up: GivenUpBrokers,
     ) -> None:
         super().__init__(held.since_ms, held.deadline_ms)
         self.offset: Offset | None = None
@@ -56,7 +56,7 @@ class WriteSearch(DelayedOperation):
         self._questions = questions
         self._purgatory = questions.purgatory
         self._cluster = questions.purgatory.cluster
-        self._late = late
+        self._given_up = given_up
         self._floor: Offset | None = None
         self._shown_by: dict[NodeId, AfterBroker] = {}
         self._asking: dict[NodeId, BrokerCheck] = {}
@@ -81,18 +81,18 @@ class WriteSearch(DelayedOperation):
         """Gives up the brokers that lack what others have shown. What no broker shows was overwritten."""
         self._purgatory.remove(self)
         for node_id in self._missing() if self.found else ():
-            self._late.give_up(node_id, self._write.request.api_key)
+            self._given_up.add_for(node_id, self._write.request.api_key)
 
     def to_ask(self) -> list[NodeId]:
         """Returns the brokers to ask now. One below the highest position may show an older object that matches."""
-        node_ids, cluster = self._late.without_position, self._cluster
+        node_ids, cluster = self._cluster.without_position, self._cluster
         if self.offset is None and cluster.lacks_head and self._floor is not None:
             floor = min(self._floor, cluster.highest_position)
-            node_ids += [b.node_id for b in self._late.with_position if b.up and b.visible >= floor]
+            node_ids += [b.node_id for b in self._cluster.with_position if b.up and b.visible >= floor]
         return [node_id for node_id in node_ids if node_id not in self.found]
 
     def _missing(self) -> list[NodeId]:
-        return [node_id for node_id in self._late.without_position if node_id not in self.found]
+        return [node_id for node_id in self._cluster.without_position if node_id not in self.found]
 
     def _ask(self, node_id: NodeId) -> float:
         """Goes on with one broker; returns when to do so again."""
@@ -117,7 +117,7 @@ class WriteSearch(DelayedOperation):
         if check.was_late:
             self.late_ms = turn.now_ms - self.since_ms
         if turn.now_ms <= self.since_ms + timeout_ms / 2:
-            self._late.was_prompt(node_id, self._write.request.api_key)
+            self._given_up.discard_for(node_id, self._write.request.api_key)
         if has_position:
             self._shown_by[node_id] = AfterBroker(broker.incarnation, turn.seq)
         self._purgatory.wake(self._held)

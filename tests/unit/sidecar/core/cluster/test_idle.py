@@ -223,7 +223,7 @@ def test_a_broker_that_stays_late_delays_no_second_write():
     assert core.time_until("deliver", core.creates(client)) <= 5
     core.late_ms[3] = 0
     core.run(2000)
-    assert not core.core.gate.late.given_up
+    assert not core.core.gate.given_up.node_ids
     assert core.run(MINUTE_MS)[None] <= 3
 
 

@@ -93,7 +93,7 @@ async def test_broker_that_is_given_up_is_logged_and_counted(
         assert (await client.receive(CreateTopicsResponse)).topics
         gate.reconfigure(patient)
         # By the patient timeout, the broker would not be late yet.
-        gate.barrier.late.wait_timeout_ms = 1
+        gate.barrier.given_up.wait_timeout_ms = 1
         for _ in range(2):
             assert (await client.ask(CREATE, CreateTopicsResponse)).topics
         assert sidecar.app.driver.counters.given_up[2, "late"] == 3

@@ -438,7 +438,7 @@ def test_a_write_that_was_acknowledged_at_once_does_not_delay_acknowledgements()
 
 def test_acknowledgements_wait_for_a_write_if_their_broker_may_lack_earlier_ones():
     talk, producer = beside_a_write(Barrier.ON_USE)
-    talk.core.gate.late.give_up(1)
+    talk.core.gate.given_up.add(1)
     talk.request(producer, METADATA)
     answered(talk, sends(talk, producer, ApiKey.PRODUCE))
     assert talk.wait(99) == []

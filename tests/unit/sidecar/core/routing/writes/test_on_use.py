@@ -137,7 +137,7 @@ def test_a_use_among_established_fetches_waits_for_the_stall_limit_at_most():
     assert talk.uses(consumer, ApiKey.FETCH, ORDERS) is None
     assert talk.uses(consumer, ApiKey.LIST_OFFSETS, ORDERS) + talk.wait(99) == []
     assert talk.wait(1) == resumed("stalled", "ListOffsets")
-    assert not talk.core.gate.late.given_up
+    assert not talk.core.gate.given_up.node_ids
 
 
 def test_a_topic_id_stands_for_its_name_or_for_any():
@@ -198,7 +198,7 @@ def test_the_writes_of_other_sessions_delay_no_read_at_a_broker_that_was_given_u
     writes(talk, talk.client(1, session="writer"))
     talk.head(quorum(11))
     talk.shows(1, 10)
-    talk.core.gate.late.give_up(1)
+    talk.core.gate.given_up.add(1)
     assert talk.request(reader, METADATA) == ["send Metadata upstream"]
 
 

@@ -1,0 +1,98 @@
+"""Which brokers are no longer waited for, so that one that is dead, fenced or far behind delays a single response.
+
+A broker is given up when it has not caught up within ``wait_timeout_ms``, and waited for again once it needs no more
+than half of that. Without the gap, one at the limit would cost every other write the whole timeout.
+
+A broker without a position is given up for one kind of write at a time: without one log, topics, ACLs and credentials
+reach it in different ways, so each may be overdue alone.
+"""
+
+from collections.abc import Iterable
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.ids import NodeId, Offset
+from tidegate.sidecar.core.cluster.lateness.recent_heads import RecentHeads
+from tidegate.sidecar.core.cluster.view import Broker
+from tidegate.sidecar.core.routing.purgatory import Purgatory
+from tidegate.sidecar.core.sessions.bounds import Bound
+
+
+class GivenUpBrokers:
+    """The brokers that were given up.
+
+    Attributes:
+        node_ids: those that were given up by their positions, and so for all writes; ``in`` asks the same.
+    """
+
+    def __init__(self, purgatory: Purgatory) -> None:
+        self.wait_timeout_ms = purgatory.settings.wait_timeout_ms
+        self.node_ids: set[NodeId] = set()
+        self._by_api: set[tuple[NodeId, int]] = set()
+        self._heads = RecentHeads(purgatory.turn)
+        self._purgatory = purgatory
+        self._cluster = purgatory.cluster
+
+    def __contains__(self, node_id: NodeId) -> bool:
+        return node_id in self.node_ids
+
+    def includes(self, node_id: NodeId, api_key: int = ApiKey.CREATE_TOPICS) -> bool:
+        """Returns whether a broker was given up, by its position or by the object of such a write."""
+        return node_id in self or ((node_id, api_key) in self._by_api and node_id in self._cluster.without_position)
+
+    @property
+    def still_awaited(self) -> list[Broker]:
+        """The brokers with a position that were not given up."""
+        return self.removed_from(self._cluster.with_position)
+
+    def removed_from(self, brokers: list[Broker]) -> list[Broker]:
+        """Returns those of these brokers that were not given up."""
+        return [broker for broker in brokers if broker.node_id not in self] if self.node_ids else brokers
+
+    def add(self, node_id: NodeId) -> None:
+        """A response has waited for the position of this broker in vain."""
+        if node_id not in self.node_ids:
+            self.node_ids.add(node_id)
+            self._purgatory.wake_all()
+
+    def add_lagging(self, brokers: Iterable[Broker], bound: Bound) -> None:
+        """A wait for these brokers took the whole timeout: gives up those that caused it."""
+        for broker in brokers:
+            # Not live ones while the head is unknown, nor while no record proves the effect of what they show.
+            if not broker.up or (not bound.head_promised and broker.visible < bound.visible):
+                self.add(broker.node_id)
+
+    def add_overdue(self, brokers: Iterable[Broker]) -> None:
+        """A shorter wait for these brokers was in vain: gives up those that lack the head of a whole timeout ago."""
+        due = self._heads.before(self.wait_timeout_ms)
+        for broker in brokers:
+            if broker.visible < due:
+                self.add(broker.node_id)
+
+    def add_for(self, node_id: NodeId, api_key: int) -> None:
+        """A response has waited in vain until this broker shows the object of such a write."""
+        if (node_id, api_key) not in self._by_api:
+            self._by_api.add((node_id, api_key))
+            self._purgatory.wake_all()
+
+    def discard_for(self, node_id: NodeId, api_key: int) -> None:
+        """The broker has shown the object of such a write in time."""
+        self._by_api.discard((node_id, api_key))
+
+    def head_confirmed(self, offset: Offset) -> None:
+        """Takes a new head."""
+        self._heads.add(offset, keep_ms=self.wait_timeout_ms)
+
+    def broker_changed(self, broker: Broker) -> None:
+        """Waits for a broker again if it has caught up far enough."""
+        if broker.node_id in self and broker.up and broker.visible >= self._heads.before(self.wait_timeout_ms / 2):
+            self.node_ids.remove(broker.node_id)
+
+    def forget(self, node_id: NodeId) -> None:
+        """A broker has left; the next one with its id is waited for."""
+        self.node_ids.discard(node_id)
+        self._by_api = {each for each in self._by_api if each[0] != node_id}
+
+    def reset(self) -> None:
+        """The log is another one."""
+        self.node_ids.clear()
+        self._heads = RecentHeads(self._purgatory.turn)
