@@ -25,9 +25,9 @@ from tidegate.sidecar.net.admin.token_page import TokenPage
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.audit.audit_log import AuditLog
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS as CONNECT_TIMEOUT_MS
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.links import Links
 from tidegate.sidecar.net.brokers.reachability import Reachability
 from tidegate.sidecar.net.brokers.responses import Responses
 from tidegate.sidecar.net.clients import drain
@@ -112,8 +112,8 @@ class App:
         self._access = connector.access
         driver = self.driver = Driver(core_of(config, start=random.randrange(1 << 16)), config)
         driver.responses = Responses(driver)
-        driver.links = links = Links(driver, connector, config.cluster.bootstrap_servers)
-        self._reachability = Reachability(links, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
+        driver.broker_pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
+        self._reachability = Reachability(pool, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
         driver.reachability = self._reachability
         self._listeners = [
             Listener(
@@ -129,7 +129,7 @@ class App:
             for each in config.listeners
         ]
         driver.listeners = list(self._listeners)
-        self.discovery = links.discovery
+        self.discovery = pool.discovery
         hosts = frozenset({socket.gethostname(), *(listener.advertised.host for listener in config.listeners)})
         self._admin = Admin(config.admin.bind, self._sources(documents), admin_token(config), hosts)
         self._reloader = Reloader(self, source, driver.counters.reloads)
@@ -434,7 +434,7 @@ class App:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         driver.close()
-        driver.links.close()
+        driver.broker_pool.close()
         await drain.wait_for_connections(
             driver, drain.CLOSE_TIMEOUT_S if self.for_successor is None else UPGRADE_CLOSE_S
         )

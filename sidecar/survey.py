@@ -7,13 +7,14 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
 from tidegate.sidecar.core.cluster.view import Head
+from tidegate.sidecar.net.brokers.cluster_client import TIMEOUTS, ClusterClient, Timeouts
 from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
-from tidegate.sidecar.net.brokers.surveyor import TIMEOUTS, Surveyor, Timeouts
 from tidegate.sidecar.net.brokers.waiter import CaughtUp, NotCaughtUp, wait_caught_up
 
 __all__ = [
     "BrokerPosition",
     "CaughtUp",
+    "ClusterClient",
     "ClusterUnreachable",
     "Head",
     "NoHead",
@@ -25,6 +26,9 @@ __all__ = [
     "wait_caught_up",
 ]
 
+Surveyor = ClusterClient
+"""Its name up to release 0.3."""
+
 
 @contextlib.asynccontextmanager
 async def surveying(
@@ -33,14 +37,14 @@ async def surveying(
     timeouts: Timeouts = TIMEOUTS,
     allowed_hosts: Sequence[str] = (),
     address_map: Sequence[AddressMapping] = (),
-) -> AsyncIterator[Surveyor]:
-    """Provides a surveyor, and closes it on exit.
+) -> AsyncIterator[ClusterClient]:
+    """Provides a client of the cluster, and closes it on exit.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
     """
-    surveyor = Surveyor(bootstrap, security, timeouts, allowed_hosts, address_map)
+    client = ClusterClient(bootstrap, security, timeouts, allowed_hosts, address_map)
     try:
-        yield surveyor
+        yield client
     finally:
-        surveyor.close()
+        client.close()

@@ -107,5 +107,5 @@ async def wait_async(
         cluster.security,
         allowed_hosts=cluster.allowed_hosts,
         address_map=cluster.address_map,
-    ) as surveyor:
-        return await wait_caught_up(surveyor, brokers=brokers, topics=topics, effective=effective, timeout_s=timeout_s)
+    ) as client:
+        return await wait_caught_up(client, brokers=brokers, topics=topics, effective=effective, timeout_s=timeout_s)

@@ -74,7 +74,7 @@ from tidegate.sidecar.net.backoff import Backoff
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS, Identities
 from tidegate.sidecar.net.interfaces import (
-    BrokerLinks,
+    BrokerConnections,
     BrokerReachability,
     ClientHandle,
     ClientListener,
@@ -118,7 +118,7 @@ class Driver:
         backoff: delays closes caused by a broker, by node id; None if no broker was available.
         log_throttle: limits repeated log lines.
         audit: the audit log; None if it is off.
-        listeners, links, responses: execute the actions; set by `sidecar.app`.
+        listeners, broker_pool, responses: execute the actions; set by `sidecar.app`.
         reachability: set by `sidecar.app`; None where clients come without ports.
         deliveries: upstream connections that outlive their clients.
         own_addresses: the IP addresses and ports that the listeners are bound to.
@@ -145,7 +145,7 @@ class Driver:
         self.own_addresses: set[tuple[str, int]] = set()
         self.reachability: BrokerReachability | None = None
         self.deliveries: set[Delivery] = set()
-        self.links: BrokerLinks
+        self.broker_pool: BrokerConnections
         self.responses: ResponseHandler
         self._loop = asyncio.get_running_loop()
         self.identities = Identities(self, self._loop.call_later)
@@ -249,11 +249,11 @@ class Driver:
             OSError: the broker is unknown, or its name does not resolve.
             BrokerUnavailable: it is not allowed, or a port of the sidecar.
         """
-        return await self.links.endpoint(node_id)
+        return await self.broker_pool.endpoint(node_id)
 
     def close_channels(self, identity: Identity) -> None:
         """Closes an identity's channels to all brokers without reporting it to the core."""
-        self.links.close_channels(identity)
+        self.broker_pool.close_channels(identity)
 
     # Clients
 
@@ -352,9 +352,9 @@ class Driver:
             case Unwatch():
                 self._unwatch(action)
             case Probe() | ProbeHead() | ResetProbe() | Rediscover() | IdleEnded() | OpenChannel() | CloseChannel():
-                self.links.execute(action)
+                self.broker_pool.execute(action)
             case AskBroker():
-                self.links.execute(action)
+                self.broker_pool.execute(action)
             case WatchUses():
                 for client in self._clients.values():
                     client.watch_uses()
@@ -392,7 +392,7 @@ class Driver:
             client.send_upstream(payload)
         else:
             received = partial(self.responses.received_routed, exchange, exchange.sent, channel, client.listener.ports)
-            self.links.relay(channel.node_id, channel.identity, payload, received)
+            self.broker_pool.relay(channel.node_id, channel.identity, payload, received)
 
     def _refuse(self, action: Refuse) -> None:
         exchange = action.exchange
@@ -419,14 +419,14 @@ class Driver:
         if not is_bootstrap(action.address.node_id):
             for listener in self.listeners:
                 listener.serve(action.address.node_id)
-        self.links.execute(action)
+        self.broker_pool.execute(action)
         if self.reachability is not None:
             self.reachability.watch(action.address)
         self._review_clients(action.address.node_id)
 
     def _unwatch(self, action: Unwatch) -> None:
         self.responses.ports_changed()
-        self.links.execute(action)
+        self.broker_pool.execute(action)
         if self.reachability is not None:
             self.reachability.unwatch(action.node_id)
         self._review_clients(action.node_id)

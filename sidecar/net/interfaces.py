@@ -162,7 +162,7 @@ class BrokerReachability(Protocol):
         """Calls back once the broker's port has the state that the client should meet when it reconnects."""
 
 
-class BrokerLinks(Protocol):
+class BrokerConnections(Protocol):
     """The sidecar's own connections to brokers."""
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
@@ -178,7 +178,7 @@ class BrokerLinks(Protocol):
         """Sends a routed read on the open channel."""
 
     def close(self) -> None:
-        """Closes all links."""
+        """Closes all connections."""
 
 
 class ResponseHandler(Protocol):

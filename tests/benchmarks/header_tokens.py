@@ -19,7 +19,7 @@ from tests.support.state_client import StateClient
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import embedded
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers.link import Link
+from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe
 
 LATE_MS: Final = 50
 CLIENTS_PER_NODE: Final = 2
@@ -74,7 +74,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             if used:
                 reads, probes = asyncio.run(measure(args.seconds, writes=writes))
             else:
-                with patch.object(Link, "_detect_state", AsyncMock(return_value=False)):
+                with patch.object(BrokerProbe, "_detect_state", AsyncMock(return_value=False)):
                     reads, probes = asyncio.run(measure(args.seconds, writes=writes))
             load = "reads, 10 writes/s" if writes else "reads"
             rates = f"{probes / args.seconds:15.1f}  {probes / reads:13.4f}"

@@ -45,14 +45,14 @@ class ServingSidecar:
         self.nodes: dict[int, Address] = {}
         self.probes = 0
         self.heads = 0
-        execute = app.driver.links.execute
+        execute = app.driver.broker_pool.execute
 
         def counted(action) -> None:
             self.probes += isinstance(action, Probe)
             self.heads += isinstance(action, ProbeHead)
             execute(action)
 
-        app.driver.links.execute = counted
+        app.driver.broker_pool.execute = counted
 
 
 @contextlib.asynccontextmanager

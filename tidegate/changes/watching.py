@@ -16,7 +16,7 @@ from tidegate.changes.arrivals import Arrival, Arrivals
 from tidegate.changes.change import Change
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
-from tidegate.sidecar.survey import ClusterUnreachable, Surveyor, Timeouts, surveying
+from tidegate.sidecar.survey import ClusterClient, ClusterUnreachable, Timeouts, surveying
 
 PROBE_PAUSE_S: Final = 0.01
 RETRY_PAUSE_S: Final = 0.5
@@ -39,8 +39,8 @@ async def watching(
         ClusterUnreachable: No broker describes the cluster at the start.
         config.faults.ConfigError: A configured file cannot be used.
     """
-    async with surveying(bootstrap, security, TIMEOUTS, allowed_hosts, address_map) as surveyor:
-        watch = Watch(surveyor, report)
+    async with surveying(bootstrap, security, TIMEOUTS, allowed_hosts, address_map) as client:
+        watch = Watch(client, report)
         await watch.list_brokers()
         listing, probing = asyncio.create_task(watch.keep_listing()), asyncio.create_task(watch.keep_probing())
         try:
@@ -57,8 +57,8 @@ async def watching(
 class Watch:
     """The changes that some live broker does not have yet."""
 
-    def __init__(self, surveyor: Surveyor, report: Callable[[Arrival], None]) -> None:
-        self._surveyor = surveyor
+    def __init__(self, client: ClusterClient, report: Callable[[Arrival], None]) -> None:
+        self._client = client
         self._report = report
         self._arrivals = Arrivals()
         self._probes: dict[int, asyncio.Task[None]] = {}
@@ -66,7 +66,7 @@ class Watch:
     @property
     def cluster_id(self) -> str | None:
         """The cluster of the brokers, if they have said it."""
-        return self._surveyor.cluster_id
+        return self._client.cluster_id
 
     def add(self, change: Change) -> None:
         """Takes a new change."""
@@ -74,7 +74,7 @@ class Watch:
 
     async def list_brokers(self) -> None:
         """Asks which brokers are live."""
-        self._arrivals.set_live(await self._surveyor.list_brokers())
+        self._arrivals.set_live(await self._client.list_brokers())
 
     async def keep_listing(self) -> None:
         """Asks again every `LIST_PAUSE_S`."""
@@ -99,7 +99,7 @@ class Watch:
                 probe.cancel()
 
     async def _probe(self, node_id: int) -> None:
-        found = await self._surveyor.position(node_id)
+        found = await self._client.position(node_id)
         if found is not None:
             position = str(found.reason) if found.offset is None else found.offset
             self._arrivals.report(node_id, position, _now_ms())

@@ -19,7 +19,7 @@ from tidegate.cli.pages import create_console, refreshing
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.sidecar import Cluster
 from tidegate.config.values import HostPort
-from tidegate.sidecar.survey import BrokerPosition, ClusterUnreachable, NoHead, Survey, Surveyor, surveying
+from tidegate.sidecar.survey import BrokerPosition, ClusterClient, ClusterUnreachable, NoHead, Survey, surveying
 
 INTERVAL_S: Final = 1.0
 _UNREACHABLE: Final[dict[str, Any]] = {"head": None, "reason": "no broker responds", "brokers": []}
@@ -61,11 +61,11 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
         cluster.security,
         allowed_hosts=cluster.allowed_hosts,
         address_map=cluster.address_map,
-    ) as surveyor:
+    ) as client:
         try:
             if watch:
-                await (_print_lines(surveyor) if as_json else _refresh(surveyor))
-            survey = await surveyor.survey()
+                await (_print_lines(client) if as_json else _refresh(client))
+            survey = await client.survey()
         except ClusterUnreachable as error:
             for line in str(error).splitlines():
                 click.echo(f"tidegate lag: {line}", err=True)
@@ -77,7 +77,7 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
         else:
             create_console().print(_page(survey))
             if survey.answered:
-                verdict = (await surveyor.conclude(survey)).verdict()
+                verdict = (await client.conclude(survey)).verdict()
                 click.echo("\n".join(["", *map(_printable, verdict)]))
     if not survey.answered:
         click.echo("tidegate lag: no broker responds at its advertised address", err=True)
@@ -85,25 +85,25 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
     return DONE
 
 
-async def _print_lines(surveyor: Surveyor) -> None:
+async def _print_lines(client: ClusterClient) -> None:
     """Print an object a line until cancelled; only the first survey raises `ClusterUnreachable`."""
-    survey: Survey | None = await surveyor.survey()
+    survey: Survey | None = await client.survey()
     while True:
         click.echo(json.dumps(_UNREACHABLE if survey is None else as_object(survey)))
         await asyncio.sleep(INTERVAL_S)
         try:
-            survey = await surveyor.survey()
+            survey = await client.survey()
         except ClusterUnreachable:
             survey = None
 
 
-async def _refresh(surveyor: Surveyor) -> None:
+async def _refresh(client: ClusterClient) -> None:
     """Update the table until cancelled; only the first survey raises `ClusterUnreachable`, later ones show it."""
-    with refreshing(create_console(), _page(await surveyor.survey())) as show:
+    with refreshing(create_console(), _page(await client.survey())) as show:
         while True:
             await asyncio.sleep(INTERVAL_S)
             try:
-                show(_page(await surveyor.survey()))
+                show(_page(await client.survey()))
             except ClusterUnreachable as error:
                 show(Text(f"cluster not reachable\n{error}"))
 

@@ -11,9 +11,9 @@ from tidegate.sidecar.core.cluster.ids import OWN, Identity, broker_name
 from tidegate.sidecar.core.exchanges.events import ChannelCongested
 from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
+from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
-from tidegate.sidecar.net.brokers.link import Link
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
 
@@ -25,12 +25,12 @@ _IDLE_CHECK_S_MIN: Final = 1.0
 
 
 class Channels:
-    """The channels to the broker of a link, which closes them when it is reset or closed."""
+    """The channels to one broker; its `BrokerProbe` closes them when it is reset or closed."""
 
-    def __init__(self, driver: Driver, link: Link) -> None:
+    def __init__(self, driver: Driver, broker: BrokerProbe) -> None:
         self._driver = driver
-        self._link = link
-        self._node_id = link.node_id
+        self._broker = broker
+        self._node_id = broker.node_id
         self._channels: dict[Identity, BrokerConnection] = {}
         self._last_used_s: dict[Identity, float] = {}
         self._tried: set[Identity] = {OWN}
@@ -55,7 +55,7 @@ class Channels:
         if identity not in self._channels:
             raise BrokerUnavailable("closed", "it is not connected")
         self._last_used_s[identity] = asyncio.get_running_loop().time()
-        self._channels[identity].check_if_idle(self._link.timeout_ms)
+        self._channels[identity].check_if_idle(self._broker.timeout_ms)
         return self._channels[identity]
 
     def relay(self, identity: Identity, payload: bytes, on_response: Callable[[bytes], None]) -> None:
@@ -64,9 +64,9 @@ class Channels:
             self.channel(identity).relay(payload, on_response)
 
     async def open_channel(self, identity: Identity) -> None:
-        """Opens the channel for an identity's routed reads; to be run as a task of the link."""
+        """Opens the channel for an identity's routed reads; to be run as a task of the `BrokerProbe`."""
         driver, channel_id = self._driver, self._driver.next_channel_id()
-        login = self._link.login if identity == OWN else driver.identities.login(identity)
+        login = self._broker.login if identity == OWN else driver.identities.login(identity)
         channel: BrokerConnection | None = None
         refusal = ""
 
@@ -81,13 +81,13 @@ class Channels:
             if identity == OWN or login is not None:
                 priority = Priority.NORMAL if identity in self._tried else Priority.CLIENT
                 self._tried.add(identity)
-                channel = await self._link.connect(login, lost, priority)
+                channel = await self._broker.connect(login, lost, priority)
         except BrokerUnavailable as error:
             driver.log_throttle.log(log, logging.DEBUG, f"{broker_name(self._node_id)}: {error}")
             refusal = f"{broker_name(self._node_id)}: {error}" if error.cause == "login" else ""
         finally:
             # In any case: reads may be waiting for this channel.
-            if channel is None and not self._link.is_closed:
+            if channel is None and not self._broker.is_closed:
                 driver.handle(ChannelClosed(self._node_id, None, identity))
         if channel is None:
             if refusal and identity != OWN:

@@ -21,10 +21,10 @@ from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDe
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset, is_bootstrap
 from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
+from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.staggered import first_success
-from tidegate.sidecar.net.brokers.watcher import Watcher
 
 log = logging.getLogger("tidegate.discovery")
 
@@ -99,7 +99,7 @@ async def describe(connection: BrokerConnection) -> ClusterDescribed:
 
 
 class Discovery:
-    """Keeps a watcher's set of brokers up to date.
+    """Keeps a monitor's set of brokers up to date.
 
     Args:
         timeout_ms: for a response.
@@ -110,13 +110,13 @@ class Discovery:
         rounds: the number of attempts.
     """
 
-    def __init__(self, watcher: Watcher, bootstrap: Sequence[HostPort], timeout_ms: int) -> None:
+    def __init__(self, monitor: BrokerMonitor, bootstrap: Sequence[HostPort], timeout_ms: int) -> None:
         self.fault: str | None = "the cluster has not been described yet"
         self.described = asyncio.Event()
         self.rounds = 0
-        self.idle_pause = IdlePause(watcher.probes)
-        self._watcher = watcher
-        self._cluster = watcher.cluster
+        self.idle_pause = IdlePause(monitor.probes)
+        self._monitor = monitor
+        self._cluster = monitor.cluster
         self._timeout_ms = timeout_ms
         self._bootstrap = list(bootstrap)
         self._bootstrap_comes_first = False
@@ -156,7 +156,7 @@ class Discovery:
         self._inherited = list(brokers)
 
     async def list_brokers(self) -> Listing:
-        """Asks once, and reports the brokers to the watcher.
+        """Asks once, and reports the brokers to the monitor.
 
         The live brokers are asked, the most up-to-date one first to avoid stale lists, then the bootstrap servers.
 
@@ -184,7 +184,7 @@ class Discovery:
             if listing is not None:
                 self._bootstrap_comes_first &= listing.server not in self._bootstrap
                 self._inherited = []
-                self._watcher.described(listing.cluster, listing.server, listing.connection)
+                self._monitor.described(listing.cluster, listing.server, listing.connection)
                 return listing
             faults |= {server: failures[server] for server in servers}
         raise ClusterUnreachable(
@@ -220,15 +220,15 @@ class Discovery:
                 for index, server in enumerate(self._bootstrap)
                 if server in self._refusing
             )
-            self._watcher.owner.handle(BrokersSeen(stand_ins))
+            self._monitor.owner.handle(BrokersSeen(stand_ins))
             self.described.set()
 
     async def _ask_broker(self, server: HostPort, node_id: NodeId) -> Listing:
         position = self._cluster.view.brokers[node_id].visible
-        return Listing(await self._describe(self._watcher.link(node_id).probe_connection), server, position)
+        return Listing(await self._describe(self._monitor.broker(node_id).probe_connection), server, position)
 
     async def _ask_server(self, server: HostPort) -> Listing:
-        connector = self._watcher.connector
+        connector = self._monitor.connector
         connection = await connector.open(server, await connector.resolve(server))
         try:
             await connection.log_in(connector.access.login_at(server.host), connector.timeout_ms)
@@ -245,5 +245,5 @@ class Discovery:
             return await describe(connection)
 
     def _log(self, level: int, text: str) -> None:
-        if (throttle := self._watcher.owner.log_throttle) is not None:
+        if (throttle := self._monitor.owner.log_throttle) is not None:
             throttle.log(log, level, text)

@@ -26,8 +26,8 @@ from typing import Any, Final
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
+from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, mentions_silence
-from tidegate.sidecar.net.brokers.links import Links
 
 INTERVAL_S: Final = 0.25
 CHECK_TIMEOUT_S: Final = 0.5
@@ -60,10 +60,10 @@ class Reachability:
     """
 
     def __init__(
-        self, links: Links, bootstrap: Callable[[], Sequence[HostPort]], on_change: Callable[[], None]
+        self, pool: BrokerPool, bootstrap: Callable[[], Sequence[HostPort]], on_change: Callable[[], None]
     ) -> None:
-        self._links = links
-        self._cluster = links.cluster
+        self._pool = pool
+        self._cluster = pool.cluster
         self._bootstrap = bootstrap
         self._on_change = on_change
         self._servers: dict[NodeId, HostPort] = {}
@@ -130,10 +130,10 @@ class Reachability:
     def review(self) -> None:
         """Tries the brokers that the sidecar's own connections have failed to reach; to be called regularly."""
         for node_id in self._servers:
-            fault = self._links.link(node_id).fault
+            fault = self._pool.broker(node_id).fault
             if fault is not None and fault.cause in ("connect", "resolve") and self._is_news(node_id, fault):
                 self._start(node_id, self._check(node_id))
-        discovery = self._links.discovery
+        discovery = self._pool.discovery
         has_failed = not self._cluster.members.addresses and discovery.rounds >= self._queues_until_round
         if has_failed and self._is_news(None, discovery.fault):
             self._start(None, self._check_bootstrap())
@@ -177,7 +177,7 @@ class Reachability:
         state, host = PortState.ACCEPTS, ""
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
-                host, port, _, _ = await self._links.endpoint(node_id)
+                host, port, _, _ = await self._pool.endpoint(node_id)
                 state = await _try(HostPort(host, port)) or state
         except BrokerUnavailable as error:
             state = PortState.REFUSES if error.cause == "resolve" else state
@@ -187,9 +187,9 @@ class Reachability:
         if state is not PortState.ACCEPTS:
             self._set(node_id, state)
             address = await self._until_accepted(lambda: [self._servers[node_id]], partial(self._refused, node_id))
-            link = self._links.link(node_id)
-            link.accepts_at(address)
-            self._faults[node_id] = link.fault
+            broker = self._pool.broker(node_id)
+            broker.accepts_at(address)
+            self._faults[node_id] = broker.fault
         else:
             self._accepted_s[node_id] = time.monotonic()
         self._set(node_id, PortState.ACCEPTS)
@@ -200,7 +200,7 @@ class Reachability:
 
     async def _check_bootstrap(self) -> None:
         """Discovery has failed. Clients meet the servers' silence or refusal; else they are accepted and closed."""
-        if mentions_silence(self._links.discovery.fault or ""):
+        if mentions_silence(self._pool.discovery.fault or ""):
             self._set(None, PortState.QUEUES)
             return
         states = await asyncio.gather(*map(_try, await self._addresses(self._bootstrap())))
@@ -209,7 +209,7 @@ class Reachability:
             return
         self._set(None, PortState.REFUSES)
         await self._until_accepted(self._bootstrap)
-        discovery = self._links.discovery
+        discovery = self._pool.discovery
         # The present round may have been refused already.
         self._queues_until_round = discovery.rounds + 2
         del self._faults[None]
@@ -224,7 +224,7 @@ class Reachability:
             async with asyncio.timeout(UNLISTED_S):
                 await self._until_accepted(lambda: [server])
             for _ in range(_REFRESHES):
-                self._links.discovery.refresh()
+                self._pool.discovery.refresh()
                 await asyncio.sleep(INTERVAL_S)
 
     async def _until_accepted(
@@ -261,7 +261,7 @@ class Reachability:
         addresses: list[HostPort] = []
         for server in servers:
             with suppress(BrokerUnavailable):
-                addresses += await self._links.connector.resolve(server)
+                addresses += await self._pool.connector.resolve(server)
         return addresses
 
 

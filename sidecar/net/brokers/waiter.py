@@ -14,8 +14,8 @@ from tidegate.sidecar.core.cluster import topic_checks
 from tidegate.sidecar.core.cluster.catching_up import CatchingUp
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.cluster_client import ClusterClient
 from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
-from tidegate.sidecar.net.brokers.surveyor import Surveyor
 
 PAUSE_S: Final = 0.01
 """Between two snapshots: a tenth of what a busy broker takes to apply a change."""
@@ -59,7 +59,7 @@ class NotCaughtUp(TimeoutError):
 
 
 async def wait_caught_up(
-    surveyor: Surveyor, *, topics: Sequence[str], effective: bool, timeout_s: float, brokers: int = 1
+    client: ClusterClient, *, topics: Sequence[str], effective: bool, timeout_s: float, brokers: int = 1
 ) -> CaughtUp:
     """Returns when all live brokers show all that was committed before the call.
 
@@ -72,14 +72,14 @@ async def wait_caught_up(
         ClusterUnreachable: no broker described the cluster until the end, or none ever will.
         NotCaughtUp: something else was missing at the end.
     """
-    waiter = _Waiter(surveyor, list(dict.fromkeys(topics)), effective=effective, brokers=brokers)
+    waiter = _Waiter(client, list(dict.fromkeys(topics)), effective=effective, brokers=brokers)
     started_s = time.monotonic()
     try:
         async with asyncio.timeout(timeout_s):
             await waiter.run()
     except TimeoutError:
         if not waiter.has_result:
-            awaited = f": {surveyor.awaited}" if surveyor.awaited else ""
+            awaited = f": {client.awaited}" if client.awaited else ""
             raise ClusterUnreachable(f"no broker has responded in time{awaited}") from None
         raise waiter.fault or NotCaughtUp(waiter.missing, timeout_s) from None
     return CaughtUp(
@@ -100,13 +100,13 @@ class _Waiter:
         unproven: what could not be proven about the topics.
     """
 
-    def __init__(self, surveyor: Surveyor, topics: list[str], *, effective: bool, brokers: int = 1) -> None:
+    def __init__(self, client: ClusterClient, topics: list[str], *, effective: bool, brokers: int = 1) -> None:
         self.rules = CatchingUp(effective=effective)
         self.fault: ClusterUnreachable | None = None
         self.missing = [f"no broker has said yet whether topic {topic} is served" for topic in topics]
         self.node_ids: tuple[NodeId, ...] = ()
         self.unproven: list[str] = []
-        self._surveyor = surveyor
+        self._client = client
         self._topics = topics
         self._brokers = brokers
 
@@ -119,7 +119,7 @@ class _Waiter:
         """Returns once nothing is missing."""
         while True:
             try:
-                survey = await self._surveyor.survey(self.rules.head)
+                survey = await self._client.survey(self.rules.head)
             except ClusterUnreachable as error:
                 if error.is_lasting:
                     raise
@@ -174,7 +174,7 @@ class _Waiter:
 
         async def ask_one(node_id: NodeId) -> None:
             try:
-                found[node_id] = await self._surveyor.call(node_id, api_key, requests[node_id])
+                found[node_id] = await self._client.call(node_id, api_key, requests[node_id])
             except BrokerUnavailable as error:
                 if error.cause == "versions" and api_key in _OPTIONAL:
                     # A broker for metadata only never will; nor a service without configs.

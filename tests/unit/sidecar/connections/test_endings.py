@@ -92,7 +92,7 @@ async def response(reader):
 async def fence(cluster, sidecar, node_id):
     known = sidecar.app.driver.core.cluster
     cluster.fenced.add(node_id)
-    sidecar.app.driver.links.link(node_id).reset_probe()
+    sidecar.app.driver.broker_pool.broker(node_id).reset_probe()
     await until(lambda: node_id not in known.live)
     await until(lambda: sidecar.app.discovery.refresh() or node_id not in known.members.addresses)
 

@@ -14,7 +14,7 @@ from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.net.test_wire import request
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers import discovery, link, reachability
+from tidegate.sidecar.net.brokers import broker_probe, discovery, reachability
 
 pytestmark = pytest.mark.row("6.4")
 
@@ -38,7 +38,7 @@ async def until_port(address, *, refusing):
 @pytest.fixture
 def no_more_probes(monkeypatch):
     """Once a probe connection has failed, none is opened again."""
-    monkeypatch.setattr(link.Link, "_pause", lambda self, delay_s: asyncio.Event().wait())
+    monkeypatch.setattr(broker_probe.BrokerProbe, "_pause", lambda self, delay_s: asyncio.Event().wait())
     monkeypatch.setattr(discovery, "INTERVAL_S", 3600)
     monkeypatch.setattr(discovery, "RETRY_S", 3600)
 
@@ -56,7 +56,7 @@ async def test_a_client_that_reconnects_at_once_is_refused(brokers, no_more_prob
                 await client.receive_frame()
         assert refuses(port)
         assert refuses(sidecar.bootstrap) == (brokers == 1)
-        await until(lambda: sidecar.app.driver.links.link(1).fault)
+        await until(lambda: sidecar.app.driver.broker_pool.broker(1).fault)
         await cluster.brokers[1].start()
         await until_port(port, refusing=False)
         for address in (port, sidecar.bootstrap):
@@ -143,7 +143,7 @@ async def test_a_client_waits_for_a_broker_that_accepts_and_hangs(tmp_path):
         accepted = broker.accepted
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             await until(lambda: broker.accepted > accepted)
-            driver.links.link(1).reset_probe()
+            driver.broker_pool.broker(1).reset_probe()
             await until(lambda: not driver.core.cluster.live)
             await asyncio.sleep(0.1)
             resumed.set()

@@ -71,7 +71,7 @@ class Listener:
     def serve(self, node_id: NodeId) -> None: ...
 
 
-class FakeLinks:
+class FakeBrokerPool:
     """The sidecar's own connections and discovery; requests are recorded until the test responds to them."""
 
     def __init__(self) -> None:
@@ -147,8 +147,8 @@ class Harness:
             }
         )
         self.driver = ManualClockDriver(core_of(config), config.model_copy(update={"limits": limits}))
-        self.links = FakeLinks()
-        self.driver.links = self.links
+        self.broker_pool = FakeBrokerPool()
+        self.driver.broker_pool = self.broker_pool
         self.driver.responses = Responses(self.driver)
         self.driver.listeners = [Listener()]
         self.offset = 10
@@ -262,28 +262,28 @@ class Harness:
 
     def probed(self, node_id: int) -> None:
         """Responds to the outstanding probe of a broker, if there is one."""
-        if (sent := self.links.probes.pop(NodeId(node_id), None)) is not None:
+        if (sent := self.broker_pool.probes.pop(NodeId(node_id), None)) is not None:
             shown = self._shown[node_id]
             self.driver.handle(PositionReceived(NodeId(node_id), sent, shown, carries_state=self._carries_state))
 
     def headed(self) -> None:
         """Responds to an outstanding DescribeQuorum request, if there is one."""
-        for via, sent in list(self.links.heads.items()):
-            del self.links.heads[via]
+        for via, sent in list(self.broker_pool.heads.items()):
+            del self.broker_pool.heads[via]
             self.driver.handle(HeadReceived(via, sent, quorum(self.offset)))
 
     def channel(self) -> None:
         """Opens a requested channel to another broker, if there is one."""
-        if self.links.channels:
-            node_id, identity = self.links.channels.popleft()
+        if self.broker_pool.channels:
+            node_id, identity = self.broker_pool.channels.popleft()
             self._channels += 1
             shown = self._shown[node_id]
             self.driver.handle(ChannelOpened(node_id, 1000 + self._channels, shown, identity, ADDRESS))
 
     def relayed(self) -> None:
         """Responds to a read that was routed to another broker."""
-        if self.links.relays:
-            payload, on_response = self.links.relays.popleft()
+        if self.broker_pool.relays:
+            payload, on_response = self.broker_pool.relays.popleft()
             response = self._response_to(payload)
             assert response is not None, "no produce is ever routed"
             on_response(response[4:])
@@ -293,9 +293,9 @@ class Harness:
         self.driver.clock_ms += ms
         self.driver.handle(Tick())
         # A broker whose probe took too long is back at once.
-        for node_id in self.links.reset:
+        for node_id in self.broker_pool.reset:
             self.driver.handle(ProbeOpened(node_id, ADDRESS))
-        self.links.reset.clear()
+        self.broker_pool.reset.clear()
 
     def leaves(self) -> None:
         """Disconnects the client, and reports the end of all its connections."""
@@ -351,7 +351,7 @@ class Harness:
             "to the client": bytes(self._socket.written),
             "to its broker": [bytes(socket.written) for _, socket, _ in self._upstreams],
             "was answered": closing or client.relay.has_responded,
-            "to others": list(self.links.relayed),
+            "to others": list(self.broker_pool.relayed),
             "ends": closing,
             "client paused": closing or self._socket.paused,
             "broker paused": closing or [socket.paused for _, socket, _ in self._upstreams],
@@ -364,7 +364,7 @@ class Harness:
             "loads": {node_id: load.in_flight for node_id, load in self.driver.core.cluster.loads.items()},
             "sessions": [(session.name, _fields(session.bound)) for session in self.driver.core.sessions],
             "view": self.driver.core.cluster.view,
-            "probes": (dict(self.links.probes), dict(self.links.heads)),
+            "probes": (dict(self.broker_pool.probes), dict(self.broker_pool.heads)),
             "counters": counted(counters),
         }
 

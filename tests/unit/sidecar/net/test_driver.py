@@ -29,7 +29,7 @@ async def test_a_new_broker_in_a_response_keeps_event_order() -> None:
         return handle(event, now_ms)  # type: ignore[arg-type]  # only passes it on
 
     driver.core.handle = noted  # type: ignore[method-assign,assignment]  # notes what passes
-    harness.links.probe = probe  # type: ignore[method-assign]  # ends at once
+    harness.broker_pool.probe = probe  # type: ignore[method-assign]  # ends at once
     driver.clock_ms += 1000
     driver.responses._assign_ports((Address(NodeId(9), "broker-9", 9092),))  # type: ignore[attr-defined]  # of `Responses`
     assert story == ["BrokersSeen", "probe 1", "probe 2", "ProbeClosed", "ProbeClosed"]
@@ -48,7 +48,7 @@ async def test_an_exception_in_one_action_loses_no_other() -> None:
         if node_id == 1:
             raise RuntimeError("a bug")
 
-    harness.links.probe = probe  # type: ignore[method-assign]  # fails for one
+    harness.broker_pool.probe = probe  # type: ignore[method-assign]  # fails for one
     driver.clock_ms += 1000
     with pytest.raises(RuntimeError):
         driver.handle(Tick())

@@ -11,7 +11,7 @@ from tests.support.sidecar_app import serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers import discovery, link
+from tidegate.sidecar.net.brokers import broker_probe, discovery
 
 pytestmark = pytest.mark.slow
 
@@ -21,7 +21,7 @@ async def brokers(monkeypatch):
     """Whatever the sidecar puts off while it is idle does not happen by chance during a test."""
     monkeypatch.setattr(discovery, "INTERVAL_S", 0.05)
     monkeypatch.setattr(discovery, "IDLE_FACTOR", 10**9)
-    monkeypatch.setattr(link, "SPREAD_S", 10**9)
+    monkeypatch.setattr(broker_probe, "SPREAD_S", 10**9)
     async with FakeCluster(3) as cluster:
         yield cluster
 
@@ -57,7 +57,7 @@ async def test_scrapes_and_health_checks_leave_it_idle(sidecar):
 async def test_a_write_has_the_brokers_listed_and_a_returned_one_probed(brokers, sidecar):
     cluster, rounds = sidecar.app.driver.core.cluster, sidecar.app.discovery.rounds
     await brokers.brokers[3].stop()
-    await until(lambda: sidecar.app.driver.links.link(3).fault is not None)
+    await until(lambda: sidecar.app.driver.broker_pool.broker(3).fault is not None)
     await brokers.brokers[3].start()
     brokers.brokers[1].handlers[ApiKey.CREATE_TOPICS] = lambda _: {}
     _, writer = await asyncio.open_connection(*sidecar.nodes[1])

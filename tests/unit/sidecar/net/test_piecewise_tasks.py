@@ -152,7 +152,7 @@ async def test_a_channel_that_breaks_while_reading_delivers_one_response(harness
     await catch_up(harness)
     await ask(harness, request(METADATA, 12, 7, READ))
     for correlation_id in (1, 2):
-        _, on_response = harness.links.relays.popleft()
+        _, on_response = harness.broker_pool.relays.popleft()
         on_response(response(12, correlation_id))
         assert harness.is_reading
         if correlation_id == 1:

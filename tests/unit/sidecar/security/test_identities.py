@@ -289,7 +289,7 @@ async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monke
                 case "refuse" if known._by_identity:
                     known.login_refused(random.choice(list(known._by_identity)), "a storm")
                 case "break":
-                    for link in at.sidecar.app.driver.links._channels.values():  # type: ignore[attr-defined]  # its insides
+                    for link in at.sidecar.app.driver.broker_pool._channels.values():  # type: ignore[attr-defined]  # its insides
                         for channel in list(link._channels.values())[:1]:
                             channel.close("closed")
 

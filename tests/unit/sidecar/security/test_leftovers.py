@@ -79,12 +79,12 @@ async def test_misbehaving_clients_are_freed_at_once(scene, shakes_hands):
 
 
 async def test_connections_to_a_broker_that_restarts_do_not_pile_up(scene):
-    broker, links = scene.cluster.brokers[2], scene.sidecar.app.driver.links
+    broker, links = scene.cluster.brokers[2], scene.sidecar.app.driver.broker_pool
     for _ in range(3):
         await broker.stop()
-        await until(lambda: links.link(2).fault and links.link(2).fault.cause == "connect")
+        await until(lambda: links.broker(2).fault and links.broker(2).fault.cause == "connect")
         await broker.start()
-        await until(lambda: not links.link(2).fault)
+        await until(lambda: not links.broker(2).fault)
     await until(lambda: scene.ended() <= 1 and not scene.ended_with_tls())
 
 
@@ -92,6 +92,6 @@ async def test_a_reload_frees_the_contexts_that_no_connection_uses(scene):
     app, contexts = scene.sidecar.app, weakref.WeakSet()
     for _ in range(20):
         app.reload()
-        contexts |= {app.driver.listeners[0].acceptor.context, app.driver.links.connector.access.context}
+        contexts |= {app.driver.listeners[0].acceptor.context, app.driver.broker_pool.connector.access.context}
     assert scene.counters.reloads["done"] == 20
     assert len(contexts) == 2

@@ -120,7 +120,7 @@ async def test_no_secret_is_ever_shown(
             cluster.brokers[2].handlers.pop(ApiKey.SASL_AUTHENTICATE)
             async with asyncio.timeout(PATIENCE_S):
                 while "previous credentials remain in use" not in caplog.text:
-                    sidecar.app.driver.links.execute(
+                    sidecar.app.driver.broker_pool.execute(
                         ResetProbe(next(iter(sidecar.app.driver.core.cluster.members.addresses)))
                     )
                     await asyncio.sleep(0.02)

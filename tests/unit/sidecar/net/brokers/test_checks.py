@@ -105,7 +105,7 @@ async def test_a_new_password_is_known_by_its_salt(cluster, tmp_path, last, expe
         return answer
 
     async with alice_at_bobs_sidecar(cluster, tmp_path, "visible") as (alice, driver):
-        driver.links.known_credential = known_credential
+        driver.broker_pool.known_credential = known_credential
         await alice.ask(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, {"upsertions": [CREDENTIAL]})
         assert [] in answers.values()
         assert causes(driver) == expected

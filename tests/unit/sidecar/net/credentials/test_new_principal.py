@@ -131,7 +131,7 @@ async def test_neither_readiness_nor_a_client_notices(tmp_path, monkeypatch, cap
             serving(str(broker.address), listener={"identity": "sidecar"}, cluster={"security": security}) as sidecar,
             await RawConnection.open(sidecar.nodes[1]) as client,
         ):
-            probed = sidecar.app.driver.links.link(1).probe_connection
+            probed = sidecar.app.driver.broker_pool.broker(1).probe_connection
             caplog.clear()
             for token in (FIRST, OTHER, "opaque"):
                 file.write_text(token)

@@ -13,7 +13,7 @@ from tests.support.raw_client import API_VERSIONS, PlainLogin, RawConnection
 from tests.support.waiting import until
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.sidecar.net import backoff
-from tidegate.sidecar.net.brokers import discovery, link
+from tidegate.sidecar.net.brokers import broker_probe, discovery
 
 
 async def test_a_rejected_login_delays_the_next_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -78,15 +78,17 @@ async def test_a_sidecar_that_only_lends_its_login_is_not_ready_without_it(tmp_p
 
 
 async def test_the_first_rejection_is_not_repeated_at_once(tmp_path, monkeypatch):
-    delays_s, pause = [], link.Link._pause
-    monkeypatch.setattr(link.Link, "_pause", lambda self, delay_s: delays_s.append(delay_s) or pause(self, delay_s))
+    delays_s, pause = [], broker_probe.BrokerProbe._pause
+    monkeypatch.setattr(
+        broker_probe.BrokerProbe, "_pause", lambda self, delay_s: delays_s.append(delay_s) or pause(self, delay_s)
+    )
     async with FakeCluster(1, sasl=FakeSasl()) as cluster, running(with_wrong_password(cluster, tmp_path, "client")):
         await until(lambda: delays_s)
     assert delays_s[0] >= 0.8
 
 
 async def test_the_log_has_no_made_up_id_of_a_bootstrap_server(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(link, "REFUSED_CHECK_S", 0.01)
+    monkeypatch.setattr(broker_probe, "REFUSED_CHECK_S", 0.01)
     async with (
         FakeCluster(1, sasl=FakeSasl()) as cluster,
         running(with_wrong_password(cluster, tmp_path, "client")) as sidecar,

@@ -1,4 +1,4 @@
-"""The sidecar's own connections to all brokers: those of the watcher, and what it needs for clients besides."""
+"""The sidecar's own connections to all brokers: those of the monitor, and what it needs for clients besides."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
@@ -11,22 +11,22 @@ from tidegate.sidecar.core.cluster.write_checks import Describe
 from tidegate.sidecar.core.exchanges.actions import Action, AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
+from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.channels import Channels
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.discovery import Discovery
-from tidegate.sidecar.net.brokers.watcher import Watcher
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
 from tidegate.sidecar.net.driver import Driver
 
 _ANSWER_BYTES_MAX: Final = 262_144
-"""The longest response that `Links.call` decodes: the Metadata of some thousand partitions."""
+"""The longest response that `BrokerPool.call` decodes: the Metadata of some thousand partitions."""
 _NO_ANSWER: Final = {"versions": NoAnswer.UNSUPPORTED, "login": NoAnswer.LOGIN_REFUSED}
 
 
-class Links(Watcher):
-    """The watcher of a sidecar, with channels for routed reads and the requests that prove writes."""
+class BrokerPool(BrokerMonitor):
+    """The monitor of a sidecar, with channels for routed reads and the requests that prove writes."""
 
     def __init__(self, driver: Driver, connector: Connector, bootstrap: Sequence[HostPort]) -> None:
         super().__init__(driver, driver.core.probes, connector)
@@ -37,32 +37,32 @@ class Links(Watcher):
     def execute(self, action: Action) -> None:
         """The same for all actions on the sidecar's own connections; what comes of them is reported later."""
         super().execute(action)
-        driver, links, channels = self._driver, self._links, self._channels
+        driver, brokers, channels = self._driver, self._brokers, self._channels
         match action:
             case Watch(address):
-                channels[address.node_id] = Channels(driver, links[address.node_id])
+                channels[address.node_id] = Channels(driver, brokers[address.node_id])
             case Unwatch(node_id):
                 channels.pop(node_id, None)
-            case OpenChannel(node_id, identity) if node_id in links:
-                links[node_id].start_task(channels[node_id].open_channel(identity))
-            case CloseChannel(node_id, identity) if node_id in links:
+            case OpenChannel(node_id, identity) if node_id in brokers:
+                brokers[node_id].start_task(channels[node_id].open_channel(identity))
+            case CloseChannel(node_id, identity) if node_id in brokers:
                 channels[node_id].close_channel(identity)
-            case AskBroker(node_id=node_id) if node_id in links:
-                links[node_id].start_task(self._ask(action))
+            case AskBroker(node_id=node_id) if node_id in brokers:
+                brokers[node_id].start_task(self._ask(action))
             case Rediscover():
                 self.discovery.refresh()
             case IdleEnded():
                 self.discovery.idle_pause.end()
-                for link in links.values():
-                    link.idle_pause.end()
+                for broker in brokers.values():
+                    broker.idle_pause.end()
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker: the same address as the sidecar's own.
 
         Raises:
-            BrokerUnavailable: it is unknown, or as `Link.endpoint`.
+            BrokerUnavailable: it is unknown, or as `BrokerProbe.endpoint`.
         """
-        return await self.link(node_id).endpoint()
+        return await self.broker(node_id).endpoint()
 
     async def call(
         self, node_id: NodeId, api_key: int, body: Mapping[str, Any], identity: Identity = OWN
@@ -79,8 +79,8 @@ class Links(Watcher):
             BrokerUnavailable: the connection is not open or breaks, or supports none of our versions.
             LongResponse: the response has more than `_ANSWER_BYTES_MAX`.
         """
-        link = self.link(node_id)
-        connection = link.probe_connection if identity == OWN else self._channels[node_id].channel(identity)
+        broker = self.broker(node_id)
+        connection = broker.probe_connection if identity == OWN else self._channels[node_id].channel(identity)
         return await connection.call_newest(api_key, body, _ANSWER_BYTES_MAX)
 
     async def known_credential(
@@ -94,7 +94,7 @@ class Links(Watcher):
         """
         if self.connector.access.login is None:
             raise LoginFailed("the listener has no SASL")
-        connection = await self.link(node_id).connect(None, priority=priority)
+        connection = await self.broker(node_id).connect(None, priority=priority)
         try:
             async with in_time(self.cluster.probe_settings.timeout_ms, "no response to a login in time"):
                 return await known_credential(connection, mechanism, username)

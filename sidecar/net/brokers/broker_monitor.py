@@ -1,7 +1,7 @@
-"""Watches the brokers of a cluster, for the sidecar (`links`) and for the commands (`surveyor`) alike.
+"""Watches the brokers of a cluster, for the sidecar (`broker_pool`) and for the commands (`cluster_client`) alike.
 
-`sidecar.core.cluster` orders what to ask of which broker; the watcher has a `Link` to each that does it,
-and the responses go back as events. `discovery` finds the brokers. Knows nothing of clients.
+`sidecar.core.cluster` orders what to ask of which broker; the monitor has a `BrokerProbe` for each that does it, and
+the responses go back as events. `discovery` finds the brokers. Knows nothing of clients.
 """
 
 from tidegate.config.values import HostPort
@@ -11,25 +11,25 @@ from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
+from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe, ProbeOwner
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.link import Link, LinkOwner
 
 
-class Watcher:
-    """The links to all watched brokers.
+class BrokerMonitor:
+    """The connections to all watched brokers.
 
     Attributes:
         owner: takes their events.
         probes, cluster: what is planned, and what is known; only the owner changes them.
     """
 
-    def __init__(self, owner: LinkOwner, probes: ProbeSchedule, connector: Connector) -> None:
+    def __init__(self, owner: ProbeOwner, probes: ProbeSchedule, connector: Connector) -> None:
         self.owner = owner
         self.probes = probes
         self.cluster = probes.cluster
         self.connector = connector
-        self._links: dict[NodeId, Link] = {}
+        self._brokers: dict[NodeId, BrokerProbe] = {}
         self._spare: dict[HostPort, BrokerConnection] = {}
 
     def described(self, found: ClusterDescribed, server: HostPort, connection: BrokerConnection | None) -> None:
@@ -48,32 +48,32 @@ class Watcher:
                 unused.close()
 
     def execute(self, action: Action) -> None:
-        """Executes an action about a link; ignores others, and those for a broker that is no longer watched."""
-        links = self._links
+        """Executes an action about probes; ignores others, and those for a broker that is no longer watched."""
+        brokers = self._brokers
         match action:
             case Watch(address):
                 spare = self._spare.pop(HostPort(address.host, address.port), None)
-                links[address.node_id] = Link(self.owner, self.connector, address, self.probes, spare)
-            case Unwatch(node_id) if node_id in links:
-                links.pop(node_id).close()
-            case Probe(node_id, sent) if node_id in links:
-                links[node_id].probe(sent)
-            case ProbeHead(via, sent) if via in links:
-                links[via].probe_head(sent)
-            case ResetProbe(node_id) if node_id in links:
-                links[node_id].reset_probe()
+                brokers[address.node_id] = BrokerProbe(self.owner, self.connector, address, self.probes, spare)
+            case Unwatch(node_id) if node_id in brokers:
+                brokers.pop(node_id).close()
+            case Probe(node_id, sent) if node_id in brokers:
+                brokers[node_id].probe(sent)
+            case ProbeHead(via, sent) if via in brokers:
+                brokers[via].probe_head(sent)
+            case ResetProbe(node_id) if node_id in brokers:
+                brokers[node_id].reset_probe()
 
     def close(self) -> None:
-        """Closes all links."""
-        for node_id in list(self._links):
+        """Closes all connections."""
+        for node_id in list(self._brokers):
             self.execute(Unwatch(node_id))
 
-    def link(self, node_id: NodeId) -> Link:
-        """Returns the link to a broker.
+    def broker(self, node_id: NodeId) -> BrokerProbe:
+        """Returns the connections to a broker.
 
         Raises:
             BrokerUnavailable: it is not watched.
         """
-        if (link := self._links.get(node_id)) is None:
+        if (broker := self._brokers.get(node_id)) is None:
             raise BrokerUnavailable("closed", "it is not in the list of live brokers")
-        return link
+        return broker

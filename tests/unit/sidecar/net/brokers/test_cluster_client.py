@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -13,7 +14,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
-from tidegate.sidecar.survey import ClusterUnreachable, Head, NoHead, Survey, Surveyor, Timeouts, surveying
+from tidegate.sidecar.core.cluster.probes.position_probes import PositionProbes
+from tidegate.sidecar.survey import ClusterClient, ClusterUnreachable, Head, NoHead, Survey, Timeouts, surveying
 
 TIMEOUTS = Timeouts(connect_ms=10_000, response_ms=10_000, head_ms=20_000)
 HASTE = Timeouts(connect_ms=10_000, response_ms=3000, head_ms=4000)
@@ -26,8 +28,8 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 
 async def look(cluster: FakeCluster, *, timeouts: Timeouts = TIMEOUTS) -> Survey:
-    async with surveying(servers(cluster), ClusterSecurity(), timeouts) as surveyor:
-        return await surveyor.survey()
+    async with surveying(servers(cluster), ClusterSecurity(), timeouts) as client:
+        return await client.survey()
 
 
 def servers(cluster: FakeCluster, *node_ids: int) -> tuple[HostPort, ...]:
@@ -169,18 +171,18 @@ async def test_a_head_that_hangs_holds_no_position_up(cluster: FakeCluster) -> N
 
 
 async def test_the_head_of_an_earlier_epoch_is_ignored(cluster: FakeCluster) -> None:
-    async with surveying(servers(cluster), ClusterSecurity(), HASTE) as surveyor:
+    async with surveying(servers(cluster), ClusterSecurity(), HASTE) as client:
         cluster.leader_epoch = 5
-        assert head_of(await surveyor.survey()) == (100, 5)
+        assert head_of(await client.survey()) == (100, 5)
         cluster.leader_epoch = 4
         # One that kept its majority would lead a recreated log.
         for broker in cluster.brokers.values():
             broker.handlers[ApiKey.DESCRIBE_QUORUM] = changed(cluster, current_voters=stale_voters(2))
-        assert reason_of(await surveyor.survey()) == "a leader of a later epoch is known"
+        assert reason_of(await client.survey()) == "a leader of a later epoch is known"
         cluster.cluster_id = "another"
         for broker in cluster.brokers.values():
             broker.handlers[ApiKey.DESCRIBE_QUORUM] = changed(cluster)
-        assert head_of(await surveyor.survey()) == (100, 4)
+        assert head_of(await client.survey()) == (100, 4)
 
 
 async def test_brokers_without_describe_quorum_have_no_position(cluster: FakeCluster) -> None:
@@ -209,34 +211,40 @@ async def test_a_broker_that_is_down(cluster: FakeCluster) -> None:
 
 
 async def test_a_broker_that_stands_still(cluster: FakeCluster) -> None:
-    async with surveying(servers(cluster), ClusterSecurity(), HASTE) as surveyor:
-        assert lags(await surveyor.survey()) == [0, 0, 0]
+    async with surveying(servers(cluster), ClusterSecurity(), HASTE) as client:
+        assert lags(await client.survey()) == [0, 0, 0]
         response = cluster.brokers[2].handlers.pop(ApiKey.API_VERSIONS)
         cluster.brokers[2].handlers[ApiKey.API_VERSIONS] = without_answer
-        survey = await surveyor.survey()
+        survey = await client.survey()
         assert lags(survey) == [0, None, 0]
         assert survey.brokers[1].reason == "no response in time"
         cluster.brokers[2].handlers[ApiKey.API_VERSIONS] = response
         await restart(cluster.brokers[2])
-        await all_respond(surveyor)
+        await all_respond(client)
+
+
+async def test_the_timeout_of_probes_knows_how_slow_a_broker_is(cluster: FakeCluster) -> None:
+    with patch.object(PositionProbes, "opened", autospec=True, side_effect=PositionProbes.opened) as opened:
+        await look(cluster)
+    assert {node_id for (_, node_id, round_trip_ms), _ in opened.call_args_list if round_trip_ms > 0} == {1, 2, 3}
 
 
 async def test_connections_are_kept_and_closed_in_the_end(cluster: FakeCluster) -> None:
-    async with surveying(servers(cluster), ClusterSecurity(), TIMEOUTS) as surveyor:
-        await surveyor.survey()
+    async with surveying(servers(cluster), ClusterSecurity(), TIMEOUTS) as client:
+        await client.survey()
         opened = connections(cluster)
         cluster.commit()
-        survey = await surveyor.survey()
+        survey = await client.survey()
         assert (head_of(survey), lags(survey)) == ((101, 1), [0, 0, 0])
         assert connections(cluster) == opened
         await restart(cluster.brokers[1])
-        await all_respond(surveyor)
+        await all_respond(client)
         assert connections(cluster) > opened
 
 
-async def all_respond(surveyor: Surveyor) -> None:
+async def all_respond(client: ClusterClient) -> None:
     async with asyncio.timeout(PATIENCE_S):
-        while lags(await surveyor.survey()) != [0, 0, 0]:
+        while lags(await client.survey()) != [0, 0, 0]:
             pass
 
 
@@ -246,33 +254,33 @@ async def restart(broker: FakeBroker) -> None:
 
 
 async def test_brokers_that_come_and_go(cluster: FakeCluster) -> None:
-    async with surveying(servers(cluster, 1), ClusterSecurity(), TIMEOUTS) as surveyor:
+    async with surveying(servers(cluster, 1), ClusterSecurity(), TIMEOUTS) as client:
         third = cluster.brokers.pop(3)
-        assert len((await surveyor.survey()).brokers) == 2
+        assert len((await client.survey()).brokers) == 2
         cluster.brokers[3] = third
-        assert lags(await surveyor.survey()) == [0, 0, 0]
+        assert lags(await client.survey()) == [0, 0, 0]
         await cluster.brokers[2].stop()
         second = cluster.brokers.pop(2)
-        assert [position.node_id for position in (await surveyor.survey()).brokers] == [1, 3]
+        assert [position.node_id for position in (await client.survey()).brokers] == [1, 3]
         cluster.brokers[2] = second
 
 
 async def test_position_of_one_broker_while_another_hangs(cluster: FakeCluster) -> None:
-    async with surveying(servers(cluster, 1), ClusterSecurity(), TIMEOUTS) as surveyor:
-        assert await surveyor.list_brokers() == (1, 2, 3)
+    async with surveying(servers(cluster, 1), ClusterSecurity(), TIMEOUTS) as client:
+        assert await client.list_brokers() == (1, 2, 3)
         was_asked = asyncio.Event()
         cluster.brokers[2].handlers[ApiKey.API_VERSIONS] = lambda request: was_asked.set()
-        hanging = asyncio.create_task(surveyor.position(2))
+        hanging = asyncio.create_task(client.position(2))
         await was_asked.wait()
-        position = await surveyor.position(1)
+        position = await client.position(1)
         assert position is not None
         assert position.offset == 100
         assert not hanging.done()
         second = cluster.brokers.pop(2)
-        assert await surveyor.list_brokers() == (1, 3)
+        assert await client.list_brokers() == (1, 3)
         await second.stop()
         assert await hanging is None
-        assert await surveyor.position(2) is None
+        assert await client.position(2) is None
 
 
 async def test_any_bootstrap_server_will_do(cluster: FakeCluster) -> None:
@@ -284,9 +292,9 @@ async def test_any_bootstrap_server_will_do(cluster: FakeCluster) -> None:
 async def test_a_cluster_that_cannot_be_reached_names_every_server(cluster: FakeCluster) -> None:
     for broker in cluster.brokers.values():
         await broker.stop()
-    surveyor = Surveyor(servers(cluster), ClusterSecurity(), TIMEOUTS)
+    client = ClusterClient(servers(cluster), ClusterSecurity(), TIMEOUTS)
     with pytest.raises(ClusterUnreachable) as caught:
-        await surveyor.survey()
+        await client.survey()
     assert str(caught.value).splitlines() == [
         f"{server}: cannot connect: Connection refused" for server in servers(cluster)
     ]
@@ -330,6 +338,6 @@ async def test_an_unusable_port_is_explained(
     cluster: FakeCluster, prepare: Callable[[FakeBroker], object], reason: str
 ) -> None:
     prepare(cluster.brokers[1])
-    async with surveying(servers(cluster, 1), ClusterSecurity(), HASTE) as surveyor:
+    async with surveying(servers(cluster, 1), ClusterSecurity(), HASTE) as client:
         with pytest.raises(ClusterUnreachable, match=reason):
-            await surveyor.survey()
+            await client.survey()

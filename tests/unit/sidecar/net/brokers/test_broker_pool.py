@@ -30,7 +30,7 @@ async def test_a_link_to_a_former_address_reports_nothing() -> None:
 
         old.handlers[ApiKey.API_VERSIONS] = never
         asked = len(old.asked)
-        driver.links.execute(OpenChannel(NodeId(2), OWN))
+        driver.broker_pool.execute(OpenChannel(NodeId(2), OWN))
         await until(lambda: len(old.asked) > asked)
         events: list[Event] = []
         handle = driver.handle
@@ -42,12 +42,12 @@ async def test_a_link_to_a_former_address_reports_nothing() -> None:
         driver.handle = noted  # type: ignore[method-assign]  # notes what passes
         cluster.brokers[2] = moved = FakeBroker(cluster, 2)
         await moved.start()
-        driver.links.execute(Unwatch(NodeId(2)))
-        driver.links.execute(Watch(Address(NodeId(2), *moved.address)))
-        driver.links.execute(OpenChannel(NodeId(2), OWN))
+        driver.broker_pool.execute(Unwatch(NodeId(2)))
+        driver.broker_pool.execute(Watch(Address(NodeId(2), *moved.address)))
+        driver.broker_pool.execute(OpenChannel(NodeId(2), OWN))
         await until(lambda: (NodeId(2), OWN) in driver.core.gate.channels.established)
         assert not [event for event in events if isinstance(event, ChannelClosed | ProbeClosed)], (
-            "the core would take it for the end of the new link"
+            "the core would take it for the end of the new connection"
         )
         await old.stop()
 
@@ -83,9 +83,11 @@ async def test_after_an_upgrade_a_live_broker_is_asked_second(monkeypatch: pytes
         asked.append(server)
         raise BrokerUnavailable("connect", "refused")
 
-    watcher = SimpleNamespace(cluster=Conversation(brokers=1).core.cluster)
+    core = Conversation(brokers=1).core
     monkeypatch.setattr(Discovery, "_ask_server", refuse)
-    discovery = Discovery(watcher, [first, second, third], timeout_ms=1000)
+    discovery = Discovery(
+        SimpleNamespace(cluster=core.cluster, probes=core.probes), [first, second, third], timeout_ms=1000
+    )
     discovery.also_ask([third, unlisted, first])
     with pytest.raises(ClusterUnreachable):
         await discovery.list_brokers()

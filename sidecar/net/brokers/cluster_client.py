@@ -1,6 +1,6 @@
 """Queries a cluster directly, without a running sidecar, for its brokers, its head, and the brokers' positions.
 
-The state of the cluster, its rules and its watcher are those of the sidecar. What waits for probes is a survey here,
+The state of the cluster, its rules and its monitor are those of the sidecar. What waits for probes is a survey here,
 instead of the reads of clients.
 """
 
@@ -27,10 +27,10 @@ from tidegate.sidecar.core.cluster.survey import NO_POSITION, BrokerPosition, No
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.net.admin.counters import Counters
+from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import in_time
 from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.discovery import Discovery
-from tidegate.sidecar.net.brokers.watcher import Watcher
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +51,7 @@ class Timeouts:
 TIMEOUTS: Final = Timeouts()
 
 
-class Surveyor:
+class ClusterClient:
     """Surveys one cluster repeatedly, on connections that `close` closes.
 
     Args:
@@ -79,8 +79,8 @@ class Surveyor:
         connector = Connector(
             security, timeouts.connect_ms, bootstrap=bootstrap, allowed_hosts=allowed_hosts, address_map=address_map
         )
-        self._watcher = Watcher(self, self._probes, connector)
-        self._discovery = Discovery(self._watcher, bootstrap, timeouts.response_ms)
+        self._monitor = BrokerMonitor(self, self._probes, connector)
+        self._discovery = Discovery(self._monitor, bootstrap, timeouts.response_ms)
         self._listed: dict[NodeId, Address] = {}
         self._listed_at = UNKNOWN_OFFSET
         self._head_wanted_since: Seq | None = None
@@ -98,7 +98,7 @@ class Surveyor:
     @property
     def awaited(self) -> str | None:
         """What a login waits for before it can turn to a broker, as a clause; None if nothing."""
-        return self._watcher.connector.access.awaited
+        return self._monitor.connector.access.awaited
 
     async def survey(self, head: Head | NoHead | None = None) -> Survey:
         """Queries all brokers once; takes at most a few times the longest timeout.
@@ -143,14 +143,14 @@ class Surveyor:
         """Requests the position of one broker, while others may be asked too; None if it is no longer listed."""
         node, wanted = NodeId(node_id), self._position_wanted_since
         wanted[node] = self._turn.seq
-        await self._until(lambda: node not in wanted or self._is_away(node), self._link_ms)
+        await self._until(lambda: node not in wanted or self._is_away(node), self._broker_ms)
         has_responded = wanted.pop(node, None) is None
         if (address := self._listed.get(node)) is None:
             return None
         found = partial(BrokerPosition, node_id=node, host=address.host, port=address.port)
         broker = self._cluster.view.brokers[node]
         if not has_responded or not broker.up:
-            return found(answered=False, reason=str(self._watcher.link(node).fault or "no response in time"))
+            return found(answered=False, reason=str(self._monitor.broker(node).fault or "no response in time"))
         return (
             found(answered=True, offset=broker.visible)
             if broker.positions
@@ -166,31 +166,31 @@ class Surveyor:
             BrokerUnavailable: it does not respond, or supports none of our versions.
         """
         async with in_time(self._timeouts.connect_ms):
-            return await self._watcher.link(node_id).probe_connection.call_newest(api_key, body)
+            return await self._monitor.broker(node_id).probe_connection.call_newest(api_key, body)
 
     def close(self) -> None:
         """Closes all connections."""
         self._is_closed = True
         self._listed = {}
-        self._watcher.close()
-        self._watcher.connector.access.close()
+        self._monitor.close()
+        self._monitor.connector.access.close()
         if self._timer is not None:
             self._timer.cancel()
 
     # Waiting
 
     @property
-    def _link_ms(self) -> int:
+    def _broker_ms(self) -> int:
         """How long a broker may take for a connection, a login and a response."""
         return 2 * self._timeouts.connect_ms + self._timeouts.response_ms
 
     def _is_away(self, node_id: NodeId) -> bool:
-        return node_id not in self._listed or self._watcher.link(node_id).fault is not None
+        return node_id not in self._listed or self._monitor.broker(node_id).fault is not None
 
     async def _find_head(self, since: Seq) -> Head | NoHead:
         cluster = self._cluster
         await self._until(
-            lambda: all(cluster.view.brokers[n].up or self._is_away(n) for n in self._listed), self._link_ms
+            lambda: all(cluster.view.brokers[n].up or self._is_away(n) for n in self._listed), self._broker_ms
         )
         self._head_wanted_since = since
         try:
@@ -230,7 +230,7 @@ class Surveyor:
     # Driving the state of the cluster
 
     def handle(self, event: ClusterEvent | None) -> None:
-        """Takes an event of the watcher, or None when only time has passed, and sends the probes that are due."""
+        """Takes an event of the monitor, or None when only time has passed, and sends the probes that are due."""
         if self._is_closed:
             return
         cluster, probes, turn = self._cluster, self._probes, self._turn
@@ -246,7 +246,7 @@ class Surveyor:
         delay_ms = probes.send() - turn.now_ms
         for action in turn.actions:
             # It ignores the rest: commands have no log and no channels, and list the brokers for every snapshot.
-            self._watcher.execute(action)
+            self._monitor.execute(action)
         if self._timer is not None:
             self._timer.cancel()
         if delay_ms < math.inf:

@@ -1,4 +1,4 @@
-"""The watcher's connections to one broker: one for probes, and one for DescribeQuorum.
+"""The sidecar's own connections to one broker: one for probes, and one for DescribeQuorum.
 
 The probe connection stays open while the broker is watched. DescribeQuorum has its own, opened on demand: a broker
 handles the requests of a connection in order, and this one blocks while the active controller hangs. All connections
@@ -71,8 +71,8 @@ def _is_local(host: str) -> bool:
     return True
 
 
-class LinkOwner(Protocol):
-    """Whom links report to: the sidecar's driver, or a command's surveyor.
+class ProbeOwner(Protocol):
+    """Who gets the events: the sidecar's driver, or a command's `ClusterClient`.
 
     Attributes:
         own_addresses: where it listens itself.
@@ -89,8 +89,8 @@ class LinkOwner(Protocol):
         """Passes an event to the core."""
 
 
-class Link:
-    """The watcher's connections to one broker.
+class BrokerProbe:
+    """Keeps the connections to one broker open, and sends the probes that the core orders.
 
     Args:
         spare: a connection to this broker that has logged in.
@@ -102,7 +102,7 @@ class Link:
 
     def __init__(
         self,
-        owner: LinkOwner,
+        owner: ProbeOwner,
         connector: Connector,
         address: Address,
         probes: ProbeSchedule,
@@ -130,13 +130,13 @@ class Link:
         self.start_task(self._keep_probe_connection(self._own(spare) if spare and spare.is_open else None))
 
     def start_task(self, coroutine: Coroutine[Any, Any, None]) -> None:
-        """Runs a task that ends with the link."""
+        """Runs a task that ends with `close`."""
         task = asyncio.get_running_loop().create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     def close(self) -> None:
-        """Closes all connections without reporting it: the core may already have a new link to this broker."""
+        """Closes all connections without reporting it: the core may already watch this broker again."""
         self.is_closed = True
         for task in self._tasks:
             task.cancel()
@@ -173,7 +173,7 @@ class Link:
     async def connect(
         self, login: Login | None, on_lost: Callable[[str], None] | None = None, priority: Priority = Priority.NORMAL
     ) -> BrokerConnection:
-        """Opens a further connection, which ends with the link.
+        """Opens a further connection, which ends with `close`.
 
         Args:
             on_lost: called with the cause when it is closed after this method has returned.
@@ -203,7 +203,7 @@ class Link:
         return sorted(addresses, key=lambda address: address != self._resolved)
 
     def _own(self, connection: BrokerConnection, on_lost: Callable[[str], None] | None = None) -> BrokerConnection:
-        """Counts an open connection, and closes it with the link."""
+        """Counts an open connection, and has `close` close it."""
         counters = self._owner.counters
 
         def lost(cause: str) -> None:
