@@ -240,10 +240,13 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self._is_closing = True
             if rest := self.take_unread():
                 self._protocol.data_received(rest)
-        protocol = self._protocol
+        protocol, plain = self._protocol, self._plain
         self._release()
         if self._is_established:
+            # As without TLS, it may ask the socket what was never sent; but that would include our reply to a close.
+            self._plain = None if self._peer_has_closed else plain
             protocol.connection_lost(self._error or (None if self._peer_has_closed else exc))
+            self._plain = None
         else:
             self._error = self._error or exc
             self._end_handshake()

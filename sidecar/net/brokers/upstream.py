@@ -83,6 +83,7 @@ class Upstream(asyncio.Protocol):
         self._renewing: asyncio.Task[None] | None = None
         self._is_lent = False
         self._cause = "ours"
+        self._undelivered_at_eof = 0
 
     def open(self, node_id: NodeId) -> None:
         """Starts to connect to a broker."""
@@ -393,6 +394,7 @@ class Upstream(asyncio.Protocol):
     def eof_received(self) -> None:
         """Lets the transport close."""
         self.was_reset = self._transport is not None and was_reset(self._transport)
+        self._undelivered_at_eof = self.undelivered_bytes
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Reports `UpstreamClosed` to the core, which ends the client's connection in the same way."""
@@ -415,7 +417,8 @@ class Upstream(asyncio.Protocol):
         if not self._side.ended:
             if self._client.has_unacknowledged and not self._finishing:
                 watched_bytes = 0 if self._watch is None else self._watch.unsent_bytes
-                driver.dropped(self._client.peer, max(watched_bytes, self.undelivered_bytes), "broker_closed")
+                size = max(watched_bytes, self._undelivered_at_eof, self.undelivered_bytes)
+                driver.dropped(self._client.peer, size, "broker_closed")
             self._end()
             self._report(UpstreamClosed(self._client.connection))
         self._release()

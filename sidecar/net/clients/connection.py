@@ -313,8 +313,8 @@ class Client(ClientProtocol):
 
     @property
     def relies_on_delivery(self) -> bool:
-        """Whether it takes its requests for delivered: it has closed the connection itself, or uses `acks=0`."""
-        return self.has_unacknowledged or self.ending.is_by_client
+        """Whether it takes its requests for delivered: it uses `acks=0`, or has closed after more than its setup."""
+        return self.has_unacknowledged or (self.ending.is_by_client and self.first_request_id is not None)
 
     @property
     def is_delivering(self) -> bool:

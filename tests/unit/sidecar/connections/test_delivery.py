@@ -278,6 +278,50 @@ async def test_what_a_broker_never_reads_is_reported(tmp_path, monkeypatch, caus
         assert list(driver.counters.dropped_bytes) == [cause]
 
 
+@pytest.mark.parametrize("tls", ["", "broker"])
+@pytest.mark.parametrize("unread", [False, True], ids=["all was read", "records wait"])
+async def test_records_that_a_broker_has_not_taken_at_its_end_are_reported(tmp_path, tls, unread):
+    async with scene(tmp_path, tls) as at:
+        driver = at.sidecar.app.driver
+        with await asyncio.to_thread(at.connect) as client:
+            client.sendall(produce(0, 10))
+            await until(lambda: at.received)
+            brokers, upstream = at.broker._writers[at.number].transport, driver.clients[0].upstream
+            if unread:
+                # Few enough for our kernel to take them all, so that nothing watches their delivery.
+                upstream._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
+                brokers.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+                getattr(getattr(brokers, "_ssl_protocol", None), "_transport", brokers).pause_reading()
+                sent_before, records = driver.counters.broker_bytes_out, produce(1, 10_000) * 20
+                await asyncio.to_thread(client.sendall, records)
+                await until(lambda: driver.counters.broker_bytes_out >= sent_before + len(records))
+                brokers.abort()
+            else:
+                brokers.close()
+            await until(lambda: not driver.counters.broker_connections[1] or upstream._is_settled)
+        assert list(driver.counters.dropped_bytes) == (["broker_closed"] if unread else [])
+
+
+async def test_the_setup_of_a_client_that_has_left_is_not_reported_as_dropped(tmp_path, monkeypatch):
+    async with scene(tmp_path, "listener") as at:
+        driver = at.sidecar.app.driver
+
+        async def unreachable(node_id):
+            await until(lambda: not driver.clients)
+            raise ConnectionRefusedError
+
+        def connect():
+            return at.context.wrap_socket(socket.create_connection(at.sidecar.nodes[1]), server_hostname="127.0.0.1")
+
+        monkeypatch.setattr(driver, "endpoint", unreachable)
+        with await asyncio.to_thread(connect) as client:
+            client.sendall(encode_request(API_VERSIONS, 1))
+            await until(lambda: driver.clients and driver.clients[0].connection.in_flight)
+            upstream = driver.clients[0].upstream
+        await until(lambda: upstream._is_settled)
+        assert not driver.counters.dropped_bytes
+
+
 async def test_a_client_that_need_not_log_in_may_be_silent_at_first(tmp_path, monkeypatch):
     monkeypatch.setattr(f"{NET}.clients.connection.SETUP_TIMEOUT_S", 0.01)
     async with scene(tmp_path) as at, await RawConnection.open(at.sidecar.nodes[1]) as client:
