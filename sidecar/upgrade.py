@@ -173,8 +173,10 @@ async def _run_trial_process(app: App) -> str:
 def _unrepeatable_file(config: SidecarConfig, source: Path | None = None) -> str:
     """Returns why the next version would not read the same from a file of the configuration; empty if it would."""
     for file in _files_in((source, config)):
-        # Linux opens the file behind a descriptor anew, other systems share its position.
-        is_used_up = str(file).startswith(_DESCRIPTORS) and not (sys.platform == "linux" and os.path.isfile(file))
+        # Linux opens the file behind a descriptor anew, other systems share its position. From 3 on, descriptors are
+        # replaced by the listening sockets.
+        is_kept = sys.platform == "linux" and file.name in ("stdin", "0") and os.path.isfile(file)
+        is_used_up = str(file).startswith(_DESCRIPTORS) and not is_kept
         with suppress(OSError):
             is_used_up |= file.is_fifo()
         if is_used_up:

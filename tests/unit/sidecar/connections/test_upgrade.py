@@ -6,6 +6,7 @@ import signal
 import socket
 import sys
 import urllib.request
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -20,6 +21,7 @@ from tests.unit.sidecar.connections.test_ports import refuses, until_port
 from tests.unit.sidecar.net.test_wire import request
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.sidecar import upgrade
 from tidegate.sidecar.net.clients import hand_over
@@ -274,3 +276,10 @@ async def test_a_configuration_on_standard_input_must_be_readable_again(cluster,
     finally:
         process.terminate()
         await asyncio.wait_for(process.wait(), PATIENCE_S)
+
+
+def test_a_file_behind_a_descriptor_that_the_sockets_replace_cannot_be_read_again(tmp_path):
+    with (tmp_path / "sidecar.yaml").open("w") as file:
+        source = Path(f"/dev/fd/{file.fileno()}")
+        config = SidecarConfig.model_validate({"cluster": {"bootstrap_servers": ["127.0.0.1:1"]}})
+        assert upgrade._unrepeatable_file(config, source).startswith(f"{source} cannot be read a second time")
