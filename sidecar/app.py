@@ -148,7 +148,9 @@ class App:
         if self.draining:
             self._stop_now.set()
             return
-        self._stay_s = drain.STAY_S if stay and self.driver.counters.client_connections else 0.0
+        # An upgrade may have disconnected all clients a moment ago.
+        is_upgrading = self._handing_over is not None and not self._handing_over.done()
+        self._stay_s = drain.STAY_S if stay and (self.driver.counters.client_connections or is_upgrading) else 0.0
         self._drain_timeout_ms = self.config.limits.drain_timeout_ms if timeout_ms is None else timeout_ms
         self.draining = True
         self._stop.set()

@@ -139,3 +139,10 @@ async def test_a_producer_that_stops_within_a_request_postpones_nothing(at, capl
         writer.write(sent[-3:])
     assert await is_upgraded(at)
     await at.expect(2)
+
+
+async def test_sigterm_during_the_pause_waits_for_the_clients_that_it_has_disconnected(at, caplog):
+    caplog.set_level("INFO")
+    at.app.hand_over()
+    at.app.stop(stay=True, timeout_ms=60_000)
+    await until(lambda: "draining: 0 client connections are open" in caplog.text)
