@@ -54,7 +54,8 @@ class Run:
                 continue
             first, *others = (excesses(self.counts[each], copies, by_chance=event.by_chance) for each in cell.baselines)
             harms = {harm: figures for harm, figures in first.items() if all(harm in other for other in others)}
-            if cell.library in event.rejoin and all(each.memberships_lost <= 1 for each in copies):
+            joins_max = 1 + max(each.memberships_lost for each in self.counts[cell.baselines[0]])
+            if cell.library in event.rejoin and all(each.memberships_lost <= joins_max for each in copies):
                 harms.pop("memberships_lost", None)
             if (pause_s := max(each.pause_s for each in copies)) >= event.pause_s_max:
                 harms["pause"] = f"acknowledgements paused for {pause_s:.1f} s"

@@ -73,9 +73,13 @@ def test_ten_upgrades_limit_the_pause(pause_s: float, found: object) -> None:
 @pytest.mark.parametrize(
     ("library", "joins", "worse"), [("kafka-go", 1, False), ("kafka-go", 2, True), ("java", 1, True)]
 )
-def test_only_kafka_go_may_join_again_after_an_upgrade_and_only_once(library, joins, worse):
+@pytest.mark.parametrize("by_outage", [0, 1])
+def test_only_kafka_go_may_join_again_after_an_upgrade_and_only_once(library, joins, worse, by_outage):
     cell = Cell(library, ACKS_ALL, NO_TLS)
-    counts = {cell: [Counts(memberships_lost=joins)], cell.baselines[0]: [Counts()]}
+    counts = {
+        cell: [Counts(memberships_lost=by_outage + joins)],
+        cell.baselines[0]: [Counts(memberships_lost=by_outage)],
+    }
     assert bool(Run(counts=counts, failures=[]).excesses(EVENTS["upgrade"])) is worse
 
 
