@@ -111,7 +111,7 @@ class Discovery:
     """
 
     def __init__(self, monitor: BrokerMonitor, bootstrap: Sequence[HostPort], timeout_ms: int) -> None:
-        self.fault: str | None = "the cluster has not been described yet"
+        self.fault: str | None = "no server has responded yet"
         self.described = asyncio.Event()
         self.rounds = 0
         self.idle_pause = IdlePause(monitor.probes)
