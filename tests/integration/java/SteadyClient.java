@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * `tests/support/steady_client.py`, but for `connects`, which `WatchedSteadyClient` adds.
  */
 public final class SteadyClient {
-    private static final Duration PROBE_SETTINGS = Duration.ofMillis(2);
+    private static final Duration PACE = Duration.ofMillis(2);
     private static final int REPORT_EVERY = 100;
     private static final long PATIENCE_NS = Duration.ofSeconds(30).toNanos();
 
@@ -58,7 +58,7 @@ public final class SteadyClient {
                         errors.add("delivery: " + error);
                     }
                 });
-                client.take(PROBE_SETTINGS);
+                client.take(PACE);
             }
             producer.flush();
             long start = System.nanoTime();

@@ -22,7 +22,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * `tests/support/steady_client.py`, but for `connects`.
  */
 public final class SteadyShareClient {
-    private static final Duration PROBE_SETTINGS = Duration.ofMillis(10);
+    private static final Duration PACE = Duration.ofMillis(10);
     private static final int REPORT_EVERY = 100;
     private static final long PATIENCE_NS = Duration.ofSeconds(60).toNanos();
 
@@ -56,7 +56,7 @@ public final class SteadyShareClient {
                         errors.add("delivery: " + error);
                     }
                 });
-                take(consumer, PROBE_SETTINGS, seen);
+                take(consumer, PACE, seen);
             }
             producer.flush();
             long start = System.nanoTime();
