@@ -277,13 +277,13 @@ class Consistency(Section):
     scope: Scope = "service"
     """Who shares a session: one connection, one client id, or all clients of this sidecar."""
     wait_timeout_ms: Annotated[int, Whole(100, 300_000)] = 3000
-    """Maximum time that a request is held, well below the clients' 30 s. Unset, reads wait 20 s for busy brokers."""
+    """Maximum time that a request is held. Unless you set it, reads wait up to 20 s while all brokers are busy."""
     on_timeout: OnTimeout = "error"
     """After `wait_timeout_ms`: an error, the response of the most recent broker or of any, or a closed connection."""
     stall_limit_ms: Annotated[int, Whole(1, 300_000)] | None = 100
     """Maximum time that other requests, such as produce and fetch, wait behind a held one; null for no limit."""
     write_barrier: WriteBarrier = "auto"
-    """Who waits for a metadata write, and for what: the writer or the first use. `none` at level `eventual`."""
+    """What the response to a metadata write waits for. At level `eventual`, the default is `none`."""
     expose_state: Flag = False
     """Whether ConsistencyState stays in responses to clients."""
 
@@ -303,7 +303,7 @@ class Limits(Section):
     in_flight_per_connection: Annotated[int, Whole(1, 100_000)] = 1000
     """Requests in flight at which reading from a client pauses."""
     frame_bytes: Annotated[int, Whole(1024, INT32_MAX)] = 104_857_600
-    """Maximum size of a request or response; a larger one closes its connection. Unset, fetches may be larger."""
+    """A larger request or response closes its connection. Unless you set it, fetch responses are exempt."""
     held_requests: Annotated[int, Whole(1, 1_000_000)] = 10_000
     """Maximum number of requests waiting for a broker to catch up, over all clients."""
     held_bytes: Annotated[int, Whole(1024, TIB)] = 67_108_864
