@@ -16,6 +16,7 @@ from tests.support.programs import openssl
 from tests.support.waiting import PATIENCE_S
 
 LOOPBACK = "127.0.0.1"
+_NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,10 +44,9 @@ class Authority:
         self._folder = folder
         self._key_file = folder / f"{name}.key"
         self._serial = 1
-        _key(self._key_file)
         # From Python 3.13 on, clients' default contexts refuse an authority without a key usage.
         named = ("-subj", f"/CN={name}", "-addext", "keyUsage=critical,keyCertSign,cRLSign")
-        _openssl("req", "-x509", "-key", self._key_file, "-out", self.ca_file, "-days", "2", *named)
+        _openssl("req", "-x509", *_NEW_KEY, self._key_file, "-out", self.ca_file, "-days", "2", *named)
 
     def sign(
         self, name: str, *, ips: Sequence[str] = (LOOPBACK,), names: Sequence[str] = (), uris: Sequence[str] = ()
@@ -55,8 +55,7 @@ class Authority:
         self._serial += 1
         stem, subject = f"{name.replace('/', '_')}-{self._serial}", name.replace("/", r"\/")
         cert, key, both, asked = (self._folder / f"{stem}.{end}" for end in ("pem", "key", "both", "csr"))
-        _key(key)
-        _openssl("req", "-new", "-key", key, "-out", asked, "-subj", f"/CN={subject}")
+        _openssl("req", "-new", *_NEW_KEY, key, "-out", asked, "-subj", f"/CN={subject}")
         alternatives = [
             *(f"IP:{ip}" for ip in ips),
             *(f"DNS:{host}" for host in names),
@@ -89,10 +88,6 @@ def encrypted(key_file: Path, password: str) -> Path:
     file = key_file.with_suffix(".locked")
     _openssl("pkcs8", "-topk8", "-in", key_file, "-out", file, "-passout", f"pass:{password}")
     return file
-
-
-def _key(file: Path) -> None:
-    _openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", file)
 
 
 def _openssl(*arguments: str | Path) -> str:
