@@ -30,6 +30,8 @@ from tests.support.workload.spread import login_settings, merged
 pytestmark = pytest.mark.kafka
 
 STOP_S = 6.0
+REFUSED_S = 1.0
+TRIES = 5
 RECOVERY_S = 60.0
 WRITER_NODE = 1
 CLEAN_ROUNDS = 5
@@ -261,6 +263,8 @@ async def test_clients_are_refused_immediately_while_all_brokers_are_down(
     assert document["guarantee"] == "none"
     assert "no broker is reachable" in document["reasons"]
     for address in (sidecar.bootstrap, *sidecar.nodes.values()):
+        # The fastest of several, because the machine may pause. A client that was kept waiting would fail each time.
+        assert min([await seconds_until_turned_away(address) for _ in range(TRIES)]) < REFUSED_S
         await wait_for(admin, partial(refuses, address), f"{address} accepts connections")
     assert set(states(admin).values()) == {"down"}
     for broker_id in kafka.brokers:
@@ -276,6 +280,14 @@ async def test_clients_are_refused_immediately_while_all_brokers_are_down(
     result = await run(sidecar.nodes, rounds=CLEAN_ROUNDS, kinds=[CreateTopic])
     assert not result.write_errors
     assert (result.total().stale, result.total().errors.total()) == (0, 0), result.table()
+
+
+async def seconds_until_turned_away(address: Address) -> float:
+    started_s = time.monotonic()
+    with pytest.raises((RawClientError, ConnectionError)):
+        async with await RawConnection.open(address) as connection:
+            await connection.api_versions()
+    return time.monotonic() - started_s
 
 
 def refuses(address: Address) -> bool:
