@@ -3,17 +3,16 @@ PYTHON ?= python3
 BIN := .venv/bin
 INSTALL := $(BIN)/pip install -q --disable-pip-version-check --no-compile
 BUILT_FROM := pyproject.toml $(wildcard setup.py codec/skipper.p* sidecar/core/cluster/load.p* sidecar/net/traffic.p* sidecar/net/relay.p*)
-# Hypothesis marks its tests itself.
-SLOW := slow or kafka or hypothesis
 # Real Kafka leaves its jars here: one download for all runs.
 export TIDEGATE_KAFKA_DIR ?= $(CURDIR)/.kafka
 # Tests meet the same order of sets, of tests and of examples in every run; at night in every run of one day.
 export PYTHONHASHSEED ?= 0
 SEED ?= $(shell date +%Y%m%d)
+PART ?= 1/1
 # Without byte code on disk, each process would compile and rewrite some hundred test modules anew, for ten seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-slow coverage check lint bench nightly soak compare sbom dist lock format clean
+.PHONY: run test test-ci test-slow coverage check lint style types-linux types-darwin bench nightly soak compare sbom dist lock format clean
 
 # The demo, which ends by itself where nobody can press Ctrl-C; with BOOTSTRAP=HOST:PORT the sidecar in front of that Kafka.
 run: .venv/runtime
@@ -23,22 +22,32 @@ else
 	@if [ -t 1 ]; then exec $(BIN)/tidegate demo; else exec $(BIN)/tidegate demo --seconds 10; fi
 endif
 
+# Two processes for each core, because these tests wait for almost half of their time.
 test: .venv/dev
-	$(BIN)/pytest -q -n logical --maxprocesses 8 -m "not ($(SLOW))" $(PYTEST)
+	$(BIN)/pytest -q -n $$((2 * $$(getconf _NPROCESSORS_ONLN))) --maxprocesses 8 --dist worksteal --stages=quick $(PYTEST)
 
 # Two processes on any machine, because each has a Kafka cluster.
+test-ci: .venv/kerberos
+	$(BIN)/pytest -q -n 2 --stages=ci $(PYTEST)
+
 test-slow: .venv/kerberos
-	$(BIN)/pytest -q -n 2 -m "$(SLOW)" $(PYTEST)
+	$(BIN)/pytest -q -n 2 --stages=ci,slow $(PYTEST)
 
 coverage: .venv/kerberos
 	TIDEGATE_INTERPRETED=1 $(BIN)/pytest -q -n 2 --cov --cov-fail-under=85 $(PYTEST)
 
-lint: .venv/dev
+lint: style types-linux types-darwin
+
+style: .venv/dev
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/mypy --platform linux
-	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 	$(BIN)/lint-imports
+
+types-linux: .venv/dev
+	$(BIN)/mypy --platform linux
+
+types-darwin: .venv/dev
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 check: lint test
 
@@ -46,7 +55,7 @@ bench: .venv/dev
 	$(BIN)/python -m tests.benchmarks $(BENCH)
 
 nightly: .venv/kerberos
-	TIDEGATE_NIGHTLY=1 PYTHONHASHSEED=$(SEED) $(BIN)/pytest -n 2 --randomly-seed=$(SEED) --hypothesis-seed=$(SEED) $(PYTEST)
+	TIDEGATE_NIGHTLY=1 PYTHONHASHSEED=$(SEED) $(BIN)/pytest -n 2 --randomly-seed=$(SEED) --hypothesis-seed=$(SEED) --part=$(PART) $(PYTEST)
 
 soak: .venv/dev
 	$(BIN)/python -m tests.soak $(SOAK)

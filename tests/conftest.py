@@ -15,12 +15,13 @@ import os
 import sys
 import threading
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-from tests.support import slow_machine, watchdog
+from tests.support import slow_machine, stages, watchdog
 from tests.support.kafka.jars import FIXTURES, VERSIONS, missing
 from tests.support.kafka.slot import SLOT
 from tidegate.sidecar import descriptors
@@ -44,6 +45,19 @@ if by_day:
     # Hypothesis also draws the numbers and strings in the modules that happen to be imported: those of other tests, and
     # none at all in a clone below a folder called "test".
     providers._get_local_constants = lambda: providers._local_constants
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    every = ",".join(stages.STAGES)
+    parser.addoption("--stages", type=stages.parse_stages, default=every, help=f"run only some of {every}")
+    parser.addoption("--part", type=stages.parse_part, default="1/1", help="run only one part, such as 3/12")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Each process imports every module, which takes seconds for those of the slow tests."""
+    if config.getoption("stages") == {stages.QUICK} and collection_path.match("test_*.py"):
+        return None if stages.may_have_quick_tests(collection_path.read_text(encoding="utf-8")) else True
+    return None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -72,12 +86,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.xdist_group(_group(item)))
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not os.environ.get(NIGHTLY):
-        dear = [item for item in items if item.get_closest_marker("nightly")]
-        items[:] = [item for item in items if not item.get_closest_marker("nightly")]
-        config.hook.pytest_deselected(items=dear)
-    items.sort(key=_order)
+    """After Hypothesis has marked its tests, and after `-m` and `-k`, so that a part divides what they leave."""
+    wanted = config.getoption("stages") - ({stages.NIGHTLY} if by_day else set())
+    names = stages.names_in(config.getoption("part"), (item.nodeid for item in items if _stage(item) in wanted))
+    config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in names])
+    items[:] = sorted((item for item in items if item.nodeid in names), key=_order)
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -122,12 +137,19 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
             pytest.skip(reason)
 
 
+def _stage(item: pytest.Item) -> str:
+    return stages.stage_of({marker.name for marker in item.iter_markers()}, older_kafka=_wants_older_kafka(item))
+
+
+def _wants_older_kafka(item: pytest.Item) -> bool:
+    return not set(_versions(item)) <= {VERSIONS[0]}
+
+
 def _group(item: pytest.Item) -> str:
-    versions = _versions(item)
-    if by_day and not set(versions) <= {VERSIONS[0]}:
+    if by_day and _wants_older_kafka(item):
         # They are few, and a second cluster takes half a minute of processor time to start.
         return "older versions"
-    return "-".join((item.path.stem, *versions))
+    return "-".join((item.path.stem, *_versions(item)))
 
 
 def _order(item: pytest.Item) -> int:

@@ -161,6 +161,7 @@ def test_aiokafka(cluster: BackendThread, authority: Authority, mechanism: str) 
     assert asyncio.run(with_aiokafka(cluster, authority.ca_file, mechanism)) == ["hers"]
 
 
+@pytest.mark.ci
 def test_clients_reauthenticate_before_the_session_expires(
     authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:

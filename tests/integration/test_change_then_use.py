@@ -29,7 +29,7 @@ from tests.support.steady_work import GO
 from tests.support.workload.spread import login_settings
 from tests.support.write_series import AUTO, LAG_MS, ON_USE, ROUNDS, sidecar_with
 
-pytestmark = [pytest.mark.kafka, every_kafka_nightly]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka_nightly]
 
 ALL_CASES = (*CASES, recreate_under_running_producer)
 DIRECT_ROUNDS_MAX = 8

@@ -14,7 +14,7 @@ from tests.support.matrix import every_kafka
 from tests.support.raw_client import API_VERSIONS, ask_once
 from tests.support.routes import Route
 
-pytestmark = [pytest.mark.kafka, every_kafka]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka]
 
 METADATA, FIND_COORDINATOR, DESCRIBE_CLUSTER = 3, 10, 60
 MODULES: Final = {METADATA: "metadata", FIND_COORDINATOR: "find_coordinator", DESCRIBE_CLUSTER: "describe_cluster"}

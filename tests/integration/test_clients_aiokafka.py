@@ -12,7 +12,7 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from tests.support.matrix import every_kafka
 from tests.support.routes import PARTITIONS, RECORDS, Route, assignment, partition_of, value_of
 
-pytestmark = [pytest.mark.kafka, every_kafka]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka]
 
 TIMEOUT_S = 60.0
 

@@ -31,7 +31,7 @@ from tests.support.kafka import KafkaCluster
 from tests.support.matrix import Feature, every_kafka, has
 from tests.support.routes import PARTITIONS, RECORDS, Route, assignment, partition_of, value_of
 
-pytestmark = [pytest.mark.kafka, every_kafka]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka]
 
 TIMEOUT_S = 60.0
 

@@ -24,7 +24,7 @@ from tests.support.routes import Route
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.kafka, pytest.mark.ci]
 
 TIMEOUT_S = 60.0
 RECORDS = 10_000

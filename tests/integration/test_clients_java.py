@@ -14,7 +14,7 @@ from tests.support.kafka.java import end_group
 from tests.support.matrix import NEWEST, OLDER, Feature, has
 from tests.support.routes import Route
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.kafka, pytest.mark.ci]
 
 SCRIPT = Path(__file__).parent / "java" / "ClientScript.java"
 NODE = re.compile(r"(\d+)@([^:\s]+):(\d+)")

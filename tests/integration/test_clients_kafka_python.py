@@ -23,7 +23,7 @@ from tests.support.leftovers import KAFKA_PYTHON
 from tests.support.matrix import every_kafka
 from tests.support.routes import PARTITIONS, RECORDS, Route, assignment, partition_of, value_of
 
-pytestmark = [pytest.mark.kafka, every_kafka, *KAFKA_PYTHON]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka, *KAFKA_PYTHON]
 
 TIMEOUT_S = 60.0
 

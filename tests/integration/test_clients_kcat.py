@@ -22,7 +22,7 @@ from tests.support.routes import Route, both_routes
 from tests.support.sidecar import SidecarProcess
 from tests.support.workload.spread import login_settings
 
-pytestmark = [pytest.mark.kafka, every_kafka_nightly]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka_nightly]
 
 TIMEOUT_S = 120.0
 RECORDS = 3000

@@ -12,7 +12,7 @@ from tests.support.script import run_script
 from tests.support.sidecar import SidecarProcess
 from tests.support.steady_work import GO, JS, build_others, start_program
 
-pytestmark = [pytest.mark.kafka, every_kafka_nightly]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka_nightly]
 
 LAG_MS = 400.0
 RECORDS = 3000

@@ -71,6 +71,7 @@ def test_signal_stops_the_demo_with_exit_code_0(signum: signal.Signals) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 def test_make_run_ends_with_the_table_without_a_terminal():
     command = [program("make", "make"), "-o", ".venv/runtime", "run", f"BIN={Path(sys.executable).parent}"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT_S, check=True)

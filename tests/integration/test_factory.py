@@ -54,6 +54,7 @@ def cluster(running: BackendThread) -> BackendThread:
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
+@pytest.mark.ci
 def test_what_one_client_creates_the_next_one_sees(cluster: BackendThread, library: Library) -> None:
     store = ConsistencyContextStore()
     with Factory(store, cluster.bootstrap, write_barrier="none") as factory:
@@ -67,6 +68,7 @@ def test_what_one_client_creates_the_next_one_sees(cluster: BackendThread, libra
     assert store.read() >= after  # type: ignore[operator]  # it is not taken back
 
 
+@pytest.mark.ci
 def test_by_default_a_change_has_reached_the_brokers_when_the_call_returns(cluster):
     with Factory(ConsistencyContextStore(), cluster.bootstrap) as factory:
         create_topic(factory, "confluent-kafka", "everywhere")

@@ -70,6 +70,7 @@ def test_directly_the_first_use_of_a_group_fails(node, topic_name):
 
 
 @every_mode
+@pytest.mark.ci
 def test_first_use_of_a_coordinator_works(node, in_java, mode, tmp_path, topic_name):
     cases = [*FIRST_USES, *map(in_java, FIRST_USES)]
     names = [f"{topic_name}-{n}" for n in range(ROUNDS)]
@@ -82,6 +83,7 @@ def test_first_use_of_a_coordinator_works(node, in_java, mode, tmp_path, topic_n
 
 
 @every_mode
+@pytest.mark.ci
 def test_topic_is_there_when_the_request_that_creates_it_returns(node, in_java, mode, tmp_path, topic_name):
     cases = {"librdkafka": ask_for_missing_topic, "java": in_java(ask_for_missing_topic)}
     with sidecar_with(mode, node, tmp_path, topic_name) as (at, sidecar):

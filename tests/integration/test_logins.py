@@ -14,7 +14,7 @@ from tests.support.sidecar import SidecarProcess
 from tests.support.workload.spread import login_settings
 from tests.support.workload.topics import metadata_of
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.kafka, pytest.mark.ci]
 
 ALICE = PlainLogin.of("alice")
 BOB = PlainLogin.of("bob")

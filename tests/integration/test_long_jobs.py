@@ -111,6 +111,7 @@ def test_joined_consumer_commits_for_each_new_topic(kafka, direct, at, old_topic
             assert committed.error is None, name
 
 
+@pytest.mark.ci
 def test_running_producer_sends_to_each_topic_that_it_is_granted(kafka, at, counters, topic_name):
     admin, writes = at.admin(), 0
     # Without any ACL, everybody has access.
@@ -144,6 +145,7 @@ def test_bulk_job_sets_offsets_beside_a_producer_with_its_client_id(kafka, direc
             set_offset(create(admin, at, topic_name, number))
 
 
+@pytest.mark.ci
 def test_first_send_to_another_broker_does_not_wait_for_a_bulk_job(kafka, sidecar, at, counters, old_topic, topic_name):
     admin = at.admin()
     with ExitStack() as stack:

@@ -25,7 +25,7 @@ from tests.support.systems import OTHER_HOST, needs_other_host
 from tests.support.workload.topics import metadata_of
 from tidegate.sidecar.net.admin.log_throttle import HOST_LINES_MAX
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [pytest.mark.slow, pytest.mark.ci, pytest.mark.asyncio(loop_scope="module")]
 
 FRAME_BYTES_MAX = 1 << 20
 CLOSE_TIMEOUT_S = 30.0

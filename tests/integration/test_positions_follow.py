@@ -5,7 +5,7 @@ import pytest
 from tests.support.kafka import KafkaCluster
 from tests.support.matrix import every_kafka
 
-pytestmark = [pytest.mark.kafka, every_kafka]
+pytestmark = [pytest.mark.kafka, pytest.mark.ci, every_kafka]
 
 WRITES = 3
 BROKEN = (

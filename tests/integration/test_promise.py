@@ -65,6 +65,7 @@ class Promise:
         with SidecarProcess(cluster.sasl_bootstrap, settings=login_settings(ALICE, tmp_path) | READS_ONLY) as sidecar:
             yield sidecar
 
+    @pytest.mark.ci
     async def test_no_stale_reads_with_a_lagging_broker(self, cluster: KafkaCluster, sidecar: SidecarProcess) -> None:
         await self._compare(cluster, sidecar, GROUPS["metadata"], ROUTED_ROUNDS, login=None)
 

@@ -35,6 +35,7 @@ def assert_holds(kafka: KafkaCluster, name: str, event: Event, selected: Sequenc
 
 
 @pytest.mark.parametrize("name", BY_DAY)
+@pytest.mark.ci
 def test_a_few_cells(kafka: KafkaCluster, name: str) -> None:
     # On a machine that pauses, any harm may come by chance.
     assert_holds(kafka, name, replace(EVENTS[name], by_chance=HARMS), BY_DAY[name])

@@ -61,6 +61,7 @@ def ended(process, text=""):
     return process.returncode, out, errors
 
 
+@pytest.mark.ci
 def test_two_commands_at_once_use_what_they_create(cluster, tmp_path):
     file = tmp_path / "sidecar.yaml"
     file.write_text(f"cluster: {{bootstrap_servers: '{cluster.bootstrap}'}}")
@@ -68,6 +69,7 @@ def test_two_commands_at_once_use_what_they_create(cluster, tmp_path):
     assert [ended(process)[:2] for process in both] == [(0, "True\n")] * 2
 
 
+@pytest.mark.ci
 def test_arguments_input_and_exit_code_are_the_commands(cluster):
     script = 'printf "%s\\n" "$KAFKA_BOOTSTRAP_SERVERS" "$@"; cat; yes | head -1; exit 7'
     command = ("sh", "-c", script, "sh", "--to={bootstrap}", "$HOME {other} *")

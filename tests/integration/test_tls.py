@@ -113,6 +113,7 @@ def round_trip(bootstrap: str, settings: dict[str, Any], topic: str) -> None:
     admin.delete_topics([topic])[topic].result(TIMEOUT_S)
 
 
+@pytest.mark.ci
 def test_clients_without_credentials_use_a_cluster_with_mutual_tls(
     kafka: KafkaCluster, own: Identity, topic_name: str
 ) -> None:
@@ -140,6 +141,7 @@ def test_clients_without_credentials_use_a_cluster_with_mutual_tls(
         admin.wait_until(lambda: admin.get("/readyz")[1]["guarantee"] == "full", "the guarantee is not full")
 
 
+@pytest.mark.ci
 def test_sasl_over_tls_on_both_sides(kafka: KafkaCluster, own: Identity, tmp_path: Path, topic_name: str) -> None:
     """The sidecar uses tokens that expire, clients passwords that it repeats at other brokers."""
     file = tmp_path / "token"

@@ -14,7 +14,7 @@ from tests.support import raw_topics
 from tests.support.address import Address
 from tests.support.kafka import KafkaCluster
 from tests.support.matrix import every_kafka_nightly
-from tests.support.raw_client import PlainLogin
+from tests.support.raw_client import TIMEOUT_S, PlainLogin
 from tests.support.sidecar import SidecarProcess
 from tests.support.workload import KINDS, Depth, Result
 from tests.support.workload.spread import login_settings, run_spread
@@ -26,13 +26,18 @@ LAG_MS: Final = 400
 ROUNDS: Final = 20
 COPIES: Final = 5
 TOPICS: Final = 5
+WAIT_TIMEOUT_MS: Final = int(1000 * (TIMEOUT_S - 2))
+"""As long as the clients allow. The guarantee ends where the barrier gives up, and this test is about the guarantee.
+
+How far its burst of writes puts the brokers behind depends on the machine alone: more than 20 s on a busy one.
+`test_change_then_use.py` tests the default timeout, and that a write is released in time.
+"""
 
 
 @pytest.fixture
 def sidecar(kafka: KafkaCluster, tmp_path: Path, depth: Depth) -> Iterator[SidecarProcess]:
     """A sidecar with a barrier."""
-    # On a slow machine, brokers fall more than 20 s behind this burst of writes. The clients wait for 30 s.
-    consistency = {"write_barrier": depth.value, "wait_timeout_ms": 28_000}
+    consistency = {"write_barrier": depth.value, "wait_timeout_ms": WAIT_TIMEOUT_MS}
     settings = {**login_settings(ALICE, tmp_path), "consistency": consistency}
     with SidecarProcess(kafka.sasl_bootstrap, settings=settings) as sidecar:
         yield sidecar
@@ -59,6 +64,7 @@ async def test_readers_past_the_sidecar_see_every_write(
         assert unheld.total(kind.name, kafka.lagging_broker).stale, unheld.table()
 
 
+@pytest.mark.ci
 def test_new_topic_is_served_at_the_first_request(kafka: KafkaCluster, topic_name: str) -> None:
     late = kafka.brokers[kafka.lagging_broker]
     kafka.lag(LAG_MS)

@@ -13,6 +13,8 @@ from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.schema import Table
 from tidegate.codec.skipping import skip, skip_program
 
+pytestmark = pytest.mark.ci
+
 MODEST = settings(max_examples=150, deadline=None)
 
 

@@ -68,6 +68,7 @@ async def outcomes(first_seed, count):
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 def test_both_builds_do_the_same(pytestconfig):
     first_seed = pytestconfig.getoption("randomly_seed", 1) * SEEDS
     found = asyncio.run(outcomes(first_seed, SEEDS))

@@ -56,6 +56,7 @@ def refused(fact):
     return []
 
 
+@pytest.mark.ci
 def test_commands_routes_fields_metrics_and_signatures_remain(tmp_path):
     now = Version(ROOT, tmp_path).interface()
     assert len(RELEASES) >= 2
@@ -82,6 +83,7 @@ def test_configurations_load(file):
 
 
 @each_release
+@pytest.mark.ci
 def test_data_directory_state_file_and_token_open_whole(release, tmp_path):
     folder = shutil.copytree(HERE / release, tmp_path / release)
     assert list(folder.glob("data/*/*/*.checkpoint"))

@@ -16,7 +16,7 @@ from tidegate.sidecar.core.sessions import bounds
 from tidegate.sidecar.core.sessions.bounds import Bound
 from tidegate.sidecar.core.sessions.levels import Level
 
-pytestmark = [pytest.mark.no_cover, pytest.mark.slow]
+pytestmark = [pytest.mark.no_cover, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 SEEDS = 3000 if os.environ.get("TIDEGATE_NIGHTLY") else 40
 READS = (ApiKey.DESCRIBE_ACLS,) * 4 + (ApiKey.DESCRIBE_QUORUM, ApiKey.METADATA)
@@ -53,6 +53,7 @@ def run(kind, seeds=SEEDS):
 
 
 @pytest.mark.parametrize("kind", [Kind.CALM, Kind.RESTARTS])
+@pytest.mark.ci
 def test_no_seed_breaks_an_invariant(kind):
     run(kind)
 

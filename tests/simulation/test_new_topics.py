@@ -16,7 +16,7 @@ from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait
 
-pytestmark = [pytest.mark.no_cover, pytest.mark.slow]
+pytestmark = [pytest.mark.no_cover, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 SEEDS = 5000 if os.environ.get("TIDEGATE_NIGHTLY") else 100
 
@@ -66,6 +66,7 @@ def leaders_checked(monkeypatch):
     return checked
 
 
+@pytest.mark.ci
 def test_no_seed_breaks_an_invariant(monkeypatch):
     assert leaders_checked(monkeypatch) > SEEDS
 

@@ -74,6 +74,7 @@ def run(seeds, keys):
 @pytest.mark.slow
 @pytest.mark.no_cover
 @pytest.mark.timeout(1800)
+@pytest.mark.ci
 def test_no_reload_breaks_an_invariant():
     run(SEEDS, tuple(VALUES))
 

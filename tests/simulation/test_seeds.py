@@ -40,11 +40,13 @@ COUNTS_MIN: Final = {
     "checks passed": 20,
     "checks too early": 20,
     "checks unsupported": 5,
+    # Only one seed in sixteen has any: about 50 in a chunk, give or take 14. A higher minimum would fail by chance
+    # in one of the 500 chunks of a night.
     "uses checked": 10,
     "held for first use": 30,
     "held for broker position": 20,
     "recreations checked": 3,
-    "repeated reads": 10,
+    "repeated reads": 20,
     "writes checked": 100,
     "head CONFIRMED": 800,
     "head NO_LEASE": 10,
@@ -68,6 +70,7 @@ COUNTS_MIN: Final = {
 @pytest.mark.no_cover
 @pytest.mark.slow
 @pytest.mark.parametrize("chunk", range(CHUNKS))
+@pytest.mark.ci
 def test_no_seed_breaks_an_invariant(chunk: int) -> None:
     assert CHUNK % len(KINDS) == 0, "every chunk has all kinds of scenarios"
     counts: Counter[str] = Counter()

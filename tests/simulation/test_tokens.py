@@ -70,6 +70,7 @@ def run(seeds: int) -> Counter[str]:
     return counts
 
 
+@pytest.mark.ci
 def test_tokens_include_what_was_seen_and_bind_later_reads() -> None:
     counts = run(SEEDS)
     assert counts["token told"] > 1000

@@ -173,6 +173,7 @@ JOBS = (
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("job", JOBS, ids=lambda job: job.__name__)
+@pytest.mark.ci
 def test_a_job_is_safe_and_frugal(job, seed):
     job(seed)
 

@@ -35,6 +35,7 @@ LEAST: Final = {
 @pytest.mark.no_cover
 @pytest.mark.slow
 @pytest.mark.parametrize("chunk", range(CHUNKS))
+@pytest.mark.ci
 def test_no_seed_violates_an_invariant(chunk: int) -> None:
     assert CHUNK % len(KINDS) == 0, "every chunk sees every weather"
     counts: Counter[str] = Counter()

@@ -55,6 +55,7 @@ async def each_command(output: int) -> dict[str, tuple[int | None, str]]:
         return {name: await tidegate(output, *arguments) for name, arguments in commands.items()}
 
 
+@pytest.mark.ci
 async def test_commands_end_quietly_when_nobody_reads() -> None:
     writer = closed_pipe()
     try:

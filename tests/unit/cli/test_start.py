@@ -100,12 +100,14 @@ def test_questions_to_a_sidecar_need_no_configuration(command: str) -> None:
 
 
 @pytest.mark.parametrize("command", ["wait", "lag"])
+@pytest.mark.ci
 def test_a_survey_imports_no_sidecar(command: str) -> None:
     loaded = imported(f"import tidegate.cli.{command}")
     assert "tidegate.sidecar.survey" in loaded
     assert not loaded & {"tidegate.sidecar.app", "tidegate.sidecar.net.driver", "prometheus_client", "h11"}
 
 
+@pytest.mark.ci
 def test_child_sidecar_imports_only_what_its_start_needs() -> None:
     loaded = imported("import tidegate.child_sidecar.process")
     assert "tidegate.sidecar.app" in loaded
@@ -135,6 +137,7 @@ print(*{*sys.modules} - at_start)
 """
 
 
+@pytest.mark.ci
 async def test_sidecar_imports_only_what_it_needs_and_nothing_while_it_serves() -> None:
     listen, admin, node = free_ports(3)
     async with FakeCluster(1) as cluster:
@@ -173,6 +176,7 @@ async def test_sidecar_imports_only_what_it_needs_and_nothing_while_it_serves() 
     }
 
 
+@pytest.mark.ci
 def test_changes_needs_no_extra() -> None:
     loaded = imported("import tidegate.cli.changes")
     assert "tidegate.changes.following" in loaded

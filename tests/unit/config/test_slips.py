@@ -80,6 +80,7 @@ def output_of(text, name="f"):
 
 
 @pytest.mark.parametrize("name", FILES)
+@pytest.mark.ci
 def test_no_slip_shows_a_secret(name, monkeypatch, caplog):
     draw = random.Random(name)
     for _ in range(120):

@@ -7,6 +7,8 @@ import pytest
 from tests.support.charts import CHART, FORMER_CHART, parent_chart
 from tests.unit.deploy.test_kubernetes import VERSIONS, helm, manifests, pod
 
+pytestmark = pytest.mark.ci
+
 INSTANCE = {"app.kubernetes.io/instance": "shop"}
 
 

@@ -37,6 +37,7 @@ def test_helm_takes_the_job_for_a_hook_that_kubernetes_accepts(tmp_path):
     pytest.importorskip("kubernetes_validate").validate(job, VERSIONS[-1], strict=True)
 
 
+@pytest.mark.ci
 def test_terraform_gets_the_sidecars_address_in_the_providers_variable(tmp_path):
     (line,) = (block for block in blocks("sh") if "terraform" in block)
     (variable,) = re.findall(r"bootstrap_servers = \[var\.(\w+)\]", *blocks("hcl"))

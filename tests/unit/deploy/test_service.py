@@ -73,6 +73,7 @@ def stored():
         each.close()
 
 
+@pytest.mark.ci
 def test_systemd_hears_that_the_sidecar_is_ready(notifications, stored):
     with EmbeddedKafka() as cluster, SidecarProcess(cluster.bootstrap):
         assert until_ready(notifications, stored).startswith(b"READY=1\nSTATUS=tidegate ready: bootstrap ")

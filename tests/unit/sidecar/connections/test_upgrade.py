@@ -57,6 +57,7 @@ def get(address, path):
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_no_connection_is_refused_and_keys_take_effect(sidecar):
     change(sidecar, "consistency", scope="connection")
     for _ in range(2):
@@ -70,6 +71,7 @@ async def test_no_connection_is_refused_and_keys_take_effect(sidecar):
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_a_client_that_reconnects_is_served_by_the_next_version(sidecar):
     async with await RawConnection.open(sidecar.nodes[2]) as client:
         await client.api_versions()
@@ -82,6 +84,7 @@ async def test_a_client_that_reconnects_is_served_by_the_next_version(sidecar):
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_a_broker_keeps_a_spare_port_and_one_that_is_down_stays_refused(cluster, sidecar):
     # Broker 10 would have the port of broker 2, and gets that if it is the first to be listed.
     cluster.listed = {**cluster.addresses(), 10: cluster.brokers[1].address}
@@ -95,6 +98,7 @@ async def test_a_broker_keeps_a_spare_port_and_one_that_is_down_stays_refused(cl
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_a_port_that_is_no_longer_configured_is_closed(sidecar):
     (port,) = free_ports(1)
     change(sidecar, "listeners", bind=f"{HOST}:{port}")
@@ -105,6 +109,7 @@ async def test_a_port_that_is_no_longer_configured_is_closed(sidecar):
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_it_keeps_serving_if_the_configuration_is_not_accepted(sidecar):
     good = sidecar.file.read_text()
     async with await RawConnection.open(sidecar.bootstrap) as client:
@@ -122,6 +127,7 @@ async def test_it_keeps_serving_if_the_configuration_is_not_accepted(sidecar):
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 @pytest.mark.parametrize("signum", [signal.SIGHUP, signal.SIGUSR2, signal.SIGTERM])
 async def test_signals_during_an_upgrade_do_not_kill_the_process(sidecar, signum):
     await upgraded(sidecar, "upgrading to tidegate")
@@ -179,6 +185,7 @@ async def test_slow_requests_are_waited_for_while_others_are_served_but_fetches_
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_an_upgrade_does_not_need_the_bootstrap_server(cluster, sidecar):
     await cluster.brokers[1].stop()
     await until_port(sidecar.nodes[1], refusing=True)
@@ -197,6 +204,7 @@ def test_brokers_are_inherited_only_with_the_same_bootstrap_servers(monkeypatch,
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_a_sidecar_without_standard_streams_ends_in_order(sidecar):
     sidecar.terminate()
     await asyncio.to_thread(sidecar.wait)
@@ -223,6 +231,7 @@ async def test_a_stop_after_the_connections_have_ended_prevents_the_exec(cluster
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 @pytest.mark.parametrize("taken", ["a spare node port", "the same port of another host", "all new node ports"])
 async def test_it_keeps_serving_if_the_next_version_could_not_listen(sidecar, taken):
     last = int(yaml.safe_load(sidecar.file.read_text())["listeners"][0]["node_ports"].partition("-")[2])
@@ -243,6 +252,7 @@ async def test_it_keeps_serving_if_the_next_version_could_not_listen(sidecar, ta
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 async def test_it_keeps_serving_if_a_broker_would_get_no_port(sidecar):
     first, last = free_ports(2)
     change(sidecar, "listeners", node_ports=f"{first}-{last}")
@@ -252,6 +262,7 @@ async def test_it_keeps_serving_if_a_broker_would_get_no_port(sidecar):
 
 
 @pytest.mark.slow
+@pytest.mark.ci
 @pytest.mark.parametrize("kind", ["a pipe", "a file"])
 async def test_a_configuration_on_standard_input_must_be_readable_again(cluster, tmp_path, kind):
     port, admin, first, last = free_ports(4)

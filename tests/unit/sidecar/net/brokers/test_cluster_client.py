@@ -162,6 +162,7 @@ async def test_describe_quorum_is_repeated_until_the_head_is_confirmed(cluster: 
     assert responses == []
 
 
+@pytest.mark.ci
 async def test_a_head_that_hangs_holds_no_position_up(cluster: FakeCluster) -> None:
     for broker in cluster.brokers.values():
         broker.handlers[ApiKey.DESCRIBE_QUORUM] = without_answer
@@ -170,6 +171,7 @@ async def test_a_head_that_hangs_holds_no_position_up(cluster: FakeCluster) -> N
     assert offsets(survey) == [100, 100, 100]
 
 
+@pytest.mark.ci
 async def test_the_head_of_an_earlier_epoch_is_ignored(cluster: FakeCluster) -> None:
     async with surveying(servers(cluster), ClusterSecurity(), HASTE) as client:
         cluster.leader_epoch = 5
@@ -210,6 +212,7 @@ async def test_a_broker_that_is_down(cluster: FakeCluster) -> None:
     assert survey.answered
 
 
+@pytest.mark.ci
 async def test_a_broker_that_stands_still(cluster: FakeCluster) -> None:
     async with surveying(servers(cluster), ClusterSecurity(), HASTE) as client:
         assert lags(await client.survey()) == [0, 0, 0]
