@@ -1,6 +1,5 @@
 """Runs an event on a running cluster: all cells side by side, directly and through new sidecars with their defaults."""
 
-import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -107,17 +106,9 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
     """Runs the event once, with so many clients for each cell and for each baseline.
 
     Raises:
-        StartError: in two attempts. Libraries have races of their own, so one attempt proves nothing.
+        StartError: if a client does not work before the event.
         LibraryError: if the process of a library ends.
     """
-    try:
-        return _attempt(kafka, event, cells, copies)
-    except StartError as error:
-        sys.stderr.write(f"second attempt, because {error}\n")
-        return _attempt(kafka, event, cells, copies)
-
-
-def _attempt(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], copies: int) -> Run:
     every = sorted({*cells, *(each for cell in cells for each in cell.baselines)}) * copies
     with topics_for(kafka, every) as names, ExitStack() as stack:
         libraries = {name: stack.enter_context(Library(kafka, name)) for name in {cell.library for cell in cells}}
