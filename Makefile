@@ -12,7 +12,7 @@ PART ?= 1/1
 # Without byte code on disk, each process would compile and rewrite some hundred test modules anew, for ten seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-ci test-slow coverage check lint style types-linux types-darwin bench nightly soak compare sbom dist lock format clean
+.PHONY: run test test-ci test-slow coverage check lint style types-linux types-darwin bench mutants nightly soak compare sbom dist lock format clean
 
 # The demo, which ends by itself where nobody can press Ctrl-C; with BOOTSTRAP=HOST:PORT the sidecar in front of that Kafka.
 run: .venv/runtime
@@ -53,6 +53,9 @@ check: lint test
 
 bench: .venv/dev
 	$(BIN)/python -m tests.benchmarks $(BENCH)
+
+mutants: .venv/dev
+	$(BIN)/python -m tests.mutants $(MUTANTS)
 
 nightly: .venv/kerberos
 	TIDEGATE_NIGHTLY=1 PYTHONHASHSEED=$(SEED) $(BIN)/pytest -n 2 --randomly-seed=$(SEED) --hypothesis-seed=$(SEED) --part=$(PART) $(PYTEST)
