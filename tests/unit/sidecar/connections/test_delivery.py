@@ -379,3 +379,17 @@ async def test_a_drained_client_can_read_its_last_response_before_the_close(tmp_
             later.drain("drained")
             await until(later.closing)
         assert not inside.closing()
+
+
+async def test_a_broker_that_hangs_in_the_handshake_is_not_waited_for_once_its_client_has_left(tmp_path, monkeypatch):
+    async with scene(tmp_path, "broker") as at:
+        driver = at.sidecar.app.driver
+        with socket.create_server(("127.0.0.1", 0)) as hanging:
+            endpoint = (await driver.endpoint(1))._replace(port=hanging.getsockname()[1])
+            monkeypatch.setattr(driver, "endpoint", lambda node_id: asyncio.sleep(0, endpoint))
+            with socket.create_connection(at.sidecar.nodes[1]) as client:
+                client.sendall(request(ApiKey.PRODUCE, 9, {"acks": 1}))
+                await until(lambda: driver.clients and driver.clients[0].upstream.undelivered_bytes)
+                upstream = driver.clients[0].upstream
+            await until(lambda: upstream._is_settled)
+        assert driver.counters.dropped_bytes

@@ -190,3 +190,17 @@ async def test_a_cached_response_does_not_prevent_topic_creation(cluster: FakeCl
         assert (await client.ask(request, MetadataResponse)).topics[0].error_code == 3
     creating = replace(request, allow_auto_topic_creation=True)
     assert (await client.ask(creating, MetadataResponse)).topics[0].error_code == 0
+
+
+async def test_a_change_of_the_known_topics_clears_the_response_cache_once(
+    cluster: FakeCluster, sidecar: ServingSidecar, client: RawConnection
+) -> None:
+    await client.ask(ALL_TOPICS, MetadataResponse)
+    sidecar.app.driver.core.gate.leader_waits.known.revision += 1
+    with patch.object(ResponseCache, "clear", autospec=True, side_effect=ResponseCache.clear) as clear:
+        for controller_id in (2, 3):
+            changed = cluster.metadata() | {"controller_id": controller_id}
+            for broker in cluster.brokers.values():
+                broker.handlers[ApiKey.METADATA] = Mock(return_value=changed)
+            await client.ask(ALL_TOPICS, MetadataResponse)
+    assert clear.call_count == 1

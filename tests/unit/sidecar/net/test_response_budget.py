@@ -154,6 +154,8 @@ async def expect_all_topics(reader):
 async def test_a_response_is_left_with_its_broker_until(monkeypatch, event, is_routed):
     async with scene(monkeypatch, is_routed=is_routed) as at:
         reader, _ = await at.waits(is_routed=is_routed)
+        (claim,) = at.budget._waiting.values()
+        assert not claim.is_over()
         if event == "the first reads":
             await expect_all_topics(at.slow[0])
         elif event == "the first leaves":
@@ -161,6 +163,7 @@ async def test_a_response_is_left_with_its_broker_until(monkeypatch, event, is_r
         else:
             monkeypatch.setattr(response_budget, "OVERDUE_S", 0)
         await expect_all_topics(reader)
+        assert claim.is_over(), "it would keep its part of the budget"
 
 
 @pytest.mark.parametrize("is_routed", [False, True])

@@ -1,5 +1,9 @@
 """Which leader, and which log, several DescribeQuorum responses show."""
 
+from dataclasses import replace
+
+import pytest
+
 from tests.unit.sidecar.core.conversation import quorum
 from tidegate.sidecar.core.cluster.head import LEASE_MS, QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import Seq
@@ -75,3 +79,30 @@ def test_a_paused_leader_counts_again_once_voters_fetch() -> None:
 def test_a_newly_elected_leader_counts_at_once() -> None:
     responses = Answers()
     assert responses.take(quorum(50, epoch=6, fetched_ms_ago=0), after_ms=5000) is Verdict.CONFIRMED
+
+
+@pytest.mark.parametrize(
+    ("pauses", "after_ms", "took_ms", "verdict"),
+    [
+        (False, SILENCE_MS, 0, Verdict.CONFIRMED),
+        (False, SILENCE_MS + 1, 0, Verdict.NO_LEASE),
+        (False, 1, SILENCE_MS, Verdict.CONFIRMED),
+        (True, 1, SILENCE_MS, Verdict.TENTATIVE),
+    ],
+)
+def test_fetches_say_nothing_about_a_second_silence(pauses, after_ms, took_ms, verdict) -> None:
+    leadership = Leadership()
+
+    def take(response, sent_ms, now_ms):
+        return leadership.evaluate(
+            KNOWN, response, sent=Seq(1), sent_ms=sent_ms, now=Seq(2), now_ms=now_ms, pauses=pauses
+        )
+
+    assert take(quorum(50, fetched_ms_ago=0), 0, 0) is not Verdict.CONFIRMED
+    # The leader's clock has gone on, and the voters' fetches bear its present time again.
+    woken = quorum(50, fetched_ms_ago=0)
+    voters = [
+        replace(voter, last_fetch_ms=voter.last_caught_up_ms + 1400, last_caught_up_ms=voter.last_caught_up_ms + 1400)
+        for voter in woken.voters
+    ]
+    assert take(replace(woken, voters=tuple(voters)), after_ms, after_ms + took_ms) is verdict

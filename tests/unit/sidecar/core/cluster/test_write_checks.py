@@ -118,6 +118,8 @@ def test_only_with_zookeeper_the_name_of_a_deleted_topic_is_tried():
         True,
         [{"broker_ids": [1, 1]}],
     )
+    (topic,) = tried.request["topics"]
+    assert topic["num_partitions"] == topic["replication_factor"] == -1, "as the protocol demands with assignments"
     codes = ("TOPIC_ALREADY_EXISTS", "INVALID_REPLICA_ASSIGNMENT", "NOT_CONTROLLER", "TOPIC_AUTHORIZATION_FAILED")
     results = [tried.judge({"topics": [{"error_code": ErrorCode[code]}]}) for code in codes]
     assert results == [NOT_YET, SHOWN, SHOWN, REFUSED]

@@ -285,3 +285,11 @@ def test_a_read_goes_through_its_states_and_cannot_skip_one() -> None:
     ):
         step()
         assert read.state is state
+
+
+def test_a_closed_connection_says_so_and_is_no_load_any_more() -> None:
+    line = Line()
+    line.connection.sent(line.queue(Kind.READ), line.upstream, 1.0)
+    assert (line.connection.closed, line.upstream.load.in_flight) == (False, 1)
+    line.connection.close()
+    assert (line.connection.closed, line.upstream.load.in_flight) == (True, 0)

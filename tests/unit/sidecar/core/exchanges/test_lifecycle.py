@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -92,3 +93,10 @@ def test_the_architecture_shows_every_state_with_its_successors():
         for state in State
         if state is not State.CLOSED
     }
+
+
+@pytest.mark.parametrize(("is_idle", "is_half_read"), [(True, False), (True, True), (False, False), (False, True)])
+def test_a_connection_is_drained_once_no_request_is_in_flight_or_has_begun(is_idle, is_half_read):
+    facts = SimpleNamespace(is_idle=is_idle, is_half_read=is_half_read, has_unacknowledged=False)
+    rule = TABLE.rule_for(State.DRAINING, Event.PROGRESS, facts)
+    assert (rule and rule.to) is (State.DRAINED if (is_idle, is_half_read) == (True, False) else None)

@@ -1,5 +1,7 @@
 """Thousands of held reads: one budget, no work while nothing changes, and a slice at a time when it does."""
 
+from random import Random
+
 import pytest
 
 from tests.support.steps import steps_of
@@ -7,7 +9,7 @@ from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.reads.test_position_waits import responded
 from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
 from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, writes
-from tidegate.sidecar.core.routing.purgatory import SLICE
+from tidegate.sidecar.core.routing.purgatory import NOTHING, SLICE, DelayedOperation
 from tidegate.sidecar.net.admin.reports import held_rows
 
 SENT = "send Metadata upstream"
@@ -64,3 +66,22 @@ def test_a_response_that_waits_for_a_probe_has_a_row_and_a_deadline():
     talk, _ = responded()
     assert [row["why"] for row in held_rows(talk.core, talk.now_ms)] == ["broker position"]
     assert talk.wait(3000) == ["release Metadata: given_up (broker position)", "deliver"]
+
+
+class Sleeper(DelayedOperation):
+    def try_complete(self, woken_by):
+        pass
+
+    def on_expiration(self):
+        raise AssertionError("no time passes")
+
+
+def test_the_next_deadline_is_right_while_most_timers_are_cancelled():
+    talk = Conversation(brokers=1)
+    purgatory, random = talk.core.gate.purgatory, Random(1)
+    sleepers = [Sleeper(0, deadline_ms) for deadline_ms in random.sample(range(2000, 3000), 20 * SLICE)]
+    for sleeper in sleepers:
+        purgatory.add(sleeper, NOTHING)
+    while sleepers:
+        assert purgatory.wakeup_ms() == min(sleeper.deadline_ms for sleeper in sleepers)
+        purgatory.remove(sleepers.pop())

@@ -109,6 +109,7 @@ def test_a_write_that_is_not_held_has_the_fields_of_a_read() -> None:
         talk.respond(talk.last[-1])
     write, read, *_ = recent_rows(talk.core, talk.now_ms)
     assert write.keys() == read.keys()
+    assert (write["waited_ms"], write["waited_for"]) == (0, [])
     assert write["text"] == "CreateTopics v1 was not held; brokers 1 at 10, 2 at 10; answered at once"
 
 

@@ -303,3 +303,19 @@ def test_a_response_that_is_recorded_late_does_not_replace_a_later_promise(requi
     require(bound, broker(), Seq(40))
     bound.resolve_broker(broker(probe_sent=Seq(50)))
     assert bound.to_probe == {1}
+
+
+@pytest.mark.parametrize(("is_tentative", "required"), [(True, 15), (False, 12)])
+def test_only_a_tentative_head_may_lack_what_a_lost_broker_has_shown(is_tentative: bool, required: int) -> None:
+    bound = Bound(lost=15)
+    bound.after_head(Seq(30), WaitReason.OWN_WRITE)
+    bound.resolve_head(replace(head(12, sent=31), is_tentative=is_tentative))
+    assert (bound.visible, bound.applied) == (required, required)
+
+
+def test_a_bound_names_its_offset_once_no_promise_on_the_head_can_raise_it() -> None:
+    assert Bound().offset is None
+    bound = Bound(visible=10, effective=8)
+    assert bound.offset == 10
+    bound.after_head(Seq(30), WaitReason.OWN_WRITE)
+    assert bound.offset is None

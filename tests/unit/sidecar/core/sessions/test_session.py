@@ -123,3 +123,13 @@ def test_a_reset_keeps_only_the_need_for_effect() -> None:
     for session in (reader, writer):
         assert (session.bound.visible, session.bound.effective, session.bound.head_best_effort) == (-1, -1, 9)
     assert (reader.bound.head_effective, writer.bound.head_effective) == (0, 9)
+
+
+def test_a_broker_is_probed_until_a_probe_has_redeemed_its_promises() -> None:
+    sessions = Sessions(10, 1000)
+    broker = Broker(node_id=NodeId(1), up=True, visible=8, probe_sent=Seq(2))
+    sessions.require_broker(sessions.of("a", Seq(1), 0), broker, Seq(5))
+    for probe_sent, promised in ((4, {1}), (6, set())):
+        sessions.promised.clear()
+        sessions.broker_changed(broker, replace(broker, probe_sent=Seq(probe_sent)))
+        assert sessions.promised == promised

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
 
@@ -405,3 +406,16 @@ async def test_a_login_that_cannot_be_renewed_ends_the_connection(
 @pytest.mark.parametrize("cause", ["tls", "tls_alert", "tls_hello", "http", "protocol", "closed", "timeout", "connect"])
 def test_every_cause_has_its_metric(cause: str) -> None:
     assert cause in CAUSES
+
+
+async def test_an_alert_after_the_handshake_counts_as_a_fault_of_tls(broker: FakeBroker) -> None:
+    """With TLS 1.3, that is how a broker rejects the sidecar's certificate."""
+    lost: list[str] = []
+    connection = await open_to(broker.address, on_lost=lost.append)
+    transport = connection._transport
+    transport.set_protocol(asyncio.Protocol())
+    transport.abort()
+    alert = ssl.SSLError()
+    alert.reason = "TLSV1_ALERT_UNKNOWN_CA"
+    connection.connection_lost(alert)
+    assert lost == ["tls"]

@@ -79,7 +79,11 @@ async def test_brokers_are_asked_as_the_writer_where_the_sidecar_is_refused(clus
 
 @pytest.mark.parametrize(
     ("count", "response", "expected"),
-    [(1, REFUSAL, {"unproven"}), (50, {"resources": [{}]}, set()), (CHECKS_MAX + 1, {"resources": [{}]}, {"unproven"})],
+    [
+        (1, REFUSAL, {"unproven"}),
+        (CHECKS_MAX, {"resources": [{}]}, set()),
+        (CHECKS_MAX + 1, {"resources": [{}]}, {"unproven"}),
+    ],
     ids=["nobody may look", "many", "too many"],
 )
 async def test_what_cannot_be_asked_is_counted_and_is_no_error(cluster, tmp_path, count, response, expected):

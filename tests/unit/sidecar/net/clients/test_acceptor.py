@@ -13,7 +13,7 @@ from typing import ClassVar
 import pytest
 
 from tests.support.certificates import Authority
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, until
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import TlsContext, server_context
 from tidegate.sidecar.net.admin.counters import Counters
@@ -158,3 +158,14 @@ async def test_clients_without_a_response_do_not_keep_others_waiting(bound: sock
         server.close()
         for waiting in arrived:
             waiting.transport.close()
+
+
+async def test_clients_stay_in_the_queue_of_a_port_while_they_must_wait(bound: socket.socket) -> None:
+    server, answers = server_of(None), [False, True, True]
+    Waiting.arrived = []
+    server.listen(bound, Waiting, answers.pop)
+    with socket.create_connection(bound.getsockname(), PATIENCE_S):
+        await until(lambda: bool(Waiting.arrived))
+        server.close()
+        Waiting.arrived[0].transport.close()
+    assert answers == []

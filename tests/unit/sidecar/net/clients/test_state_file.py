@@ -84,3 +84,9 @@ async def test_what_is_not_a_regular_file_is_left_alone(tmp_path, caplog, make):
     assert list(tmp_path.iterdir()) == [path]
     assert path.stat() == before
     assert "cannot be used: it is not a regular file" in caplog.text
+
+
+def test_the_lowest_and_the_highest_ids_and_ports_are_read_back(tmp_path: Path) -> None:
+    assigned = {"default": {NodeId(0): 1, NodeId(2_147_483_647): 65_535}}
+    state.write(tmp_path / "state.json", assigned, keep_backup=False)
+    assert state.read(tmp_path / "state.json") == assigned

@@ -143,3 +143,13 @@ async def test_neither_readiness_nor_a_client_notices(tmp_path, monkeypatch, cap
                     assert probed.is_open
                     assert sidecar.app.readiness().ready
             assert [record.message for record in caplog.records if record.levelname == "WARNING"] == []
+
+
+async def test_an_old_socket_that_does_not_respond_ends_the_connection(session):
+    connection, move_to = session.connection, session.connection._move_to
+    session.broker.handlers[ApiKey.METADATA] = lambda _: asyncio.Event().wait()
+    connection.send(ApiKey.METADATA, 12, NO_TOPICS, lambda _: None)
+    connection._move_to = lambda successor, old: move_to(successor, old._replace(timeout_ms=1))
+    await session.renew(OTHER)
+    await until(lambda: session.lost)
+    assert session.lost == ["timeout"]

@@ -201,3 +201,14 @@ def test_a_response_that_is_larger_than_the_memory_for_held_ones_is_not_held():
     reader = Reader()
     reload(reader.talk, held_bytes_max=len(b"response") - 1)
     assert reader.reads(topic()) == ["deliver"]
+
+
+def test_a_read_that_has_used_up_the_stall_limit_does_not_wait_for_leaders_too():
+    reader = Reader()
+    talk, client = reader.talk, reader.client
+    answered(talk, sends(talk, client, ApiKey.PRODUCE))
+    (session,) = talk.core.sessions
+    session.bound.at_least(11)
+    assert talk.request(client, METADATA) + answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
+    assert "send Metadata upstream" in talk.wait(100)
+    assert reader.gets(topic()) == ["deliver"]

@@ -1,5 +1,7 @@
 """With `on_use`, and with `auto` in a bulk job, the first use of metadata waits instead of the writer."""
 
+from collections import Counter
+
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum, topics
@@ -21,6 +23,7 @@ from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes import pending_writes
 from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
+from tidegate.sidecar.core.routing.writes.uses import SAMPLES_MAX, SAMPLES_PER_CONNECTION
 
 PRODUCE, COMMIT = ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT
 ORDERS, OLD = topics("orders"), topics("old")
@@ -298,3 +301,18 @@ def test_auto_holds_every_write_of_a_service_that_mostly_does_something_else():
 
 def test_effective_holds_every_write():
     assert Job(Barrier.EFFECTIVE).held(30) == 30
+
+
+def test_during_a_bulk_job_a_limited_number_of_established_produces_is_looked_at():
+    job = Job()
+    talk, uses = job.talk, job.talk.core.gate.uses
+    producers = [talk.client(1) for _ in range(SAMPLES_MAX // SAMPLES_PER_CONNECTION + 1)]
+    for producer in producers:
+        talk.uses(producer, PRODUCE, OLD)
+    job.held(12)
+    looked_at = Counter()
+    for producer in producers:
+        for _ in range(SAMPLES_PER_CONNECTION + 1):
+            looked_at[producer] += uses.watches(producer, PRODUCE)
+            talk.uses(producer, PRODUCE, OLD)
+    assert (looked_at.total(), max(looked_at.values())) == (SAMPLES_MAX, SAMPLES_PER_CONNECTION)

@@ -52,3 +52,10 @@ def test_writes_without_a_timeout_do_not_interrupt_a_countdown():
 def test_countdown_outlasts_the_jitter_of_writes_that_are_no_longer_held():
     held = [(timeout_ms, 1000) for timeout_ms in (9000, 8000, 7000)]
     assert let_go([*held, (6000, 5), (5999, 5), (5960, 5)]) == [6000, 5999, 5960]
+
+
+@pytest.mark.parametrize(("waited_ms", "is_bulk"), [(9999, False), (10_000, True)])
+def test_ten_seconds_of_waiting_make_a_bulk_job(waited_ms, is_bulk):
+    series = WriteSeries(SimpleNamespace(now_ms=waited_ms, add=lambda action: None))
+    series.released(SimpleNamespace(request=SimpleNamespace(client_id="job", timeout_ms=0), arrived_ms=0), 0)
+    assert series._series["job"].is_bulk is is_bulk
