@@ -122,3 +122,11 @@ async def test_a_client_is_closed_without_a_backoff_if_its_broker_had_responded(
     await apply(harness, ("broker_responds", 1))
     harness.broker_ends()
     assert harness.client.transport.closed
+
+
+@pytest.mark.parametrize("sent", [produce(1), request(ApiKey.CREATE_TOPICS, 7, 1, {})], ids=["produce", "write"])
+async def test_the_response_that_ends_a_half_closed_connection_is_still_sent(harness, sent):
+    for step in (("client_sends", sent), ("client_ends",), ("broker_responds", 1)):
+        await apply(harness, step)
+    assert harness.client.closing()
+    assert harness.responses == expected_responses(payloads_of(sent))
