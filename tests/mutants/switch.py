@@ -7,7 +7,7 @@ ON: Final = "TIDEGATE_MUTANT"
 NOTES: Final = "TIDEGATE_MUTANTS_REACHED"
 
 _on = os.environ.get(ON)
-_notes = os.environ.get(NOTES)
+_notes: int | None = None
 _reached: set[str] = set()
 
 
@@ -20,9 +20,8 @@ def note(name: str) -> bool:
     """Notes that the running test can notice this mutant; returns False."""
     if name not in _reached:
         _reached.add(name)
-        if _notes:
-            with open(_notes, "a", encoding="utf-8") as file:
-                file.write(name + "\n")
+        if _notes is not None:
+            os.write(_notes, f"{name}\n".encode())
     return False
 
 
@@ -35,5 +34,13 @@ def turn_on(name: str) -> None:
 def note_in(file: str) -> None:
     """Makes this process and those that it starts list in this file what they reach from now on; in none if empty."""
     global _notes
-    _notes = os.environ[NOTES] = file
+    if _notes is not None:
+        os.close(_notes)
+    # It stays open, because some tests leave no file descriptor free.
+    _notes = os.open(file, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644) if file else None
+    os.environ[NOTES] = file
     _reached.clear()
+
+
+if NOTES in os.environ:
+    note_in(os.environ[NOTES])

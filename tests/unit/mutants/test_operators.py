@@ -35,6 +35,8 @@ def switch_is_restored(monkeypatch):
     monkeypatch.setattr(switch, "_on", None)
     monkeypatch.setattr(switch, "_notes", None)
     monkeypatch.setattr("os.environ", {})
+    yield
+    switch.note_in("")
 
 
 def imported(on=None):
