@@ -57,6 +57,12 @@ def test_documentation_lists_the_expected_differences() -> None:
     assert {name for name in names if f"`{name}`" in page} == DIFFERENT
 
 
+@pytest.fixture(autouse=True)
+def no_producer(monkeypatch):
+    """On a slow machine the script asks for a missing topic for so long that the backend takes it for a producer."""
+    monkeypatch.setattr("tidegate.backend.net.broker.missing_topics.PATIENCE_MS", float("inf"))
+
+
 @pytest.mark.slow
 async def test_running_backend_responds_as_the_pure_functions() -> None:
     """Listener, controller, log and replay do not change the responses."""
