@@ -29,8 +29,16 @@ from tidegate.sidecar.net.brokers.advertised_hosts import resolve
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_probe import is_own
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.reachability import PortState, Reachability
 
 
+@pytest.fixture
+def ports_accept(monkeypatch):
+    """The client comes before the broker's port refuses connections, however slow the machine is."""
+    monkeypatch.setattr(Reachability, "state", lambda self, node_id: PortState.ACCEPTS)
+
+
+@pytest.mark.usefixtures("ports_accept")
 @pytest.mark.row("6.5")
 @pytest.mark.parametrize(
     ("node_id", "host", "port"), [(0, "x" * 300, 9092), (2**31 - 1, "127.0.0.1", 65_536)], ids=["host", "port"]
@@ -66,6 +74,10 @@ async def test_a_broker_advertised_at_the_sidecars_own_port_is_refused(
     async with before(cluster) as sidecar:
         own = Address("127.0.0.1", sidecar.nodes[1].port + 1)
         response["brokers"].append({"node_id": 2, "host": own.host, "port": own.port, "rack": ""})
+        # Otherwise the next discovery would remove the broker, and its port would refuse the client.
+        description = cluster.description()
+        description["brokers"].append({"broker_id": 2, "host": own.host, "port": own.port, "rack": ""})
+        cluster.brokers[1].handlers[ApiKey.DESCRIBE_CLUSTER] = lambda request: description
         cluster.brokers[1].handlers[ApiKey.METADATA] = lambda request: response
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             await client.send_bytes(metadata())
