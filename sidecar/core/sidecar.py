@@ -362,6 +362,9 @@ class Sidecar:
         change = cluster.handle(event)
         if change.gone:
             self._brokers_gone(change.gone)
+        if change.has_new_brokers:
+            # A fenced broker that is listed again may serve the reads of the clients that stayed with it.
+            gate.purgatory.wake_all()
         for node_id in change.brokers:
             self._broker_changed(before, node_id)
         if change.voids_offsets:

@@ -50,12 +50,14 @@ class Change(NamedTuple):
     Attributes:
         brokers: those of which something was learned.
         gone: those that have left, or changed their address.
+        has_new_brokers: some have come, or have a new address.
         voids_offsets: the offsets that were known so far mean nothing any more.
         has_head: the head may resolve more promises than before.
     """
 
     brokers: Sequence[NodeId] = ()
     gone: Sequence[NodeId] = ()
+    has_new_brokers: bool = False
     voids_offsets: bool = False
     has_head: bool = False
 
@@ -105,7 +107,7 @@ class Cluster:
             case ClusterDescribed():
                 return self._described(event)
             case BrokersSeen(addresses):
-                return Change(gone=self._add(addresses))
+                return self._add(addresses)
             case ProbeOpened():
                 self._probe_opened(event)
             case ProbeClosed():
@@ -236,21 +238,23 @@ class Cluster:
             self.view = View()
         # A fenced broker that responds to probes still serves its clients.
         gone += self._remove([n for n in self.members.missing_from(event.brokers) if not self._brokers[n].up])
-        gone += self._add(event.brokers)
+        added = self._add(event.brokers)
+        gone += added.gone
         if not all(map(is_bootstrap, self.roster.live)):
             gone += self._remove(list(filter(is_bootstrap, self._brokers)))
-        return Change(gone=gone, voids_offsets=is_another_cluster)
+        return added._replace(gone=gone, voids_offsets=is_another_cluster)
 
-    def _add(self, addresses: tuple[Address, ...]) -> list[NodeId]:
-        """Adds the brokers that are new or have a new address; returns the latter."""
-        moved = []
+    def _add(self, addresses: tuple[Address, ...]) -> Change:
+        """Adds the brokers that are new or have a new address."""
+        moved, has_new_brokers = [], False
         for address in addresses:
             if self.members.has_moved(address):
                 moved += self._remove([address.node_id])
             if (incarnation := self.members.add(address)) is not None:
                 self.loads[address.node_id] = Load()
                 self._put(Broker(node_id=address.node_id, incarnation=incarnation))
-        return moved
+                has_new_brokers = True
+        return Change(gone=moved, has_new_brokers=has_new_brokers)
 
     def _remove(self, node_ids: list[NodeId]) -> list[NodeId]:
         """Removes these brokers, and returns them."""

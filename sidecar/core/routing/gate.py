@@ -98,7 +98,7 @@ class Gate:
         self._sessions = sessions
         self._turn = turn
         self._fallback = Fallback(settings, cluster, self.channels, self.requirements)
-        self._conditions: tuple[int, ...] = ()
+        self._conditions: tuple[bool, ...] = ()
 
     def reconfigure(self, settings: GateSettings) -> None:
         """Changes the settings. Held reads keep their bound and their deadline."""
@@ -388,8 +388,7 @@ class Gate:
     def run(self, *, is_tick: bool) -> None:
         """Tries a slice of the delayed operations, and delivers the responses that these let leave."""
         cluster, purgatory = self._cluster, self.purgatory
-        # A fenced broker that is listed again may serve the reads of the clients that stayed with it.
-        conditions = cluster.head_is_refused, self._fallback.withholds_reads, len(cluster.view.brokers)
+        conditions = cluster.head_is_refused, self._fallback.withholds_reads
         if conditions != self._conditions:
             self._conditions = conditions
             purgatory.wake_all()
