@@ -9,10 +9,12 @@ Open connections keep their TLS context and credentials, and are closed if their
 
 import logging
 import os
-from collections.abc import Iterable, MutableMapping
+from collections.abc import Iterable, Iterator, MutableMapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
+
+from pydantic import BaseModel
 
 from tidegate.config.changes import Changes, RestartRequired, changes
 from tidegate.config.faults import ConfigError
@@ -30,6 +32,8 @@ CHECK_INTERVAL_S: Final = 1.0
 """How often the files are checked for changes."""
 SIGNAL: Final = "SIGHUP"
 """The cause of a reload that somebody has asked for."""
+
+_WRITTEN: Final = ("audit_file", "state_file")
 
 _FileState = tuple[int, int, int]
 
@@ -129,6 +133,8 @@ class Reloader:
             found = _load(app.config, self._source)
             outcome = changes(app.config, found)
             _refuse_pipes(watched_files(outcome.config, None))
+            # A password that is in use is read at each login, so its pipe has a writer that repeats it.
+            _refuse_pipes(sorted({*configured_files(outcome.config)} - {*configured_files(app.config)}))
             security = SecurityFiles(outcome.config, app.config)
         except ConfigError as error:
             for fault in str(error).splitlines():
@@ -167,6 +173,21 @@ class Reloader:
 
     def _read_file_states(self) -> dict[Path, _FileState | None]:
         return {file: _file_state(file) for file in watched_files(self._app.config, self._source)}
+
+
+def configured_files(config: SidecarConfig, source: Path | None = None) -> Iterator[Path]:
+    """Yields every file that the sidecar reads."""
+    return _files_in((source, config))
+
+
+def _files_in(value: object) -> Iterator[Path]:
+    if isinstance(value, Path):
+        yield value
+    elif isinstance(value, BaseModel):
+        yield from _files_in([each for key, each in value if key not in _WRITTEN])
+    elif isinstance(value, list | tuple):
+        for each in value:
+            yield from _files_in(each)
 
 
 def watched_files(config: SidecarConfig, source: Path | None) -> Iterable[Path]:

@@ -15,7 +15,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from importlib.metadata import version
 from ipaddress import ip_address
@@ -23,14 +23,12 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from pydantic import BaseModel
-
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.sidecar import systemd
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
-from tidegate.sidecar.reloading import SecurityFiles
+from tidegate.sidecar.reloading import SecurityFiles, configured_files
 
 log = logging.getLogger("tidegate.upgrade")
 
@@ -48,7 +46,6 @@ _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
 _OUTPUT_BYTES_MAX: Final = 16_384
 _REASON_LINES_MAX: Final = 20
 _DESCRIPTORS: Final = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
-_WRITTEN: Final = ("audit_file", "state_file")
 _EXEC_FAILED: Final = 1
 """Not the code of a wrong configuration, after which systemd would not start the sidecar again."""
 
@@ -172,7 +169,7 @@ async def _run_trial_process(app: App) -> str:
 
 def _unrepeatable_file(config: SidecarConfig, source: Path | None = None) -> str:
     """Returns why the next version would not read the same from a file of the configuration; empty if it would."""
-    for file in _files_in((source, config)):
+    for file in configured_files(config, source):
         # Linux opens the file behind a descriptor anew, other systems share its position. From 3 on, descriptors are
         # replaced by the listening sockets.
         is_kept = sys.platform == "linux" and file.name in ("stdin", "0") and os.path.isfile(file)
@@ -182,16 +179,6 @@ def _unrepeatable_file(config: SidecarConfig, source: Path | None = None) -> str
         if is_used_up:
             return f"{file} cannot be read a second time; restart the sidecar instead, with a regular file"
     return ""
-
-
-def _files_in(value: object) -> Iterator[Path]:
-    if isinstance(value, Path):
-        yield value
-    elif isinstance(value, BaseModel):
-        yield from _files_in([each for key, each in value if key not in _WRITTEN])
-    elif isinstance(value, list | tuple):
-        for each in value:
-            yield from _files_in(each)
 
 
 def is_trial() -> bool:

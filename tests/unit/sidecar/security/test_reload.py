@@ -7,7 +7,7 @@ import os
 import shutil
 import signal
 import ssl
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -319,6 +319,25 @@ async def test_an_invalid_file_changes_nothing(at: Scene, caplog: pytest.LogCapt
     (line,) = said(caplog)
     assert line.startswith(f"reload failed, the previous configuration stays in use: {words}")
     assert await at.name() == "first"
+
+
+async def test_a_password_file_that_is_a_pipe_does_not_hang_a_reload(tmp_path, caplog):
+    password, pipe = tmp_path / "password", tmp_path / "pipe"
+    password.write_text("secret")
+    os.mkfifo(pipe)
+    scene = Scene(tmp_path, "127.0.0.1:1")
+
+    def log_in_with(file):
+        sasl = {"mechanism": "PLAIN", "username": "sidecar", "password_file": str(file)}
+        scene.write(cluster={**scene.tree["cluster"], "security": {"protocol": "SASL_PLAINTEXT", "sasl": sasl}})
+
+    log_in_with(password)
+    counts = Counter()
+    reloader = reloading.Reloader(SimpleNamespace(config=load_sidecar(scene.file)), scene.file, counts)
+    log_in_with(pipe)
+    reloader.reload("a test")
+    assert counts == {"refused": 1}
+    assert f"{pipe}: is a pipe" in caplog.text
 
 
 async def test_sighup_reloads(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
