@@ -2,7 +2,8 @@
 PYTHON ?= python3
 BIN := .venv/bin
 INSTALL := $(BIN)/pip install -q --disable-pip-version-check --no-compile
-BUILT_FROM := pyproject.toml $(wildcard setup.py codec/skipper.p* sidecar/core/cluster/load.p* sidecar/net/traffic.p* sidecar/net/relay.p*)
+DECLARATIONS := $(wildcard codec/*.pxd sidecar/core/cluster/*.pxd sidecar/net/*.pxd)
+BUILT_FROM := pyproject.toml $(wildcard setup.py) $(DECLARATIONS) $(DECLARATIONS:.pxd=.py)
 # Real Kafka leaves its jars here: one download for all runs.
 export TIDEGATE_KAFKA_DIR ?= $(CURDIR)/.kafka
 # Tests meet the same order of sets, of tests and of examples in every run; at night in every run of one day.

@@ -19,6 +19,7 @@ MODULES: Final = (
     "tidegate.codec.skipper",
     "tidegate.sidecar.core.cluster.load",
     "tidegate.sidecar.net.traffic",
+    "tidegate.sidecar.net.side",
     "tidegate.sidecar.net.relay",
 )
 INTERPRETED: Final = "TIDEGATE_INTERPRETED"

@@ -84,7 +84,7 @@ from tidegate.sidecar.net.interfaces import (
 )
 from tidegate.sidecar.net.iteration_limit import IterationLimit
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks
-from tidegate.sidecar.net.relay import Burst
+from tidegate.sidecar.net.side import Burst
 
 log: Final = logging.getLogger("tidegate.sidecar")
 

@@ -4,14 +4,11 @@ from cpython cimport time
 
 from tidegate.codec.skipper cimport Program, Skipper
 from tidegate.sidecar.core.cluster.load cimport Load
+from tidegate.sidecar.net.side cimport Side
 from tidegate.sidecar.net.traffic cimport Count, Histogram, Traffic
 
-cdef extern from "<sys/socket.h>":
-    Py_ssize_t _c_send "send"(int descriptor, const char *data, size_t length, int flags)
-
 cdef object _request_start, _response_start, _pack_size, _monotonic
-cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX, _JOINED_BYTES_MAX, _DEFERRED_BYTES_MAX, _SPLICED_BYTES_MIN
-cdef Py_ssize_t _BURST_MIN, _BURST_MAX, _UNDEFERRED
+cdef Py_ssize_t _UNAUTHENTICATED_BYTES_MAX
 cdef bint _COMPILED
 
 cdef Py_ssize_t _int32(bytes data, Py_ssize_t at) except? -1
@@ -51,47 +48,6 @@ cdef class InFlight:
     cdef _Slot remove(self)
     @cython.locals(slot=_Slot)
     cpdef pop(self)
-
-
-@cython.final
-cdef class Burst:
-    cdef object _loop
-    cdef list _sides
-    cdef Py_ssize_t _in_turn, _undeferred
-
-    cdef bint takes_next(self) except -1
-    cdef add(self, Side side)
-    @cython.locals(side=Side, sides=list)
-    cdef _send(self)
-
-
-@cython.final
-cdef class Side:
-    cdef object transport
-    cdef readonly bint ended
-    cdef readonly Py_ssize_t kept_bytes, unsent_bytes
-    cdef readonly long long written_bytes
-    cdef Py_ssize_t wanted_bytes
-    cdef bint corked, _is_client, _may_be_buffering
-    cdef Traffic _counters
-    cdef list _kept, _unsent
-    cdef Burst _burst
-    cdef bytes _deferred
-    cdef int _descriptor
-
-    cpdef keep(self, bytes data, Py_ssize_t wanted_bytes)
-    cdef bytes take(self, bytes data)
-    cpdef write(self, bytes data)
-    @cython.locals(length=Py_ssize_t, parts=list)
-    cpdef flush(self, bytes data)
-    @cython.locals(data=bytes)
-    cdef send_deferred(self)
-    @cython.locals(taken=Py_ssize_t)
-    cdef Py_ssize_t splice_from(self, Side source, Py_ssize_t bytes_max) except -1
-    cdef bint _is_direct(self) except -1
-    @cython.locals(sent=Py_ssize_t)
-    cdef _send(self, bytes data)
-    cdef _hand_over(self, output)
 
 
 @cython.final

@@ -8,11 +8,7 @@ import pytest
 
 from tidegate import builds
 
-SOURCES = [
-    name + suffix
-    for name in ("codec/skipper", "sidecar/core/cluster/load", "sidecar/net/traffic", "sidecar/net/relay")
-    for suffix in (".py", ".pxd")
-]
+SOURCES = ["/".join(module.split(".")[1:]) + suffix for module in builds.MODULES for suffix in (".py", ".pxd")]
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.codec.headers import ResponseHeader, encode_response_header
-from tidegate.sidecar.net.relay import Burst
+from tidegate.sidecar.net.side import Burst
 from tidegate.sidecar.net.splicing import open_pipe, splice
 
 pytestmark = pytest.mark.skipif(not hasattr(os, "splice"), reason="only Linux can splice")

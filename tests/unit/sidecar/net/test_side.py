@@ -9,7 +9,7 @@ from random import Random
 import pytest
 import uvloop
 
-from tidegate.sidecar.net.relay import Burst, Side
+from tidegate.sidecar.net.side import Burst, Side
 from tidegate.sidecar.net.traffic import Traffic
 
 
