@@ -1,4 +1,4 @@
-"""Creates CAs and certificates for tests with the openssl command.
+"""Creates CAs and certificates for tests.
 
     authority = Authority(tmp_path)
     broker = authority.sign("broker", names=["localhost"], ips=["127.0.0.1"])
@@ -10,13 +10,21 @@ Keys are on P-256, which takes milliseconds. Files are PEM; keys are PKCS #8, wh
 import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
 from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.x509.oid import NameOID
 
 from tests.support.programs import openssl
 from tests.support.waiting import PATIENCE_S
 
 LOOPBACK = "127.0.0.1"
-_NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout")
+_VALID = timedelta(days=2)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,27 +52,31 @@ class Authority:
         self._folder = folder
         self._key_file = folder / f"{name}.key"
         self._serial = 1
+        self._key, self._name = _new_key(self._key_file), _named(name)
         # From Python 3.13 on, clients' default contexts refuse an authority without a key usage.
-        named = ("-subj", f"/CN={name}", "-addext", "keyUsage=critical,keyCertSign,cRLSign")
-        _openssl("req", "-x509", *_NEW_KEY, self._key_file, "-out", self.ca_file, "-days", "2", *named)
+        others = ("digital_signature", "content_commitment", "key_encipherment", "data_encipherment", "key_agreement")
+        unused = dict.fromkeys((*others, "encipher_only", "decipher_only"), False)
+        usage = x509.KeyUsage(key_cert_sign=True, crl_sign=True, **unused)
+        builder = self._builder(self._name, self._key, x509.random_serial_number())
+        builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        self._write(builder.add_extension(usage, critical=True), self.ca_file)
 
     def sign(
         self, name: str, *, ips: Sequence[str] = (LOOPBACK,), names: Sequence[str] = (), uris: Sequence[str] = ()
     ) -> Identity:
         """Signs a certificate with the subject ``CN=name`` for these addresses, host names and URIs."""
         self._serial += 1
-        stem, subject = f"{name.replace('/', '_')}-{self._serial}", name.replace("/", r"\/")
-        cert, key, both, asked = (self._folder / f"{stem}.{end}" for end in ("pem", "key", "both", "csr"))
-        _openssl("req", "-new", *_NEW_KEY, key, "-out", asked, "-subj", f"/CN={subject}")
+        stem = f"{name.replace('/', '_')}-{self._serial}"
+        cert, key, both = (self._folder / f"{stem}.{end}" for end in ("pem", "key", "both"))
+        builder = self._builder(_named(name), _new_key(key), self._serial)
         alternatives = [
-            *(f"IP:{ip}" for ip in ips),
-            *(f"DNS:{host}" for host in names),
-            *(f"URI:{uri}" for uri in uris),
+            *(x509.IPAddress(ip_address(ip)) for ip in ips),
+            *map(x509.DNSName, names),
+            *map(x509.UniformResourceIdentifier, uris),
         ]
-        extensions = self._folder / f"{stem}.ext"
-        extensions.write_text(f"subjectAltName={','.join(alternatives)}\n" if alternatives else "")
-        by = ("-CA", self.ca_file, "-CAkey", self._key_file, "-set_serial", str(self._serial))
-        _openssl("x509", "-req", "-in", asked, "-out", cert, "-days", "2", *by, "-extfile", extensions)
+        if alternatives:
+            builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
+        self._write(builder, cert)
         both.write_text(key.read_text() + cert.read_text())
         return Identity(cert_file=cert, key_file=key, both_file=both)
 
@@ -81,6 +93,34 @@ class Authority:
         by = ("-cert", self.ca_file, "-keyfile", self._key_file)
         _openssl("ca", "-gencrl", "-config", settings, *by, "-crldays", "2", "-out", crl_file)
         return crl_file
+
+    def _builder(self, subject: x509.Name, key: ec.EllipticCurvePrivateKey, serial: int) -> x509.CertificateBuilder:
+        now = datetime.now(UTC)
+        return (
+            x509.CertificateBuilder()
+            .issuer_name(self._name)
+            .subject_name(subject)
+            .public_key(key.public_key())
+            .serial_number(serial)
+            .not_valid_before(now)
+            .not_valid_after(now + _VALID)
+            .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+            .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False)
+        )
+
+    def _write(self, builder: x509.CertificateBuilder, file: Path) -> None:
+        file.write_bytes(builder.sign(self._key, hashes.SHA256()).public_bytes(Encoding.PEM))
+
+
+def _new_key(file: Path) -> ec.EllipticCurvePrivateKey:
+    key = ec.generate_private_key(ec.SECP256R1())
+    file.touch(0o600)
+    file.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    return key
+
+
+def _named(name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
 def encrypted(key_file: Path, password: str) -> Path:

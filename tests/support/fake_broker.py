@@ -15,6 +15,7 @@ import contextlib
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from types import TracebackType
 from typing import Any, Self
 
@@ -93,6 +94,7 @@ class FakeBroker:
         self.versions = {int(key): (found[0], found[-1]) for key in ApiKey if (found := known_versions(key))}
         self.accepted = 0
         self.carries_state = False
+        self._encoded_api_versions: tuple[int, Mapping[str, Any], bytes] = -1, {}, b""
         self._cluster = cluster
         self._server: asyncio.Server | None = None
         self._is_stopped = False
@@ -204,7 +206,14 @@ class FakeBroker:
         if self.carries_state and self.position is not None:
             state = ConsistencyState(cluster_id=self._cluster.cluster_id, consistency_token=self.position)
         response_header = ResponseHeader(correlation_id=header.correlation_id, consistency_state=state)
-        return encode_response_header(response_header, key, version) + encode_response(key, version, body)
+        encode = self._encode_api_versions if handler == self._api_versions else partial(encode_response, key)
+        return encode_response_header(response_header, key, version) + encode(version, body)
+
+    def _encode_api_versions(self, version: int, body: Mapping[str, Any]) -> bytes:
+        """Each probe asks for it, and to encode it anew would take a sixth of the time of most tests."""
+        if self._encoded_api_versions[:2] != (version, body):
+            self._encoded_api_versions = version, body, encode_response(ApiKey.API_VERSIONS, version, body)
+        return self._encoded_api_versions[2]
 
     def _api_versions(self, request: FakeRequest) -> dict[str, Any]:
         position = {} if self.position is None else {"finalized_features_epoch": self.position}

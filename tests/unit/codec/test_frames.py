@@ -20,9 +20,9 @@ def test_frame_starts_with_the_size() -> None:
     assert frame(b"").hex() == "00000000"
 
 
-@pytest.mark.parametrize("at", range(len(STREAM) + 1))
-def test_any_split_into_two_chunks(at: int) -> None:
-    assert read_all(FrameReader(300), [STREAM[:at], STREAM[at:]]) == PAYLOADS
+def test_any_split_into_two_chunks() -> None:
+    for at in range(len(STREAM) + 1):
+        assert read_all(FrameReader(300), [STREAM[:at], STREAM[at:]]) == PAYLOADS, at
 
 
 @pytest.mark.parametrize("step", [1, 2, 3, 5, 7, 64])
