@@ -9,9 +9,9 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.frames import frame
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
-from tidegate.codec.pausing import PAUSE_BYTES
-from tidegate.sidecar.core.audit.audited_client import RESOURCES_MAX, AuditedClient, Event
-from tidegate.sidecar.core.audit.refusals import may_be_refused
+from tidegate.codec.pausing import PAUSE_BYTES, finish
+from tidegate.sidecar.core.audit.audited_client import AuditedClient, Event
+from tidegate.sidecar.core.audit.refusals import is_refused, may_be_refused
 
 AT: Final[Event] = {"client": "192.0.2.1:5", "listener": "default", "certificate": None}
 ALICE: Final = b"\0alice\0alice-secret"
@@ -144,11 +144,11 @@ def test_bytes_after_a_request_hide_nothing() -> None:
 
 
 def test_long_requests_are_read_in_pieces() -> None:
-    at, names = Conversation(), [{"name": f"topic-{number}"} for number in range(RESOURCES_MAX + 5)]
+    at, names = Conversation(), [{"name": f"topic-{number}"} for number in range(10_005)]
     asked, answered = (make(ApiKey.CREATE_TOPICS, 7, {"topics": names}) for make in (request, response))
     found = list(at.client.request(asked, 7, answered, 7))
     assert found.count(None) > 50
-    assert len(found) - found.count(None) == RESOURCES_MAX + 1
+    assert len(found) - found.count(None) == 10_001
     assert found[-1] is not None
     assert found[-1]["incomplete"]
 
@@ -178,3 +178,22 @@ def test_only_refused_reads_are_events() -> None:
             "error": "TOPIC_AUTHORIZATION_FAILED",
         }
     ]
+
+
+def test_every_long_response_to_another_read_is_searched():
+    asked = request(ApiKey.DESCRIBE_CONFIGS, 4, {"resources": []})
+    assert not may_be_refused(asked, bytes(PAUSE_BYTES))
+    assert may_be_refused(asked, bytes(PAUSE_BYTES + 1))
+
+
+def test_a_malformed_response_is_no_refusal():
+    answered = response(ApiKey.METADATA, 12, {"topics": [{"name": "a", "error_code": 29}]})
+    assert finish(is_refused(answered, ApiKey.METADATA, 12))
+    assert not finish(is_refused(answered[:9], ApiKey.METADATA, 12))
+
+
+def test_a_read_that_is_not_refused_is_not_decoded():
+    names = {"topics": [{"name": f"topic-{number}"} for number in range(500)]}
+    asked, answered = (make(ApiKey.METADATA, 12, names) for make in (request, response))
+    search = list(is_refused(answered, ApiKey.METADATA, 12))
+    assert list(AuditedClient(AT).request(asked, 7, answered, 12)) == search, "it takes no further pause"

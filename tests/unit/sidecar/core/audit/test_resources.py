@@ -312,3 +312,26 @@ def test_no_message_reveals_a_secret(api: tuple[int, int], data: st.DataObject) 
     response = data.draw(values(response_table(key), version, scalars) | st.just({}))
     found = list(refused(response) if key in GATED_READS else written(key, request, response))
     assert SECRET not in json.dumps(found), "and everything in it is text"
+
+
+def test_an_election_for_all_partitions_names_those_that_needed_one():
+    results = [{"topic": "a", "partition_result": [{"partition_id": 1}, {"partition_id": 2, "error_code": 80}]}]
+    assert shown(ApiKey.ELECT_LEADERS, {"topic_partitions": None}, {"replica_election_results": results})[1:] == [
+        topic("a", partition=1, error="NONE"),
+        topic("a", partition=2, error="PREFERRED_LEADER_NOT_AVAILABLE"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("resource_type", "operation", "names"),
+    [
+        (8, 2, ("BROKER_LOGGER", "APPEND")),
+        (16, 3, ("CLIENT_METRICS", "SUBTRACT")),
+        (64, 4, ("UNKNOWN", "UNKNOWN")),
+        (0, -1, ("UNKNOWN", "UNKNOWN")),
+    ],
+)
+def test_the_numbers_in_a_config_get_kafkas_names(resource_type, operation, names):
+    resource = {"resource_type": resource_type, "configs": [{"config_operation": operation}]}
+    (found,) = shown(ApiKey.INCREMENTAL_ALTER_CONFIGS, {"resources": [resource]}, None)
+    assert (found["resource_type"], found["config_operation"]) == names

@@ -1,5 +1,8 @@
 """What becomes of a request, by its API and, for Produce, by ``acks``."""
 
+import struct
+import tracemalloc
+
 import pytest
 
 from tidegate.codec import CodecError, encode_request
@@ -7,7 +10,13 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES, frame
 from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.codec.registry import known_versions
-from tidegate.sidecar.core.messages.disposition import Disposition, classify, plain_request
+from tidegate.sidecar.core.messages.disposition import (
+    Disposition,
+    classify,
+    decisive_bytes,
+    key_and_version,
+    plain_request,
+)
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 
 PRODUCE_VERSIONS = known_versions(ApiKey.PRODUCE)
@@ -52,3 +61,31 @@ def test_plain_requests_with_a_session_effect_are_not_opaque(api_key: ApiKey) ->
     assert request.kind is Kind.PLAIN
     assert request.session_effect is not SessionEffect.NONE
     assert not request.response_is_opaque, "its response is reported to the core"
+
+
+@pytest.mark.parametrize("api", [(0, 0), (3, 12), (18, 32767), (18, -32768), (1, -1)], ids=str)
+def test_key_and_version_are_two_signed_numbers(api):
+    assert key_and_version(int.from_bytes(struct.pack(">hh", *api), "big")) == api
+
+
+def test_a_produce_is_known_by_its_bytes_from_the_client_id_to_acks():
+    data = produce(3, 1, acks=-1, transaction="t")
+    assert decisive_bytes(data, SIZE_BYTES, ApiKey.PRODUCE) == b"\0\x03app" + b"\0\x01t" + b"\xff\xff"
+    assert decisive_bytes(produce(3, 1, client_id="a" * 600), SIZE_BYTES, ApiKey.PRODUCE) is None
+    assert decisive_bytes(data, SIZE_BYTES, ApiKey.FETCH) == b""
+
+
+def test_acks_are_not_looked_for_in_the_next_request():
+    data = produce(3, 1, acks=0)
+    with pytest.raises(CodecError):
+        classify(data, SIZE_BYTES, 20, ApiKey.PRODUCE, 3)
+
+
+def test_a_large_produce_is_not_copied_to_read_its_acks():
+    data = bytes(1000) + produce(9, 1, acks=0) + bytes(2_000_000)
+    tracemalloc.start()
+    try:
+        assert classify(data, 1000 + SIZE_BYTES, len(data), ApiKey.PRODUCE, 9) is Disposition.SILENT
+        assert tracemalloc.get_traced_memory()[1] < len(data) // 10
+    finally:
+        tracemalloc.stop()

@@ -5,7 +5,7 @@ import pytest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import encoder
 from tidegate.codec.headers import RequestHeader, encode_request_header
-from tidegate.codec.pausing import finish
+from tidegate.codec.pausing import PAUSE_BYTES, finish
 from tidegate.codec.registry import request_table
 from tidegate.codec.use_requests import BEGINNINGS
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource, any_of
@@ -56,7 +56,13 @@ USES = [
     (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0alice\0n,,n=secret,"}, exactly((USER, "alice"))),
     (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"n,,\x01auth=Bearer secret\x01\x01"}, exactly(NOBODY)),
     (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"x" * 10_000}, any_of(USER)),
+    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"y,a=admin,n=alice,r=1,tokenauth=false"}, exactly((USER, "alice"))),
+    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"n,,n=alice"}, exactly(NOBODY)),
+    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"c=biws,r=1,n=alice,p=x"}, exactly(NOBODY)),
+    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"n,,m=extension,r=1"}, exactly(NOBODY)),
+    (ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0secret"}, exactly(NOBODY)),
     (ApiKey.LIST_GROUPS, 4, {}, EVERYTHING),
+    (ApiKey.LIST_OFFSETS, 7, {"topics": [{"name": "a", "partitions": [{}] * (ELEMENTS_MAX - 1)}]}, exactly(A)),
     (ApiKey.LIST_OFFSETS, 7, {"topics": [{"name": "a", "partitions": [{}] * ELEMENTS_MAX}]}, EVERYTHING),
 ]
 
@@ -140,3 +146,8 @@ def test_of_brokers_configs_only_the_defaults_are_shared(resources, is_shared, i
     body = {"resources": [config(*each)["resources"][0] for each in resources]}
     request = finish(read_request(payload_of(ApiKey.DESCRIBE_CONFIGS, 4, body)))
     assert (request.effective, request.shows_shared_effects, request.mixed) == (True, is_shared, is_mixed)
+
+
+def test_a_long_search_for_coordinators_is_not_read():
+    payload = payload_of(ApiKey.FIND_COORDINATOR, 0, {"key": "g"})
+    assert [named_by_use(payload.ljust(PAUSE_BYTES + more)) for more in (0, 1)] == [exactly(G), EVERYTHING]

@@ -9,7 +9,14 @@ from hypothesis import strategies as st
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, encode_request_header
-from tidegate.sidecar.core.messages.raw_tokens import Passed, is_request, is_response, pass_tokens
+from tidegate.sidecar.core.messages.raw_tokens import (
+    Passed,
+    is_challenge,
+    is_request,
+    is_response,
+    pass_tokens,
+    takes_tokens,
+)
 
 TOKENS = st.lists(st.sampled_from([b"", b"\0a\0b", b"\0alice\0secret", b"n,,n=alice,r=1", b"c=biws,r=12"]), max_size=4)
 REQUEST = encode_request_header(
@@ -53,3 +60,43 @@ def test_an_invalid_size_is_refused_with_its_offset(size: int) -> None:
     with pytest.raises(CodecError) as error:
         pass_tokens(framed(b"token") + struct.pack(">i", size), 1000, is_request)
     assert error.value.offset == 9
+
+
+@pytest.mark.parametrize(
+    ("data", "passed"),
+    [
+        (framed(b"token", b""), Passed(13, 0, over=False)),
+        (framed(b"token", b"next")[:12], Passed(9, 0, over=False)),
+        (framed(b"token", b"n,,n=alice,r=1")[:15], Passed(9, 0, over=False)),
+        (framed(b"token", b"n,,n=alice,r=1")[:-1], Passed(9, 18, over=False)),
+        (framed(b"token", b"x" * 1000), Passed(1013, 0, over=False)),
+        (framed(b"token", REQUEST)[:24], Passed(9, 0, over=True)),
+        (framed(b"token", REQUEST)[:23], Passed(9, 0, over=False)),
+    ],
+    ids=["empty", "in a size", "in doubt", "in a token", "at the limit", "behind a client id", "in a client id"],
+)
+def test_the_bytes_that_a_frame_needs_are_told_only_once_it_is_known_to_be_a_token(data, passed):
+    assert pass_tokens(data, 1000, is_request) == passed
+
+
+@pytest.mark.parametrize(
+    ("api_key", "version", "expected"), [(3, 0, True), (3, 63, True), (3, 64, False), (3, -1, False), (999, 0, False)]
+)
+def test_a_request_begins_with_a_known_key_and_a_plausible_version(api_key, version, expected):
+    assert is_request(struct.pack(">hh", api_key, version) + REQUEST[4:]) is expected
+
+
+def test_a_frame_that_ends_within_a_header_is_a_token():
+    assert (is_request(REQUEST[:10]), is_request(REQUEST[:10], False)) == (False, None)
+    ends = is_response(77)
+    assert [ends(b"\0\0\0", True), ends(b"\0\0\0", False), ends(b"\0\0\0M", False)] == [False, None, True]
+
+
+def test_raw_tokens_follow_only_the_first_version_of_the_handshake():
+    apis = (ApiKey.SASL_HANDSHAKE, 0), (ApiKey.SASL_HANDSHAKE, 1), (ApiKey.METADATA, 0)
+    assert [takes_tokens(*api) for api in apis] == [True, False, False]
+
+
+def test_a_login_goes_on_after_the_first_message_of_scram_and_the_error_of_oauthbearer():
+    messages = b"r=4f2a91,s=QQ==,i=4096", b'{"status":"invalid_token"}', b"v=rmF9pq==", b""
+    assert list(map(is_challenge, messages)) == [True, True, False, False]

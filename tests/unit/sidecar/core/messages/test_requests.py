@@ -2,13 +2,18 @@
 
 import pytest
 
+from tests.unit.sidecar.core.conversation import topics as by_name
+from tests.unit.sidecar.core.messages.test_named import payload_of
 from tidegate.codec import decode_request, encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.headers import RequestHeader, encode_request_header, peek_request, request_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES, finish
 from tidegate.sidecar.core.exchanges.exchange import Request
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource
+from tidegate.sidecar.core.messages.named import ELEMENTS_MAX
 from tidegate.sidecar.core.messages.requests import payload_to_send, read_only_version, read_request
+from tidegate.sidecar.core.sessions.apis import SessionEffect
 
 
 def metadata(topic: str | None, *, correlation_id: int = 7, version: int = 12, token: int | None = None) -> bytes:
@@ -71,3 +76,74 @@ def test_a_request_for_all_topics_is_recognised(version: int, topics: list | Non
     header = RequestHeader(api_key=ApiKey.METADATA, api_version=version, correlation_id=1, client_id="")
     payload = encode_request_header(header) + encode_request(ApiKey.METADATA, version, {"topics": topics})
     assert read(payload).lists_all_topics is lists_all
+
+
+def test_short_reads_that_differ_only_in_the_correlation_id_are_read_once():
+    def is_shared(size):
+        return read(metadata("a", correlation_id=1).ljust(size)) is read(metadata("a", correlation_id=2).ljust(size))
+
+    assert (is_shared(512), is_shared(513)) == (True, False)
+    write = payload_of(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, {})
+    assert read(write) is not read(write), "it may have a password, which is not kept"
+
+
+@pytest.mark.parametrize(("client_id", "kept"), [(None, ""), ("c" * 100, "c" * 100), ("c" * 101, "c" * 100)])
+def test_the_beginning_of_the_client_id_is_kept(client_id, kept):
+    header = RequestHeader(api_key=ApiKey.METADATA, api_version=1, correlation_id=1, client_id=client_id)
+    assert read(encode_request_header(header) + encode_request(ApiKey.METADATA, 1, {})).client_id == kept
+
+
+MANY = [f"topic-{number}" for number in range(ELEMENTS_MAX + 1)]
+BY_ID = {"name": None, "topic_id": b"a" * 16}
+ID = Names(frozenset({(Resource.TOPIC_ID, "61" * 16)}))
+
+
+@pytest.mark.parametrize(
+    ("named", "names", "may_create"),
+    [
+        (None, EVERYTHING, False),
+        ([BY_ID], ID, False),
+        ([{"name": "a"}, BY_ID], by_name("a") | ID, True),
+        ([{"name": name} for name in MANY[1:]], by_name(*MANY[1:]), True),
+        ([{"name": name} for name in MANY], EVERYTHING, True),
+    ],
+    ids=["all", "an id", "both", "at the limit", "too many"],
+)
+def test_what_a_metadata_request_names(named, names, may_create):
+    request = read(payload_of(ApiKey.METADATA, 12, {"topics": named}))
+    assert (request.names, request.topics_end > 0) == (names, may_create)
+
+
+def resources(*resource_types):
+    return {"resources": [{"resource_type": each, "resource_name": "1"} for each in resource_types]}
+
+
+@pytest.mark.parametrize(("types", "is_of_a_broker"), [((2,), False), ((32,), False), ((4, 2), True), ((2, 8), True)])
+def test_the_configs_and_loggers_of_a_broker_are_read_there_and_have_to_be_in_effect(types, is_of_a_broker):
+    described = read(payload_of(ApiKey.DESCRIBE_CONFIGS, 4, resources(*types)))
+    assert (described.pinned, described.effective) == (is_of_a_broker, is_of_a_broker)
+    for api_key in (ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS):
+        effect = read(payload_of(api_key, 1, resources(*types))).session_effect
+        assert effect is (SessionEffect.HEAD_EFFECTIVE if is_of_a_broker else SessionEffect.HEAD)
+
+
+@pytest.mark.parametrize(
+    ("version", "types", "is_effective", "is_mixed"),
+    [
+        (0, [], True, False),
+        (1, [], True, True),
+        (1, [16, 32], True, False),
+        (1, [2, 32], True, True),
+        (1, [2, 4], False, False),
+    ],
+)
+def test_groups_and_client_metrics_are_listed_once_they_are_in_effect(version, types, is_effective, is_mixed):
+    request = read(payload_of(ApiKey.LIST_CONFIG_RESOURCES, version, {"resource_types": types}))
+    assert (request.effective, request.shows_shared_effects, request.mixed) == (is_effective, is_effective, is_mixed)
+
+
+@pytest.mark.parametrize(("version", "sent_version"), [(1, 4), (3, 4), (4, 4), (8, 8), (12, 12)])
+def test_only_the_flag_changes_in_a_read_only_request(version, sent_version):
+    body = {"topics": [{"name": "a"}], "include_topic_authorized_operations": True}
+    sent = payload_to_send(read(payload_of(ApiKey.METADATA, version, body)), 1, read_only=True)
+    assert sent == payload_of(ApiKey.METADATA, sent_version, body | {"allow_auto_topic_creation": False})

@@ -62,3 +62,11 @@ def test_a_response_that_is_too_long_for_the_cache_is_not_copied() -> None:
         assert tracemalloc.get_traced_memory()[1] < len(payload) // 10
     finally:
         tracemalloc.stop()
+
+
+def test_the_cache_is_used_up_to_its_limits():
+    cache = ResponseCache()
+    payloads = [(b"idid%d" % number).ljust(RESPONSE_BYTES_MAX) for number in range(RESPONSES_MAX)]
+    for payload in payloads:
+        cache.keep(PORTS, metadata(), payload, b"ididsidecar", complete=True)
+    assert {cache.find(PORTS, metadata(topics_end=1), payload) for payload in payloads} == {b"ididsidecar"}

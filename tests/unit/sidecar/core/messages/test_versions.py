@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.message_values import values
+from tests.support.steps import steps_of
 from tidegate.codec import CodecError, decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -239,3 +240,42 @@ def test_lists_of_versions_are_not_remembered_without_end() -> None:
     for highest in range(2 * REMEMBERED_MAX):
         read_api_versions(offered({ApiKey.HEARTBEAT: (0, highest)}), 3, 4)
     assert versions._read_list.cache_info().currsize == REMEMBERED_MAX
+
+
+@pytest.mark.parametrize(("version", "throttle_time_ms"), [(0, 0), (1, 300), (3, 300), (3, -1)])
+def test_the_throttle_time_is_read_from_version_1(version, throttle_time_ms):
+    payload = offered({KEY: (0, 3)}, version, throttle_time_ms=throttle_time_ms) + b"more"
+    assert read_api_versions(payload, version, 4).throttle_time_ms == throttle_time_ms
+
+
+def test_the_refusal_of_a_version_has_the_range_from_0_and_no_position():
+    found = read_api_versions(unsupported_api_versions(9), 3, 4)
+    assert (found.error_code, found.versions, found.position) == (UNSUPPORTED, {KEY: (0, newest(KEY))}, None)
+
+
+def test_an_error_code_is_signed():
+    assert read_api_versions(offered({}, error_code=-1), 3, 4).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
+
+
+@pytest.mark.parametrize(
+    ("body", "field"),
+    [("00", "error_code"), ("0000", "api_keys"), ("0000 01 00000000 01 01 04 00000007", "finalized_features_epoch")],
+)
+def test_a_malformed_offer_is_refused_with_its_field(body, field):
+    with pytest.raises(CodecError, match=field):
+        read_api_versions(bytes(4) + bytes.fromhex(body), 3, 4)
+
+
+def test_an_api_whose_oldest_version_is_the_newest_known_one_is_offered():
+    version = newest(ApiKey.FETCH)
+    assert narrowed({ApiKey.FETCH: (version, 99)}) == {ApiKey.FETCH: (version, version)}
+
+
+@pytest.mark.parametrize("version", [0, 3])
+def test_a_list_that_is_known_is_not_decoded_again(version):
+    def steps(count):
+        payload = offered(dict.fromkeys(range(count), (0, 1)), version)
+        read_api_versions(payload, version, 4)
+        return steps_of(lambda: read_api_versions(payload, version, 4))
+
+    assert steps(50) == steps(5)

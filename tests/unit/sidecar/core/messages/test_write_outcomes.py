@@ -6,7 +6,7 @@ from tidegate.codec import encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
-from tidegate.codec.pausing import finish
+from tidegate.codec.pausing import PAUSE_BYTES, finish
 from tidegate.codec.registry import known_versions, request_table
 from tidegate.sidecar.core.messages.requests import read_request
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
@@ -67,3 +67,10 @@ def test_write_that_only_its_broker_can_read_counts_as_a_change():
     whole = request(ApiKey.CREATE_TOPICS, validate_only=True).payload
     for payload in (whole[:-3], whole[:2] + b"\0\x63" + whole[4:]):
         assert write_outcome(finish(read_request(payload)), bytes(6)) is CHANGED
+
+
+@pytest.mark.parametrize(("size", "expected"), [(PAUSE_BYTES, NOTHING), (PAUSE_BYTES + 1, CHANGED)])
+def test_a_long_response_is_not_read(size, expected):
+    # Besides the message, the response has 16 bytes.
+    refused = {"error_code": ErrorCode.INVALID_REQUEST, "error_message": "x" * (size - 16)}
+    assert outcome(request(ApiKey.CREATE_ACLS), {"results": [refused]}) is expected
