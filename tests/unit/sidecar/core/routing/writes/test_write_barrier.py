@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.conversation import PROBE_SETTINGS, Conversation, quorum
 from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
@@ -27,6 +27,22 @@ def conversation(
     talk = Conversation(brokers=brokers, settings=settings)
     at_rest(talk, *range(1, brokers + 1))
     return talk
+
+
+def patient(barrier=Barrier.EFFECTIVE, *, brokers=2, **settings):
+    """The same where a probe may take minutes, so that time can pass without a broker counting as down."""
+    probes = replace(PROBE_SETTINGS, timeout_ms=600_000)
+    talk = Conversation(
+        brokers=brokers, settings=GateSettings(write_barrier=barrier, **settings), probe_settings=probes
+    )
+    at_rest(talk, *range(1, brokers + 1))
+    return talk
+
+
+def wait_until(talk, now_ms):
+    """Time passes until then."""
+    assert now_ms >= talk.now_ms
+    return talk.wait(now_ms - talk.now_ms)
 
 
 def writes(talk: Conversation, client: ClientConnection) -> list[str]:
