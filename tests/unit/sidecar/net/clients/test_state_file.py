@@ -1,7 +1,10 @@
 """The state file: what was written is read back, and an unreadable file is kept."""
 
+import asyncio
+import json
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -90,3 +93,91 @@ def test_the_lowest_and_the_highest_ids_and_ports_are_read_back(tmp_path: Path) 
     assigned = {"default": {NodeId(0): 1, NodeId(2_147_483_647): 65_535}}
     state.write(tmp_path / "state.json", assigned, keep_backup=False)
     assert state.read(tmp_path / "state.json") == assigned
+
+
+@pytest.fixture
+def synced(monkeypatch):
+    """The size of each file that was synced; the disk is spared."""
+    sizes = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: sizes.append(os.fstat(descriptor).st_size))
+    return sizes
+
+
+def test_the_file_has_the_documented_format_and_is_on_the_disk_before_it_replaces_the_old_one(tmp_path, synced):
+    path = tmp_path / "state.json"
+    state.write(path, {"default": {2: 19102, 1: 19101}}, keep_backup=True)
+    assert json.loads(path.read_text()) == {"version": 1, "listeners": {"default": {"1": 19101, "2": 19102}}}
+    assert synced == [path.stat().st_size]
+    assert list(tmp_path.iterdir()) == [path]
+
+
+def test_a_file_of_one_mebibyte_is_the_largest_that_is_read(tmp_path):
+    path, text = tmp_path / "state.json", '{"version": 1, "listeners": {"a": {}}}'
+    path.write_text(text.rjust(1_048_576))
+    assert state.read(path) == {"a": {}}
+    path.write_text(text.ljust(1_048_577))
+    with pytest.raises(state.StateUnreadable, match="it is larger than 1048576 bytes"):
+        state.read(path)
+
+
+@pytest.mark.parametrize(
+    "node", ["00000000001", "9" * 5000, "\N{ARABIC-INDIC DIGIT ONE}"], ids=["11", "5000", "arabic"]
+)
+def test_a_node_id_has_at_most_ten_ascii_digits(tmp_path, node):
+    (tmp_path / "state.json").write_text(json.dumps({"version": 1, "listeners": {"a": {node: 19101}}}))
+    with pytest.raises(state.StateUnreadable, match="invalid node id"):
+        state.read(tmp_path / "state.json")
+
+
+def test_a_failed_write_leaves_no_temporary_file(tmp_path, synced):
+    (tmp_path / "folder").mkdir()
+    with pytest.raises(IsADirectoryError):
+        state.write(tmp_path / "folder", ASSIGNED, keep_backup=False)
+    assert list(tmp_path.iterdir()) == [tmp_path / "folder"]
+
+
+async def test_the_changes_of_one_event_are_written_once_and_former_listeners_keep_their_ports(tmp_path, synced):
+    path = tmp_path / "state.json"
+    path.write_text('{"version": 1, "listeners": {"gone": {"1": 5}, "a": {"1": 6}}}')
+    file = state.StateFile(path)
+    assert file.remembered == {"gone": {1: 5}, "a": {1: 6}}
+    file.flush()
+    for writes, port in enumerate((7, 8)):
+        file.changed()
+        file.changed()
+        file.ports["a"] = SimpleNamespace(assigned={1: port})
+        assert len(synced) == writes
+        await asyncio.sleep(0)
+        assert state.read(path) == {"gone": {1: 5}, "a": {1: port}}
+    assert (len(synced), list(tmp_path.iterdir())) == (2, [path])
+
+
+async def test_without_a_path_nothing_is_remembered(synced):
+    file = state.StateFile(None)
+    file.changed()
+    file.flush()
+    assert (file.remembered, synced) == ({}, [])
+
+
+async def test_the_copy_of_an_unreadable_file_survives_later_writes(tmp_path, synced, caplog):
+    path = tmp_path / "state.json"
+    path.write_text("precious")
+    file = state.StateFile(path)
+    for _ in range(2):
+        file.changed()
+        file.flush()
+    assert (tmp_path / "state.json.unreadable").read_text() == "precious"
+    assert caplog.messages == [
+        f"state_file {path} cannot be used: it is not JSON; brokers may get new ports, "
+        "and the file is kept as state.json.unreadable"
+    ]
+
+
+async def test_a_file_that_cannot_be_written_is_only_logged(tmp_path, caplog):
+    path = tmp_path / "nowhere" / "state.json"
+    file = state.StateFile(path)
+    file.changed()
+    file.flush()
+    assert caplog.messages == [
+        f"state_file {path} cannot be written: No such file or directory; brokers may get other ports after a restart"
+    ]
