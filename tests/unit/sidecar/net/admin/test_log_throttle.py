@@ -211,3 +211,12 @@ async def test_clients_of_an_unreachable_broker_leave_one_counted_line(
     first, last = (line for line in caplog.messages if "cannot connect" in line)
     assert first.endswith(": cannot connect to broker 1: no connection within 10 ms")
     assert last.endswith(": cannot connect to broker 1: no connection within 10 ms (2 more in the last minute)")
+
+
+def test_each_minute_has_room_for_as_many_changes_of_state_as_the_first(caplog):
+    throttled = ThrottledLog()
+    for state in ("up", "down"):
+        for _ in range(2 * CHANGES_MAX):
+            throttled.log_throttle.log_change(log, logging.WARNING, state, state)
+        throttled.minute_passes()
+    assert caplog.messages.count("down") == caplog.messages.count("up") == CHANGES_MAX

@@ -12,6 +12,7 @@ from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, HeadReceived, PositionReceived, ProbeOpened
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.lateness.delays import Delay
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.bounds import WaitReason
@@ -246,3 +247,18 @@ def test_every_metric_has_its_line_in_the_documentation() -> None:
     page = section(ROOT / "docs/operate.md", "Metrics")
     total = {name: f"{name}_total" if kind == "counter" else name for name, kind in TYPES.items()}
     assert set(re.findall(r"`tidegate_(\w+)`", page)) == set(total.values())
+
+
+def test_a_new_sidecar_has_had_no_errors_and_names_its_python():
+    text = text_of(Sidecar(GateSettings()), Counters())
+    assert (value(text, "internal_errors_total"), value(text, "audit_events_lost_total")) == (0, 0)
+    assert "python_info{" in text
+
+
+def test_the_delays_of_a_broker_are_in_seconds(monkeypatch):
+    core, delay = known_sidecar(), Delay()
+    delay.add(250, 1000)
+    monkeypatch.setattr(core.cluster.delays, "of", {NODE: delay}.get)
+    text = text_of(core, Counters())
+    assert value(text, "broker_delay_seconds_sum", node_id="1") == 0.25
+    assert [value(text, "broker_delay_seconds_bucket", node_id="1", le=le) for le in ("0.1", "0.25")] == [0, 1]

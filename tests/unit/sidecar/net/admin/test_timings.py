@@ -33,3 +33,10 @@ def test_the_parts_of_a_held_write(is_next, in_line_s, own_s):
     parts = {"request": 0.824, "upstream": 0.3, "held": 0.5, "head_of_line": in_line_s, "sidecar": own_s}
     for part, seconds in parts.items():
         assert observed(getattr(counters, f"{part}_seconds")[KEY]) == (1, seconds), part
+
+
+def test_time_that_a_request_was_held_is_not_time_in_line():
+    exchange = Exchange(None, plain_request(KEY, 0), 0, 1, 1000)
+    Timings(Counters()).released(Released(exchange, "new session", Outcome.PROVEN, 300, 0))
+    note_queued(exchange, 1320)
+    assert exchange.queued_ms == 20

@@ -8,11 +8,15 @@ import sys
 import threading
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from tests.support.waiting import PATIENCE_S, until
+from tests.unit.sidecar.net.messages import request
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.config.faults import ConfigError
 from tidegate.sidecar.core.audit.audited_client import Event
 from tidegate.sidecar.net.admin.counters import Counters
@@ -160,3 +164,110 @@ async def test_a_line_is_never_long(log: AuditLog, tmp_path: Path) -> None:
     assert json.loads(long).keys() == {"time", "entity", "certificate"}
     assert json.loads(long)["entity"]["0\n"].endswith("xx...")
     assert json.loads(short)["reason"] == "z" * 1000
+
+
+class MemoryFile:
+    """Keeps what each write has got, and the thread that wrote it."""
+
+    def __init__(self):
+        self.writes, self.free = [], threading.Event()
+        self.free.set()
+
+    def write(self, lines):
+        self.thread = threading.current_thread()
+        self.free.wait(PATIENCE_S)
+        self.writes.append(lines)
+
+    def close(self): ...
+
+    @property
+    def events(self):
+        return [json.loads(line) for line in b"".join(self.writes).splitlines()]
+
+
+class Client:
+    """A client with a certificate, and its connection."""
+
+    peer, listener, unanswered_writes = "192.0.2.1:5", SimpleNamespace(name="default"), ()
+
+    def __init__(self):
+        self.connection = self
+        self.certificate = {"subject": [[("commonName", "alice")]]}
+
+
+@pytest.fixture
+def file(log):
+    file = MemoryFile()
+    log.use(file)
+    return file
+
+
+def creation(*names):
+    return request(ApiKey.CREATE_TOPICS, 7, 1, {"topics": [{"name": name} for name in names]})[4:]
+
+
+@pytest.mark.parametrize("was_off", [False, True])
+async def test_a_login_that_ends_with_its_connection_is_recorded_unless_the_log_was_off_since(log, file, was_off):
+    client = Client()
+    log.request(client, request(ApiKey.SASL_HANDSHAKE, 1, 1, {"mechanism": "PLAIN"})[4:])
+    if was_off:
+        log.use(None)
+        log.use(file)
+    log.client_closed(client, ())
+    await log.close()
+    login = {
+        "event": "login",
+        "client": client.peer,
+        "listener": "default",
+        "certificate": ["alice"],
+        "mechanism": "PLAIN",
+    }
+    assert [event | {"time": None} for event in file.events] == [login | {"time": None}] * (not was_off)
+
+
+async def test_a_request_with_many_resources_is_written_in_pieces_between_which_others_have_their_turn(log, file):
+    names = [f"topic-{number}" for number in range(100)]
+    log.request(Client(), creation(*names))
+    log.connection_refused("192.0.2.1:5", "default", "why")
+    await log.close()
+    written = [event.get("resource_name") for event in file.events]
+    assert 1 < written.index(None) < len(names)
+    assert [name for name in written if name] == names
+    assert max(map(len, file.writes)) < PAUSE_BYTES + LINE_MAX
+
+
+async def test_requests_responses_and_unwritten_lines_all_count_towards_the_limit(log, file, monkeypatch):
+    monkeypatch.setattr(audit_log, "WAITING_BYTES_MAX", 5000)
+    file.free.clear()
+    log.request(Client(), creation("t" * 3000), bytes(3000))
+    log.connection_refused("192.0.2.1:5", "default", "lost behind the request")
+    for reason in ("r" * 3000, "lost behind the lines"):
+        await asyncio.sleep(0)
+        log.connection_refused("192.0.2.1:5", "default", reason)
+    file.free.set()
+    await log.close()
+    assert [event.get("reason") for event in file.events] == [None, "r" * 3000]
+
+
+async def test_in_lines_above_4000_characters_texts_are_cut_after_200(log, file):
+    log.connection_refused("p" * 200, "l" * 201, "")
+    await until(lambda: bool(file.writes))
+    room = 4000 - len(file.writes[0].strip())
+    for size in (room, room + 1):
+        log.connection_refused("p" * 200, "l" * 201, "r" * size)
+    await log.close()
+    assert [(event["client"], event["listener"], event["reason"]) for event in file.events[1:]] == [
+        ("p" * 200, "l" * 201, "r" * room),
+        ("p" * 200, "l" * 200 + "...", "r" * 200 + "..."),
+    ]
+    await asyncio.to_thread(file.thread.join, PATIENCE_S)
+    assert not file.thread.is_alive(), "the thread ends with the log"
+
+
+async def test_an_unexpected_error_of_the_file_is_not_hidden(log, file):
+    unexpected = []
+    asyncio.get_running_loop().set_exception_handler(lambda loop, context: unexpected.append(context["exception"]))
+    file.write = int
+    log.connection_refused("192.0.2.1:5", "default", "why")
+    await log.close()
+    assert [type(error) for error in unexpected] == [ValueError]

@@ -1,0 +1,72 @@
+"""Whom the admin listener answers, and what it does first."""
+
+import asyncio
+import errno
+import socket
+from contextlib import asynccontextmanager
+
+import pytest
+
+from tests.support.kafka.ports import free_ports
+from tidegate.config.values import HostPort
+from tidegate.http_server import HttpServer
+from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
+
+
+def sources(documents, look=None):
+    return Sources(metrics=bytes, readiness=None, documents=documents, token=None, look=look)
+
+
+@asynccontextmanager
+async def serving(*arguments, **named):
+    """Yields a function that returns the status of a GET request."""
+    bind = HostPort("127.0.0.1", *free_ports(1))
+
+    async def get(path, host="localhost"):
+        reader, writer = await asyncio.open_connection(bind.host, bind.port)
+        writer.write(f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
+        response = await reader.read()
+        writer.close()
+        await writer.wait_closed()
+        return int(response.split()[1])
+
+    admin = Admin(bind, *arguments, **named)
+    await admin.start()
+    try:
+        yield get
+    finally:
+        await admin.close()
+
+
+async def test_without_a_token_the_state_is_served_only_under_known_names_and_ip_addresses():
+    expected = {"localhost:9464": 200, "sidecar": 200, "192.0.2.1": 200, "[::1]:9464": 200, "rebound.example": 421}
+    async with serving(sources({"/held": list}), hosts=frozenset({"sidecar"})) as get:
+        assert {host: await get("/held", host) for host in expected} == expected
+
+
+@pytest.mark.parametrize(("path", "looks"), [("/brokers", True), ("/head", True), ("/held", False)])
+async def test_a_report_about_the_cluster_is_made_after_a_fresh_look_at_it(path, looks):
+    steps = []
+
+    async def look():
+        steps.append("look")
+
+    async with serving(sources({path: lambda: steps.append("report")}, look)) as get:
+        assert await get(path) == 200
+    assert steps == ["look"] * looks + ["report"]
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [
+        (OSError(errno.EPERM, "error while attempting to bind on address"), "Operation not permitted"),
+        (socket.gaierror(-2, "Name or service not known"), "Name or service not known"),
+    ],
+)
+async def test_an_address_that_cannot_be_bound_is_named_once_with_the_reason(monkeypatch, error, reason):
+    async def start(*arguments):
+        raise error
+
+    monkeypatch.setattr(HttpServer, "start", start)
+    with pytest.raises(AdminBindError, match=f"^cannot listen on admin:9464: {reason}$"):
+        await Admin(HostPort("admin", 9464), sources({})).start()
