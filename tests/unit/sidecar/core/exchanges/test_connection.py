@@ -4,11 +4,12 @@ import pytest
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.ids import NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request, State
+from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 
 
@@ -27,7 +28,7 @@ class Line:
         if connected:
             self.connection.upstream_opened(self.upstream)
 
-    def queue(self, kind: Kind, *, may_create: bool = False) -> Exchange:
+    def queue(self, kind: Kind, *, may_create: bool = False, payload: bytes = b"1234") -> Exchange:
         self._seq += 1
         request = Request(
             api_key=ApiKey.METADATA,
@@ -35,7 +36,7 @@ class Line:
             kind=kind,
             session_effect=SessionEffect.BROKER,
             topics_end=int(may_create),
-            payload=b"1234",
+            payload=payload,
         )
         return self.connection.enqueue(request, 0, Seq(self._seq), 1.0)
 
@@ -293,3 +294,317 @@ def test_a_closed_connection_says_so_and_is_no_load_any_more() -> None:
     assert (line.connection.closed, line.upstream.load.in_flight) == (False, 1)
     line.connection.close()
     assert (line.connection.closed, line.upstream.load.in_flight) == (True, 0)
+
+
+class Relay:
+    """Produce requests that were forwarded without exchanges, by their correlation ids."""
+
+    def __init__(self, line, *correlation_ids):
+        self._ids = list(correlation_ids)
+        line.connection.relayed = self
+
+    @property
+    def count(self):
+        return len(self._ids)
+
+    def pop(self):
+        return plain_request(ApiKey.PRODUCE, 9), self._ids.pop(0), 0.5
+
+
+def follows(line, *, may_create=False):
+    """A read takes the fast path."""
+    request = Request(
+        api_key=ApiKey.METADATA,
+        api_version=1,
+        kind=Kind.READ,
+        session_effect=SessionEffect.BROKER,
+        topics_end=int(may_create),
+    )
+    line.connection.send_read_upstream(request, 0, Seq(5), 3.0, 7, 8)
+    return line.connection.exchanges[-1]
+
+
+def ids(exchanges):
+    return [exchange.correlation_id for exchange in exchanges]
+
+
+def test_a_new_connection_has_nothing_in_flight_and_is_no_producer():
+    connection = Line().connection
+    assert (connection.in_flight, connection.queued, connection.front, connection.next_upstream()) == (0, 0, None, None)
+    assert (connection.waiting_bytes, connection.waiting_request_bytes) == (0, 0)
+    assert not any((connection.carries_data, connection.is_running, connection.has_committed, connection.awaits_login))
+
+
+@pytest.mark.parametrize(
+    "add",
+    [
+        lambda line: line.queue(Kind.READ),
+        follows,
+        lambda line: line.connection.take_local(plain_request(ApiKey.API_VERSIONS, 3), 0, Seq(5), 1.0),
+    ],
+    ids=["queued", "on the fast path", "answered by the sidecar"],
+)
+def test_a_request_is_ordered_behind_those_that_the_relay_has_forwarded(add):
+    line = Line()
+    Relay(line, 1, 2)
+    added = add(line)
+    assert ids(line.connection.exchanges) == [1, 2, 0]
+    assert line.connection.exchanges[-1] is added
+
+
+def test_a_read_that_was_held_gets_its_response_after_the_requests_that_overtook_it():
+    line = Line()
+    read = line.queue(Kind.READ)
+    Relay(line, 1, 2)
+    line.goes(read, line.upstream)
+    assert ids(line.connection.upstream_in_flight) == [1, 2, 0]
+    assert ids(line.connection.exchanges) == [0, 1, 2]
+
+
+def test_relayed_requests_count_as_in_flight_and_get_exchanges_only_when_needed():
+    line = Line()
+    connection, relay = line.connection, Relay(line, 1, 2, 3)
+    connection.in_flight_max = 10
+    assert (connection.in_flight, connection.room(), connection.only_reads_wait) == (3, 7, False)
+    assert ids([connection.next_upstream(), connection.next_upstream()]) == [1, 1]
+    assert (relay.count, connection.in_flight, connection.room()) == (2, 3, 7)
+    assert ids(connection.all_exchanges()) == [1, 2, 3]
+    assert [exchange.sent_ms for exchange in connection.exchanges] == [0.5] * 3
+
+
+def test_reading_stops_above_four_megabytes_of_requests_that_may_have_to_be_sent():
+    line = Line()
+    connection = line.connection
+    first = line.queue(Kind.READ, payload=bytes(4 * 1024 * 1024))
+    assert connection.room() > 0
+    second = line.queue(Kind.READ, payload=b"1")
+    assert connection.room() == 0
+    line.goes(first, line.other)
+    assert connection.room() == 0, "a routed read may be sent again"
+    connection.settle(first)
+    assert connection.waiting_request_bytes == 1
+    connection.requeue(first, 3.0)
+    assert connection.room() == 0
+    line.goes(first, line.upstream)
+    line.answered(first)
+    assert connection.waiting_request_bytes == 1
+    connection.drop_front(second)
+    assert (connection.waiting_request_bytes, connection.queued, second.state) == (0, 0, State.SETTLED)
+
+
+@pytest.mark.parametrize(
+    ("api_key", "is_running", "has_committed", "records_since"),
+    [
+        (ApiKey.LIST_GROUPS, False, False, NEVER),
+        (ApiKey.OFFSET_COMMIT, False, True, NEVER),
+        (ApiKey.HEARTBEAT, True, False, NEVER),
+        (ApiKey.FETCH, True, False, 5),
+    ],
+)
+def test_a_connection_remembers_what_it_was_first_used_for(api_key, is_running, has_committed, records_since):
+    connection = Line().connection
+    for seq, each in enumerate((api_key, api_key, ApiKey.LIST_GROUPS), 5):
+        connection.forwards(plain_request(each, 0), Seq(seq))
+    assert (connection.is_running, connection.has_committed) == (is_running, has_committed)
+    assert connection.records_since == records_since
+
+
+def test_a_plain_request_that_is_sent_again_keeps_its_place_for_the_client():
+    line = Line()
+    connection, plain = line.connection, line.plain()
+    connection.upstream_responded()
+    Relay(line, 1)
+    assert connection.forward_again(plain, 9.0) is True
+    assert (ids(connection.upstream_in_flight), ids(connection.exchanges)) == ([1, 0], [0, 1])
+    assert (plain.sent_ms, line.upstream.load.in_flight) == (9.0, 2)
+
+
+@pytest.mark.parametrize("obstacle", [lambda line: line.queue(Kind.WRITE), lambda it: it.connection.upstream_lost("x")])
+def test_a_plain_request_is_not_sent_again_during_a_login_or_without_a_broker(obstacle):
+    line = Line()
+    plain = line.plain()
+    line.connection.upstream_responded()
+    obstacle(line)
+    assert line.connection.forward_again(plain, 9.0) is False
+    assert line.connection.upstream_in_flight == []
+
+
+@pytest.mark.parametrize(
+    ("ahead", "may"),
+    [
+        (lambda line: None, True),
+        (lambda line: line.plain(), True),
+        (follows, True),
+        (lambda line: line.goes(line.queue(Kind.READ), line.upstream), True),
+        (lambda line: line.queue(Kind.READ), False),
+        (lambda line: line.goes(line.queue(Kind.WRITE), line.upstream), False),
+        (lambda line: line.goes(line.queue(Kind.READ), line.other), False),
+        (lambda line: follows(line, may_create=True), False),
+        (lambda line: (follows(line), follows(line), follows(line, may_create=True)), False),
+        (lambda line: [line.goes(line.queue(Kind.READ), to) for to in (line.other, line.upstream)], False),
+    ],
+)
+def test_a_read_takes_the_fast_path_only_if_it_is_certain_to_stay_behind_earlier_requests(ahead, may):
+    line = Line()
+    ahead(line)
+    assert line.connection.can_follow_upstream() is may
+
+
+def test_a_read_on_the_fast_path_is_load_until_its_response_has_left():
+    line = Line()
+    connection, read = line.connection, follows(line)
+    assert (read.eligible_ms, read.sent_ms, read.sent, read.process, read.incarnation) == (3.0, 3.0, 5, 7, 8)
+    assert (read.channel, connection.upstream_reads, line.upstream.load.in_flight) == (line.upstream, [read], 1)
+    assert connection.is_only_waiting_for(read)
+    connection.read_completed(read)
+    assert (read.state, connection.in_flight, connection.next_upstream()) == (State.DELIVERED, 0, None)
+    assert (connection.upstream_reads, line.upstream.load.in_flight) == ([], 0)
+
+
+@pytest.mark.parametrize(
+    "obstacle",
+    [
+        lambda line, read: line.queue(Kind.READ),
+        lambda line, read: line.connection.close(),
+        lambda line, read: setattr(read, "overtaken", True),
+    ],
+    ids=["a request waits behind it", "the client has left", "it is overtaken"],
+)
+def test_a_response_leaves_the_fast_path_if_there_is_more_to_do(obstacle):
+    line = Line()
+    read = follows(line)
+    obstacle(line, read)
+    assert not line.connection.is_only_waiting_for(read)
+
+
+def test_only_the_next_response_takes_the_fast_path():
+    line = Line()
+    first, second = follows(line), follows(line)
+    assert [line.connection.is_only_waiting_for(read) for read in (first, second)] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("kind", "to", "later", "state"),
+    [
+        (Kind.READ, "upstream", 0, State.FORWARDED),
+        (Kind.READ, "upstream", 1, State.SENT),
+        (Kind.READ, "other", 0, State.SENT),
+        (Kind.WRITE, "upstream", 0, State.SENT),
+    ],
+)
+def test_only_a_read_that_goes_upstream_on_arrival_counts_as_forwarded(kind, to, later, state):
+    line = Line()
+    exchange = line.queue(kind)
+    exchange.record_process(getattr(line, to), None, exchange.arrived + later)
+    line.goes(exchange, getattr(line, to))
+    assert (exchange.state, exchange.sent_ms) == (state, 2.0)
+
+
+def test_a_read_that_is_sent_again_overtakes_later_ones_and_waits_for_no_later_write():
+    line = Line()
+    reads, write = [line.queue(Kind.READ) for _ in range(3)], line.queue(Kind.WRITE)
+    for exchange in (*reads, write):
+        line.goes(exchange, line.upstream)
+    line.connection.settle(reads[1])
+    line.connection.requeue(reads[1], 3.0)
+    assert line.connection.eligible() == (reads[1], line.upstream)
+    line.goes(reads[1], line.upstream)
+    assert [read.overtaken for read in reads] == [False, False, True]
+    line.connection.settle(reads[2])
+    line.connection.requeue(reads[2], 4.0)
+    assert (reads[2].overtaken, reads[2].eligible_ms) == (False, 4.0)
+
+
+def test_a_read_that_is_sent_again_does_not_wait_for_an_earlier_write_that_has_its_response():
+    line = Line()
+    first, read, second = line.queue(Kind.WRITE), line.queue(Kind.READ), line.queue(Kind.WRITE)
+    line.goes(first, line.upstream)
+    line.answered(first)
+    line.goes(read, line.upstream)
+    line.goes(second, line.upstream)
+    line.connection.settle(read)
+    line.connection.requeue(read, 3.0)
+    assert line.connection.eligible() == (read, None)
+
+
+def test_only_the_responses_of_brokers_to_later_reads_are_dropped_with_a_lost_one():
+    line = Line()
+    connection = line.connection
+    lost, answered, refused, waiting = (line.queue(Kind.READ) for _ in range(4))
+    plain = line.plain()
+    for read in (lost, answered):
+        read.record_process(line.other, None, Seq(20))
+        line.goes(read, line.other)
+    line.answered(answered)
+    connection.drop_front(refused)
+    connection.add_response(refused, b"no")
+    connection.add_response(plain, b"yes")
+    connection.settle(lost)
+    connection.requeue(lost, 3.0)
+    assert connection.unanswered == [lost, answered, waiting]
+    assert (connection.queued, connection.waiting_bytes, line.other.load.in_flight) == (3, 5, 0)
+    for read in (lost, answered, waiting):
+        line.goes(read, line.upstream)
+
+
+def test_deadlines_begin_when_all_writes_ahead_have_their_responses():
+    line = Line()
+    connection = line.connection
+    writes = [line.queue(Kind.WRITE) for _ in range(2)]
+    later = [line.queue(kind) for kind in (Kind.READ, Kind.READ, Kind.WRITE, Kind.READ)]
+    for write in writes:
+        line.goes(write, line.upstream)
+    for write, now_ms, expected in ((writes[0], 5.0, [0, 0, 0, 0]), (writes[1], 6.0, [6, 6, 0, 0])):
+        line.answered(write)
+        connection.write_completed(now_ms)
+        assert [exchange.eligible_ms for exchange in later] == expected
+    connection.write_completed(7.0)
+    assert later[0].eligible_ms == 6, "a deadline that has begun stays"
+
+
+def test_time_behind_a_write_that_was_sent_does_not_count():
+    line = Line()
+    line.goes(line.queue(Kind.WRITE), line.upstream)
+    assert line.queue(Kind.READ).eligible_ms == 0.0
+
+
+def test_a_write_is_unanswered_from_when_it_is_sent_until_its_response_is_ready():
+    line = Line()
+    connection = line.connection
+    line.goes(line.queue(Kind.READ), line.upstream)
+    write = line.queue(Kind.WRITE)
+    assert connection.unanswered_writes == []
+    line.goes(write, line.upstream)
+    assert connection.unanswered_writes == [write]
+    connection.settle(write)
+    assert connection.unanswered_writes == [write]
+    connection.add_response(write, b"done")
+    assert connection.unanswered_writes == []
+
+
+def test_a_lost_broker_has_no_load_and_owes_no_read():
+    line = Line()
+    connection = line.connection
+    plain, read, routed = line.plain(), line.queue(Kind.READ), line.queue(Kind.READ)
+    line.goes(read, line.upstream)
+    line.goes(routed, line.other)
+    connection.left_with_broker = plain
+    assert connection.upstream_reads == [read]
+    connection.upstream_lost("broker_closed")
+    assert (connection.upstream, connection.left_with_broker, connection.end_cause) == (None, None, "broker_closed")
+    assert (connection.upstream_in_flight, line.upstream.load.in_flight) == ([plain], 0)
+
+
+def test_only_a_producer_or_consumer_with_plain_requests_in_flight_awaits_data():
+    line = Line()
+    connection = line.connection
+    listing = connection.forward(plain_request(ApiKey.LIST_GROUPS, 0), 0, 1.0)
+    assert not connection.awaits_data
+    connection.forwarded(listing)
+    fetch = connection.forward(plain_request(ApiKey.FETCH, 12), 0, 1.0)
+    line.queue(Kind.READ)
+    assert connection.awaits_data
+    connection.forwarded(fetch)
+    assert not connection.awaits_data
+    Relay(line, 1)
+    assert connection.awaits_data

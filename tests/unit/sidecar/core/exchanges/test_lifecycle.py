@@ -14,6 +14,7 @@ from tidegate.sidecar.core.exchanges.lifecycle import (
     TABLE,
     Action,
     Event,
+    Facts,
     Rule,
     State,
     Table,
@@ -100,3 +101,94 @@ def test_a_connection_is_drained_once_no_request_is_in_flight_or_has_begun(is_id
     facts = SimpleNamespace(is_idle=is_idle, is_half_read=is_half_read, has_unacknowledged=False)
     rule = TABLE.rule_for(State.DRAINING, Event.PROGRESS, facts)
     assert (rule and rule.to) is (State.DRAINED if (is_idle, is_half_read) == (True, False) else None)
+
+
+def ending(state, *events, facts=""):
+    """The state after these events, and the event that counts as the cause. Only the named facts hold."""
+    names = [name for name in vars(Facts) if not name.startswith("_")]
+    it = SimpleNamespace(**{name: name in facts.split() for name in names} | {"origin": None, "software": None})
+    state = State[state]
+    for name in events:
+        event, is_cause = Event[name], name not in ("TIMEOUT", "PROGRESS")
+        while event and (rule := TABLE.rule_for(state, event, it)):
+            if is_cause and not (rule.keeps_cause and it.origin):
+                it.origin = event
+            state, event, is_cause = rule.to or state, rule.then, False
+    return state.name, it.origin and it.origin.name
+
+
+@pytest.mark.parametrize(
+    ("state", "event", "facts", "then"),
+    [
+        ("OPEN", "CLIENT_EOF", "needs_no_response", "CLOSING"),
+        ("OPEN", "CLIENT_EOF", "", "CLIENT_DONE"),
+        ("OPEN", "CLIENT_EOF", "needs_no_response has_waiting_input", "CLIENT_DONE"),
+        ("OPEN", "CLIENT_RESET", "has_waiting_input has_unacknowledged", "FORWARDING"),
+        ("OPEN", "CLIENT_RESET", "has_waiting_input", "CLOSED"),
+        ("OPEN", "CLIENT_RESET", "has_unacknowledged", "CLOSED"),
+        ("FORWARDING", "PROGRESS", "has_waiting_input", "FORWARDING"),
+        ("FORWARDING", "PROGRESS", "", "CLOSING"),
+        ("FORWARDING", "TIMEOUT", "has_waiting_input is_broker_slow", "FORWARDING"),
+        ("FORWARDING", "TIMEOUT", "has_waiting_input", "CLOSING"),
+        ("CLIENT_DONE", "TIMEOUT", "is_broker_slow", "CLOSING"),
+        ("OPEN", "BROKER_CLOSED", "", "BACKING_OFF"),
+        ("OPEN", "BROKER_CLOSED", "has_responded", "CLOSING"),
+        ("OPEN", "DRAIN", "", "DRAINING"),
+        ("OPEN", "DRAIN", "has_left", "OPEN"),
+        ("DRAINED", "PROGRESS", "has_begun", "DRAINING"),
+        ("DRAINED", "PROGRESS", "has_begun is_idle", "DRAINED"),
+        ("DRAINED", "PROGRESS", "", "DRAINED"),
+        ("OPEN", "DISMISSED", "can_forward has_unacknowledged", "HALF_CLOSED"),
+        ("OPEN", "DISMISSED", "can_forward has_left", "HALF_CLOSED"),
+        ("OPEN", "DISMISSED", "has_unacknowledged", "CLOSING"),
+        ("OPEN", "DISMISSED", "can_forward has_waiting_input", "CLOSING"),
+        ("OPEN", "DISMISSED", "can_forward has_left has_ended", "CLOSING"),
+        ("OPEN", "DISMISSED", "can_forward has_ended has_waiting_input", "FORWARDING"),
+        ("OPEN", "DISMISSED", "has_ended has_waiting_input", "CLOSING"),
+        ("OPEN", "DISMISSED", "has_unsent_output", "FLUSHING"),
+        ("OPEN", "DISMISSED", "has_unsent_output awaits_login", "CLOSING"),
+        ("OPEN", "DISMISSED", "has_unsent_output has_ended", "CLOSING"),
+    ],
+)
+def test_an_ending_waits_only_for_what_can_still_be_delivered(state, event, facts, then):
+    assert ending(state, event, facts=facts)[0] == then
+
+
+@pytest.mark.parametrize(
+    ("events", "facts", "state"),
+    [
+        ("DISMISSED CLIENT_EOF", "can_forward has_unacknowledged", "CLOSING"),
+        ("DISMISSED DISCONNECTED", "can_forward has_unacknowledged", "CLOSED"),
+        ("DISMISSED DISCONNECTED", "can_forward has_unacknowledged has_waiting_input", "FORWARDING"),
+        ("CLIENT_EOF DISMISSED", "can_forward has_ended has_waiting_input", "FORWARDING"),
+        ("BROKER_RESET ABORT", "", "CLOSING"),
+        ("BROKER_CLOSED ABORT", "", "CLOSING"),
+        ("BROKER_CLOSED CLIENT_RESET", "", "CLOSED"),
+        ("REJECTED DISCONNECTED", "", "CLOSED"),
+    ],
+)
+def test_an_ending_keeps_its_first_cause_whatever_completes_it(events, facts, state):
+    assert ending("OPEN", *events.split(), facts=facts) == (state, events.split()[0])
+
+
+def test_a_client_that_is_dismissed_while_it_is_drained_counts_as_dismissed():
+    assert ending("OPEN", "DRAIN", "DISMISSED") == ("CLOSING", "DISMISSED")
+
+
+@pytest.mark.parametrize(
+    ("origin", "software", "awaits_first_result", "resets"),
+    [
+        (Event.BROKER_RESET, Software.SARAMA, False, True),
+        (Event.BROKER_CLOSED, Software.FRANZ_GO, True, False),
+        (Event.DISMISSED, Software.FRANZ_GO, False, True),
+        (Event.DISMISSED, Software.SARAMA, True, False),
+        (Event.DISMISSED, None, True, True),
+        (Event.DISMISSED, None, False, False),
+        (Event.READ_FAILED, None, True, False),
+    ],
+)
+def test_a_client_is_reset_as_by_its_broker_or_so_that_it_retries(origin, software, awaits_first_result, resets):
+    it = SimpleNamespace(origin=origin, software=software, awaits_first_result=awaits_first_result)
+    for it.has_unsent_output in (False, True):
+        actions = TABLE.rule_for(State.FLUSHING, Event.TIMEOUT, it).actions
+        assert actions[-1] is (Action.RESET if resets and not it.has_unsent_output else Action.CLOSE)

@@ -9,7 +9,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
-from tidegate.sidecar.core.exchanges.recent_words import sentence
+from tidegate.sidecar.core.exchanges.recent_words import sentence, write_sentence
+from tidegate.sidecar.core.exchanges.recent_writes import RecentWrite
 from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, WaitReason
 
 
@@ -102,3 +103,79 @@ def test_sentence(read: RecentRead, text: str) -> None:
 def test_every_reason_has_words() -> None:
     for why in WaitReason:
         assert "(" in sentence(replace(UNHELD, why=why))
+
+
+@pytest.mark.parametrize(
+    ("waited_ms", "words"),
+    [
+        (0.99, "under 1 ms"),
+        (1, "1 ms"),
+        (9999, "9 999 ms"),
+        (10_000, "10 s"),
+        (9_999_000, "9 999 s"),
+        (10_000_000, "3 h"),
+        (9_000_001, "9 000 s"),
+        (12_600_001, "4 h"),
+    ],
+)
+def test_a_duration_has_four_digits_at_most(waited_ms, words):
+    assert f" waited {words} for " in sentence(replace(READ, waited_ms=waited_ms))
+
+
+def test_a_write_that_was_acknowledged_while_the_read_waited_is_not_dated_after_it():
+    write = AcknowledgedWrite(ApiKey.CREATE_TOPICS, "app-1", 5020.0)
+    assert "(own CreateTopics under 1 ms earlier)" in sentence(replace(READ, write=write))
+
+
+def test_a_write_that_is_not_remembered_is_not_named():
+    assert "(after a metadata write)" in sentence(replace(READ, write=None))
+
+
+@pytest.mark.parametrize(
+    ("count", "words"),
+    [(0, "no broker known"), (5, "brokers 1 at 7, 2 at 7, 3 at 7, 4 at 7, 5 at 7"), (6, "6 brokers")],
+)
+def test_up_to_five_brokers_are_listed(count, words):
+    known = brokers(**{f"b{n + 1}": 7 for n in range(count)})
+    assert sentence(replace(READ, brokers=known, node_id=None, decision="error")).split("; ")[1] == words
+
+
+@pytest.mark.parametrize(
+    ("outcome", "offset", "waited_for", "text"),
+    [
+        (None, None, (), "was not held; 6 brokers; answered at once"),
+        (
+            "proven",
+            1234,
+            (2,),
+            "waited 41 ms for offset 1 234, last for broker 2; 6 brokers, 2 at 7; answered when all had it",
+        ),
+        (
+            "client_left",
+            None,
+            (1, 2, 3, 4),
+            "waited 41 ms, last for brokers 1, 2, 3, 4; 6 brokers, 1 at 7; its client left",
+        ),
+        (
+            "given_up",
+            None,
+            (1, 2, 3, 4, 5),
+            "waited 41 ms, last for brokers 1, 2, 3, 4, 5 and perhaps others; 6 brokers, 1 at 7; "
+            "answered before all were known to have it",
+        ),
+    ],
+)
+def test_the_sentence_of_a_write_names_the_brokers_that_it_waited_for(outcome, offset, waited_for, text):
+    write = RecentWrite(
+        api_key=ApiKey.CREATE_TOPICS,
+        api_version=7,
+        client_id="",
+        decided_ms=100.0,
+        waited_ms=41.0,
+        outcome=outcome,
+        offset=offset,
+        waited_for=waited_for,
+        brokers=brokers(**{f"b{n + 1}": 7 for n in range(6)}),
+        node_id=NodeId(1),
+    )
+    assert write_sentence(write) == f"CreateTopics v7 {text}"
