@@ -3,10 +3,14 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.scene import Scene
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.actions import OpenChannel
 from tidegate.sidecar.core.cluster.events import ChannelClosed
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
-from tidegate.sidecar.core.exchanges.events import IdentityChanged, IdentityGone
+from tidegate.sidecar.core.exchanges.events import ChannelThrottled, IdentityChanged, IdentityGone
+from tidegate.sidecar.core.sessions.bounds import GONE, Bound
 
 ALICE, BOB = Identity(1), Identity(2)
 
@@ -120,3 +124,129 @@ def test_a_failed_channel_is_retried_for_its_own_identity() -> None:
     talk.no_channels()
     third = talk.client(1, identity=BOB)
     assert talk.request(third, METADATA) == ["open channel to 2 as 2"]
+
+
+def orders(scene, node_id, identity=OWN, *, after_ms=0):
+    """Returns whether a channel that is needed after so long is ordered."""
+    turn = scene.core.turn
+    turn.begin(turn.now_ms + after_ms)
+    scene.gate.channels.open(node_id, identity)
+    return turn.actions == [OpenChannel(node_id, identity)]
+
+
+def test_a_channel_is_ordered_once_and_after_a_failure_only_after_a_pause():
+    scene = Scene()
+    channels = scene.gate.channels
+    assert [orders(scene, 2), orders(scene, 2, after_ms=10**6)] == [True, False]
+    assert channels.closed(ChannelClosed(2, 77)) is None
+    assert not orders(scene, 2, after_ms=1000), "the end of a former channel says nothing of this one"
+    assert channels.closed(ChannelClosed(2, None)) is None
+    assert [orders(scene, 2, after_ms=49), orders(scene, 2, after_ms=1)] == [False, True]
+
+
+def test_the_end_of_a_former_channel_does_not_remove_its_successor():
+    scene = Scene(channels=(2,))
+    channels, former = scene.gate.channels, scene.channels[2]
+    scene.talk.channel(2)
+    assert channels.closed(ChannelClosed(2, former.channel_id)) is None
+    assert scene.talk(ChannelThrottled(former)) == []
+    assert len(channels.established) == 1
+
+
+@pytest.mark.parametrize(
+    ("gone", "again"),
+    [({"node_id": 2}, [(2, ALICE), (2, BOB)]), ({"identity": ALICE}, [(2, ALICE), (3, ALICE)])],
+    ids=["broker", "identity"],
+)
+def test_the_channels_that_were_ordered_are_forgotten_with_their_broker_or_identity(gone, again):
+    scene, keys = Scene(brokers=3), [(2, ALICE), (2, BOB), (3, ALICE), (3, BOB)]
+    assert all(orders(scene, *key) for key in keys)
+    scene.gate.channels.forget(**gone)
+    assert [key for key in keys if orders(scene, *key)] == again
+
+
+def test_a_connection_is_linked_to_a_process_only_while_that_is_probed():
+    scene = Scene()
+    channels = scene.gate.channels
+    scene.broker(1, incarnation=4)
+    scene.broker(2, incarnation=4, up=False)
+    assert [channels.connected(node_id, 7, -1, "").incarnation for node_id in (1, 2)] == [4, GONE]
+    assert scene.talk.channel(9) == []
+    assert channels.established == {}
+
+
+def candidates(scene, bound=None, follows=None, api_key=METADATA):
+    found = scene.gate.channels.candidates(scene.exchange(api_key), bound or Bound(), scene.channels.get(follows))
+    return found.upstream is not None, [channel.node_id for channel in found.channels], found.openable
+
+
+@pytest.mark.parametrize(
+    ("api_key", "follows", "expected"),
+    [
+        (METADATA, None, (True, [2], [3])),
+        (METADATA, 1, (True, [], [])),
+        (METADATA, 2, (False, [2], [])),
+        (ApiKey.DESCRIBE_LOG_DIRS, None, (True, [], [])),
+        (ApiKey.DESCRIBE_LOG_DIRS, 2, (False, [], [])),
+    ],
+)
+def test_a_read_may_use_the_connections_that_its_order_and_its_kind_allow(api_key, follows, expected):
+    assert candidates(Scene(brokers=3, channels=(1, 2)), None, follows, api_key) == expected
+
+
+def routed(scene, node_id):
+    read = scene.exchange()
+    read.channel = scene.channels[node_id]
+    scene.gate.channels.add_read(read, read.channel)
+    return read
+
+
+@pytest.mark.parametrize(
+    ("own", "bound", "end_cause", "node_ids"),
+    [
+        ({}, Bound(visible=10), "", [3, 4]),
+        ({}, Bound(visible=11), "", [2, 3, 4]),
+        ({}, Bound(visible=10, effective=11), "", [2, 3, 4]),
+        ({"throttled": True}, Bound(), "", [2, 3, 4]),
+        ({}, Bound(), "broker_closed", [2, 3, 4]),
+        (None, Bound(), "", [2, 3, 4]),
+    ],
+)
+def test_a_congested_channel_is_avoided_only_if_the_clients_own_broker_will_do(own, bound, end_cause, node_ids):
+    scene = Scene(brokers=4, channels=(2, 3, 4))
+    for node_id in (2, 3):
+        routed(scene, node_id)
+    for node_id in (2, 4):
+        scene.gate.channels.congested(scene.channels[node_id])
+    scene.unlist(1) if own is None else scene.broker(1, **own)
+    scene.client.end_cause = end_cause
+    assert candidates(scene, bound)[1] == node_ids
+
+
+def test_a_channel_is_avoided_for_a_quarter_of_a_second_and_only_while_it_has_reads():
+    scene = Scene(channels=(2,))
+    channels, turn, large, read = scene.gate.channels, scene.core.turn, routed(scene, 2), scene.exchange()
+    assert channels.avoids_congestion_until_ms(read) is None
+    channels.congested(large.channel)
+    assert channels.avoids_congestion_until_ms(read) == turn.now_ms + 250
+    turn.now_ms += 250
+    assert channels.avoids_congestion_until_ms(read) is None
+    channels.remove_read(large)
+    routed(scene, 2)
+    assert channels.avoids_congestion_until_ms(scene.exchange()) is None
+
+
+def test_a_channel_is_silent_from_its_first_read_or_its_last_response():
+    scene = Scene(brokers=3, channels=(2, 3))
+    channels, turn, reads = scene.gate.channels, scene.core.turn, []
+    for turn.now_ms, node_id in ((2000, 2), (2010, 3), (2020, 2)):
+        reads.append(routed(scene, node_id))
+    assert (channels.silent_since_ms, channels.silent(2000)) == (2000, [scene.channels[2]])
+    assert channels.reads_on(scene.channels[2]) == [reads[0], reads[2]]
+    channels.response_received(scene.channels[2])
+    channels.remove_read(reads[0])
+    assert [channels.is_routed(read) for read in reads] == [False, True, True]
+    for read, since_ms in ((reads[1], 2010), (reads[2], 2020)):
+        assert channels.silent_since_ms == since_ms
+        channels.remove_read(read)
+    assert (channels.silent_since_ms, channels.reads_on(scene.channels[2])) == (float("inf"), [])

@@ -4,20 +4,27 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from copy import copy
+from dataclasses import replace
 from random import Random
 from typing import Any, Final
 from unittest.mock import patch
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, quorum
+from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, quorum, topics
+from tests.unit.sidecar.core.routing.reads.scene import request_of
+from tests.unit.sidecar.core.routing.test_gate import at_rest
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import writes
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.consistency_state import UNASKED
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.routing.settings import GateSettings
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Use
+from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.sessions.apis import PLAIN
+from tidegate.sidecar.core.sessions.bounds import AfterEffective
 from tidegate.sidecar.core.sessions.levels import Level
 
 BROKERS: Final = 3
@@ -225,3 +232,154 @@ def test_responses_that_carry_a_state_take_the_full_path() -> None:
         # Without a bound there is nothing to stamp, and nothing to wait for.
         assert talk.request(client, ApiKey.METADATA) == ["send Metadata upstream"]
         assert (talk.core.fast_path.route_of_response(talk.last[0], talk.now_ms) is None) is carries_state
+
+
+def prepared():
+    """A client whose next read can take the fast path."""
+    talk = Conversation(fast=True)
+    at_rest(talk, 1, 2)
+    client = talk.client(1)
+    talk.request(client, ApiKey.METADATA)
+    talk.shows(1, 10)
+    talk.respond(talk.last[-1])
+    talk.shows(1, 10)
+    talk.shows(1, 11)
+    return talk, client
+
+
+def sends_fast(talk, client, request):
+    """Returns the exchange of a read if it takes the fast path."""
+    route = talk.core.fast_path.route_of_request(client, request, talk.now_ms)
+    if route is None:
+        return None
+    talk.core.fast_path.sent(route, request, 7, talk.now_ms)
+    return client.exchanges[-1]
+
+
+def leaves_fast(talk, read):
+    route = talk.core.fast_path.route_of_response(read, talk.now_ms)
+    if route is not None:
+        talk.core.fast_path.delivered(route, read, talk.now_ms)
+    return route is not None
+
+
+def know(talk, **fields):
+    """What is known of broker 1 changes."""
+    view = talk.core.cluster.view
+    talk.core.cluster.view = replace(view, brokers={**view.brokers, 1: replace(view.brokers[1], **fields)})
+
+
+def promise(talk, field, incarnation):
+    getattr(talk.core.sessions.find("service").bound, field)[1] = AfterEffective(incarnation, 1, 5)
+
+
+OBSTACLES = {
+    "a tick is due": lambda talk, _: setattr(talk, "now_ms", talk.core.wakeup_ms()),
+    "a read is queued": lambda talk, client: client.enqueue(request_of(), 0, 1, talk.now_ms),
+    "the session was evicted": lambda talk, _: talk.core.sessions.limit(0, 1000),
+    "no session": lambda _, client: setattr(client, "session", None),
+    "no upstream connection": lambda _, client: setattr(client, "upstream", None),
+    "closed": lambda _, client: client.close(),
+    "no position": lambda talk, _: know(talk, positions=False),
+    "the broker checks states": lambda talk, _: know(talk, carries_state=True),
+    "a promise on another process": lambda talk, _: promise(talk, "brokers", 7),
+    "a promise on its effects": lambda talk, _: promise(talk, "effective_brokers", 7),
+    "a write is held": lambda talk, client: talk.core.gate.requirements.unacknowledged.setdefault(client, {}),
+}
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES.values(), ids=OBSTACLES)
+def test_neither_a_read_nor_its_response_takes_the_fast_path_if_the_gate_has_to_decide(obstacle):
+    talk, client = prepared()
+    read = sends_fast(talk, client, request_of())
+    talk.core.cluster.loads[2].in_flight = 1
+    talk.core.fast_path.invalidate()
+    obstacle(talk, client)
+    assert not sends_fast(talk, client, request_of())
+    assert not leaves_fast(talk, read)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"api_key": ApiKey.CREATE_TOPICS}, {"state": ConsistencyState(consistency_token=5)}],
+    ids=["a write", "a state of the client"],
+)
+def test_only_an_ordinary_read_takes_the_fast_path(fields):
+    talk, client = prepared()
+    assert not sends_fast(talk, client, request_of(**fields))
+    assert sends_fast(talk, client, request_of(ApiKey.DESCRIBE_CLUSTER))
+
+
+def test_the_same_request_again_leaves_the_fast_path_once_another_broker_is_less_loaded():
+    talk, client = prepared()
+    request = request_of()
+    first = sends_fast(talk, client, request)
+    assert not sends_fast(talk, client, request)
+    assert leaves_fast(talk, first)
+    for _ in range(3):
+        assert leaves_fast(talk, sends_fast(talk, client, request))
+
+
+def test_a_reload_takes_effect_on_the_fast_path_at_once():
+    talk, client = prepared()
+    request = request_of()
+    for _ in range(2):
+        assert leaves_fast(talk, sends_fast(talk, client, request))
+    talk.core.reconfigure(GateSettings(level=Level.LINEARIZABLE), sessions_max=100, session_idle_ms=1000)
+    assert not sends_fast(talk, client, request)
+    talk.wait(0)
+    assert not sends_fast(talk, client, request)
+
+
+@pytest.mark.parametrize(("field", "value"), [("stamp", UNASKED), ("use", Use(since={}, before=1)), ("incarnation", 7)])
+def test_a_response_that_may_be_rejected_or_held_takes_the_full_path(field, value):
+    talk, client = prepared()
+    read = sends_fast(talk, client, request_of())
+    setattr(read, field, value)
+    assert not leaves_fast(talk, read)
+
+
+@pytest.mark.parametrize("api_key", [ApiKey.METADATA, ApiKey.DESCRIBE_ACLS])
+def test_a_response_on_the_fast_path_binds_the_other_clients_of_its_session_at_once(api_key):
+    talk, client = prepared()
+    other, request = talk.client(2), request_of(ApiKey.DESCRIBE_CLUSTER)
+    talk.core.gate.requirements.join(other)
+    talk.shows(2, 11)
+    assert talk.core.fast_path.route_of_request(other, request, talk.now_ms)
+    assert leaves_fast(talk, sends_fast(talk, client, request_of(api_key)))
+    assert not sends_fast(talk, other, request)
+    bound = client.session.bound
+    assert (list(bound.brokers), list(bound.effective_brokers)) == (
+        ([1], []) if api_key == ApiKey.METADATA else ([], [1])
+    )
+    assert leaves_fast(talk, sends_fast(talk, client, request_of(ApiKey.DESCRIBE_ACLS)))
+    assert list(bound.effective_brokers) == [1]
+    assert leaves_fast(talk, sends_fast(talk, client, request))
+
+
+def test_reads_on_the_fast_path_keep_their_session_in_use_and_are_shown():
+    talk, client = prepared()
+    talk.now_ms += 0.25
+    read = sends_fast(talk, client, request_of())
+    assert client.session.last_seen_ms == talk.now_ms
+    talk.now_ms += 0.25
+    assert leaves_fast(talk, read)
+    assert (client.session.last_seen_ms, talk.core.gate.recent.latest()[0].answered_ms) == (talk.now_ms, talk.now_ms)
+    assert client.in_flight == 0
+
+
+@pytest.mark.parametrize(
+    ("is_running", "names", "is_fast"),
+    [
+        (False, topics("a"), False),
+        (True, topics("a"), True),
+        (True, EVERYTHING, False),
+        (True, topics("orders"), False),
+    ],
+)
+def test_a_read_that_has_to_show_the_pending_write_of_another_session_takes_the_full_path(is_running, names, is_fast):
+    talk, client = prepared()
+    talk.core.reconfigure(GateSettings(write_barrier=Barrier.ON_USE), sessions_max=100, session_idle_ms=1000)
+    client.is_running = is_running
+    writes(talk, talk.client(2, session="writer"))
+    assert bool(sends_fast(talk, client, request_of(names=names))) is is_fast

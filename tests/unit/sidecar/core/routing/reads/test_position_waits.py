@@ -1,8 +1,13 @@
 """Without DescribeQuorum, the response to a read waits for the next probe of its broker."""
 
-from tests.unit.sidecar.core.conversation import Conversation
+import pytest
+
+from tests.unit.sidecar.core.conversation import Conversation, address
+from tests.unit.sidecar.core.routing.reads.scene import Scene
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA
+from tidegate.sidecar.core.cluster.events import BrokersSeen
 from tidegate.sidecar.core.exchanges.events import ClientClosing, ResponseReceived
+from tidegate.sidecar.core.routing.reads.position_waits import hold_for_position
 
 
 def responded():
@@ -43,3 +48,37 @@ def test_a_write_behind_such_a_response_has_its_own_delivered_before_the_sidecar
     assert talk.core.gate.holds_responses(client)
     talk(ClientClosing(client))
     assert talk.delivered(client) == ["Metadata", "CreateTopics"]
+
+
+@pytest.mark.parametrize(
+    ("own", "token", "is_held"),
+    [
+        ({}, -1, True),
+        ({}, 10, False),
+        ({"throttled": True}, -1, False),
+        ({"up": False}, -1, False),
+        ({"positions": False}, -1, False),
+        ({"incarnation": 7}, -1, False),
+        (None, -1, False),
+    ],
+)
+def test_a_response_waits_only_if_a_probe_will_soon_tell_more_of_the_process_that_sent_it(own, token, is_held):
+    scene = Scene(brokers=1)
+    scene.talk.all_refuse_head()
+    read = scene.exchange()
+    read.channel, read.token, read.incarnation = scene.client.upstream, token, scene.broker(1).incarnation
+    scene.unlist(1) if own is None else scene.broker(1, **own)
+    assert hold_for_position(scene.gate.purgatory, scene.gate, read, b"response") is is_held
+
+
+def test_a_response_that_an_earlier_read_has_overtaken_meanwhile_is_dropped():
+    talk, client = responded()
+    talk.last[-1].overtaken = True
+    assert talk.shows(1, 10) == ["send Metadata upstream"]
+    assert talk.delivered(client) == []
+
+
+def test_the_response_of_a_broker_that_has_left_the_cluster_is_dropped():
+    talk, client = responded()
+    talk(BrokersSeen((address(1, port=9999),)))
+    assert (talk.delivered(client), client.front) == ([], talk.last[-1])

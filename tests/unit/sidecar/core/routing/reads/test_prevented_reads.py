@@ -3,7 +3,11 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.scene import LATER, Scene
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tidegate.sidecar.core.exchanges.actions import Prevented
+from tidegate.sidecar.core.routing.reads.prevented_reads import PreventedReads
+from tidegate.sidecar.core.sessions.bounds import Bound
 
 
 def after_a_write(*, validate_only=False):
@@ -55,3 +59,63 @@ def test_records_behind_the_change_do_not_count():
     routed(talk, client, at=15)
     talk.shows(1, 14)
     assert talk.prevented == 0
+
+
+class Counting:
+    """Reads of a session whose last change has offset 11, by a client of broker 1, which was last seen at 10."""
+
+    def __init__(self):
+        self.scene = Scene()
+        self.turn = self.scene.core.turn
+        self.turn.begin(0)
+        self.reads = PreventedReads(self.turn)
+
+    def decided(self, read=None, *, is_sent=True, **own):
+        read = read or self.scene.exchange()
+        self.reads.decided(read, Bound(change=11), self.scene.broker(1, **own), is_sent=is_sent)
+        return read
+
+    def probed(self, **own):
+        self.reads.broker_changed(self.scene.broker(1, **own))
+        return len(self.turn.actions), self.reads.to_probe
+
+
+@pytest.mark.parametrize(
+    ("own", "to_probe"), [({}, {1}), ({"visible": 11}, set()), ({"up": False}, set()), ({"positions": False}, set())]
+)
+def test_only_a_broker_that_may_lack_the_change_and_can_tell_is_probed_for_the_count(own, to_probe):
+    counting = Counting()
+    counting.decided(**own)
+    assert (counting.reads.to_probe, counting.turn.actions) == (to_probe, [])
+
+
+def test_a_read_that_is_known_to_be_prevented_counts_once_when_it_is_sent():
+    counting = Counting()
+    read = counting.decided(is_sent=False, probe_sent=LATER)
+    assert counting.turn.actions == []
+    for _ in range(2):
+        counting.decided(read, visible=11)
+    assert (counting.turn.actions, counting.reads.to_probe) == ([Prevented(METADATA)], set())
+
+
+def test_a_probe_judges_only_the_reads_that_arrived_before_it_was_sent():
+    counting = Counting()
+    _, second = counting.decided(), counting.decided()
+    assert counting.probed(probe_sent=second.arrived) == (1, {1})
+    assert counting.probed(probe_sent=LATER) == (2, set())
+
+
+@pytest.mark.parametrize("own", [{"up": False}, {"positions": False}])
+def test_reads_are_not_counted_once_their_broker_cannot_tell_any_more(own):
+    counting = Counting()
+    counting.decided()
+    assert counting.probed(**own) == (0, set())
+
+
+def test_one_probe_counts_a_limited_number_of_reads():
+    counting = Counting()
+    read, broker, bound = counting.scene.exchange(), counting.scene.broker(1), Bound(change=11)
+    for _ in range(5000):
+        read.counted = False
+        counting.reads.decided(read, bound, broker, is_sent=True)
+    assert counting.probed(probe_sent=LATER) == (4096, set())

@@ -10,6 +10,7 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ResponseBlocked
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import plain_request
+from tidegate.sidecar.core.routing.reads.stalls import Stalls
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
 
@@ -464,3 +465,45 @@ def test_a_read_at_a_fenced_broker_is_sent_when_that_is_listed_again() -> None:
     talk.described(2)
     assert talk.request(client, METADATA) == []
     assert "send Metadata upstream" in talk.described(1, 2)
+
+
+def checks_of(stalls, count):
+    """The next times at which connections are due."""
+    times = []
+    for _ in range(count):
+        times.append(stalls.wakeup_ms())
+        assert not stalls.due(times[-1] - 1)
+        assert stalls.due(times[-1])
+    return times
+
+
+def test_each_stall_is_checked_at_every_half_of_the_limit_from_its_own_beginning():
+    stalls, (first, second) = Stalls(100), (ClientConnection(n, 1, carries_data=True) for n in (1, 2))
+    for connection, now_ms in ((first, 1000), (second, 1010), (first, 1020)):
+        stalls.begin(connection, now_ms)
+    assert checks_of(stalls, 6) == [1050, 1060, 1100, 1110, 1150, 1160]
+    assert [stalls.is_over(first, now_ms) for now_ms in (1099, 1100)] == [False, True]
+    stalls.begin(second, 1170)
+    assert checks_of(stalls, 1) == [1170], "another read delays responses that have waited long enough"
+    stalls.end(first)
+    stalls.end(second)
+    assert (stalls.wakeup_ms(), stalls.is_over(first, 2000)) == (float("inf"), False)
+
+
+def test_a_stall_is_due_before_its_limit_only_for_a_read_that_need_not_wait():
+    stalls, client = Stalls(100), ClientConnection(1, 1, carries_data=True)
+    assert stalls.check(client, 1000, at_once=True) is False
+    stalls.begin(client, 1000)
+    assert (stalls.check(client, 1001), stalls.wakeup_ms()) == (False, 1050)
+    assert stalls.check(client, 1002, at_once=True) is True
+    assert checks_of(stalls, 2) == [1002, 1100]
+
+
+def test_a_limit_that_is_set_later_holds_for_responses_that_wait_already():
+    stalls, client = Stalls(None), ClientConnection(1, 1, carries_data=True)
+    stalls.begin(client, 1000)
+    stalls.begin(ClientConnection(2, 1), 900)
+    assert (stalls.due(9000), stalls.wakeup_ms(), client in stalls) == ([], float("inf"), False)
+    assert not stalls.is_over(client, 9000)
+    stalls.limit(40)
+    assert checks_of(stalls, 2) == [1020, 1040]

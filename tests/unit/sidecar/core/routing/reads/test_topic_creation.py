@@ -1,0 +1,206 @@
+"""A Metadata request that creates its topic returns that topic."""
+
+import pytest
+
+from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
+from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
+from tidegate.sidecar.core.exchanges.events import ResponseReceived
+from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
+from tidegate.sidecar.core.sessions.levels import Level
+
+UNKNOWN = {"orders": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
+GIVEN_UP = ["release Metadata: given_up (new topic)", "deliver"]
+REPEATED = ["release Metadata: proven (new topic)"]
+
+
+class Creator:
+    """A client of broker 1, which answers every read at once."""
+
+    def __init__(self, *, brokers=1, probe_timeout_ms=1_000_000, **settings):
+        settings = GateSettings(**{"write_barrier": Barrier.VISIBLE} | settings)
+        probe_settings = ProbeSettings(timeout_ms=probe_timeout_ms)
+        self.talk = talk = Conversation(brokers=brokers, settings=settings, probe_settings=probe_settings)
+        at_rest(talk, *range(1, brokers + 1))
+        self.client = talk.client(1, identity=None)
+        talk.shows(1, 10)
+
+    def responds(self, errors, *, creates=False, payload=b"response"):
+        read = self.client.upstream_responded()
+        lines = self.talk(ResponseReceived(read, payload, creates=creates, topic_errors=errors))
+        self.talk.delivered(self.client)
+        return lines
+
+    def misses(self, errors=UNKNOWN):
+        """It asks for topics that are missing, so its own request is sent."""
+        assert self.talk.request(self.client, METADATA, may_create=True) == ["send Metadata upstream, read-only"]
+        assert self.responds(errors, creates=True) == ["send Metadata upstream"]
+
+    def waits(self, errors=UNKNOWN):
+        """Returns whether the response to its own request is held."""
+        self.misses(errors)
+        return "deliver" not in self.responds(errors)
+
+    def head(self, offset, *, via=1):
+        """The broker tells the head, as often as it is asked at once."""
+        talk, lines = self.talk, []
+        for _ in range(2):
+            lines += talk.wait(200) if via not in talk.head_probes else []
+            if via in talk.head_probes:
+                lines += talk(HeadReceived(via, talk.head_probes.pop(via), quorum(offset)))
+        return lines
+
+
+def test_the_read_is_repeated_without_creation_once_its_broker_has_the_new_topic():
+    creator = Creator()
+    talk = creator.talk
+    assert creator.waits()
+    assert creator.head(11) == REPEATED
+    assert talk.shows(1, 10) == []
+    assert talk.shows(1, 11) == ["release Metadata: proven (earlier read)", "send Metadata upstream, read-only"]
+    assert creator.responds({}) == ["deliver"]
+    assert creator.waits(), "that was not in vain"
+
+
+def test_only_a_head_through_the_broker_that_forwards_the_creation_counts():
+    creator = Creator(brokers=2)
+    assert creator.waits()
+    creator.talk.wait(200)
+    assert creator.head(10, via=2) == []
+    assert creator.head(11) == REPEATED
+
+
+@pytest.mark.parametrize(("later_ms", "waits"), [(29_999, False), (30_000, True)])
+def test_a_topic_that_is_still_missing_then_is_not_waited_for_during_30_seconds(later_ms, waits):
+    creator = Creator()
+    assert creator.waits()
+    assert creator.head(10) == [*REPEATED, "send Metadata upstream, read-only"]
+    assert creator.responds(UNKNOWN) == ["deliver"]
+    creator.talk.wait(later_ms)
+    assert creator.waits() is waits
+
+
+def test_a_wait_that_times_out_delivers_the_first_response_and_is_repeated_only_for_other_topics():
+    creator = Creator()
+    assert creator.waits()
+    assert creator.talk.wait(2999) == []
+    assert creator.talk.wait(1) == GIVEN_UP
+    assert not creator.talk.last[-1].may_be_resent
+    assert creator.talk.delivered(creator.client) == ["Metadata"]
+    assert not creator.waits()
+    assert creator.waits(UNKNOWN | {"other": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION})
+
+
+def test_of_more_than_ten_thousand_such_topics_the_oldest_are_forgotten():
+    def missing(name):
+        return {name: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
+
+    creator = Creator()
+    creator.talk.core.gate.creation.was_in_vain(["renewed", "oldest", "renewed", *map(str, range(9999))])
+    assert [creator.waits(missing(name)) for name in ("renewed", "9998", "oldest")] == [False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("errors", "waits"),
+    [
+        ({"orders": ErrorCode.LEADER_NOT_AVAILABLE}, True),
+        ({**UNKNOWN, "secret": ErrorCode.TOPIC_AUTHORIZATION_FAILED}, True),
+        ({"orders": ErrorCode.INVALID_REPLICATION_FACTOR}, False),
+        ({}, False),
+    ],
+    ids=["on its way", "beside a topic that was never missing", "refused", "there"],
+)
+def test_the_response_is_held_only_while_the_missing_topics_are_on_their_way(errors, waits):
+    creator = Creator()
+    creator.misses({**UNKNOWN, "secret": ErrorCode.TOPIC_AUTHORIZATION_FAILED})
+    assert creator.responds(errors) == ([] if waits else ["deliver"])
+    assert creator.talk.last[-1].may_be_resent is waits
+    assert waits or creator.waits(), "no wait was in vain"
+
+
+@pytest.mark.parametrize("settings", [{"write_barrier": Barrier.NONE}, {"level": Level.EVENTUAL}], ids=str)
+def test_no_topic_is_waited_for_where_that_is_not_promised(settings):
+    creator = Creator()
+    creator.talk.core.gate.reconfigure(GateSettings(**{"write_barrier": Barrier.VISIBLE} | settings))
+    assert not creator.waits()
+
+
+def test_no_topic_is_waited_for_while_the_controllers_are_away():
+    creator = Creator(probe_timeout_ms=10_000, wait_timeout_ms=60_000)
+    talk = creator.talk
+    assert creator.waits()
+    lines = []
+    while not talk.core.cluster.head_tracker.unavailable:
+        lines += talk.shows(1, 10) + talk.wait(1000)
+    assert lines == GIVEN_UP
+    talk.delivered(creator.client)
+    assert not creator.waits({"other": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION})
+
+
+def test_the_wait_ends_if_its_broker_refuses_to_tell_the_head():
+    creator = Creator(brokers=2)
+    talk = creator.talk
+    assert creator.waits()
+    talk.wait(200)
+    assert talk(HeadFailed(1, talk.head_probes.pop(1), refused=True)) == GIVEN_UP
+
+
+def test_the_wait_ends_if_its_broker_goes_down():
+    creator = Creator(brokers=2)
+    assert creator.waits()
+    assert creator.talk.down(1) == GIVEN_UP
+
+
+@pytest.mark.parametrize(("behind", "waits"), [(1, True), (2, False)])
+def test_only_one_read_may_be_queued_behind_such_a_wait(behind, waits):
+    creator = Creator()
+    creator.misses()
+    for _ in range(behind):
+        assert creator.talk.request(creator.client, METADATA) == []
+    assert ("deliver" not in creator.responds(UNKNOWN)) is waits
+
+
+def test_the_response_is_not_held_ahead_of_a_produce():
+    creator = Creator()
+    creator.misses()
+    sends(creator.talk, creator.client, ApiKey.PRODUCE)
+    assert creator.responds(UNKNOWN) == ["deliver"]
+
+
+def test_the_response_is_not_held_beyond_the_limit_on_memory():
+    creator = Creator(held_bytes_max=100)
+    creator.misses()
+    assert creator.responds(UNKNOWN, payload=bytes(101)) == ["deliver"]
+
+
+def test_the_wait_ends_as_soon_as_an_acknowledgement_is_behind_it():
+    creator = Creator()
+    assert creator.waits()
+    lines = answered(creator.talk, sends(creator.talk, creator.client, ApiKey.PRODUCE))
+    assert lines + creator.talk.settle() == ["release Metadata: stalled (new topic)", "deliver"]
+
+
+def test_the_repeated_read_delays_no_acknowledgement_and_creates_nothing():
+    creator = Creator()
+    assert creator.waits()
+    assert creator.head(11) == REPEATED
+    lines = answered(creator.talk, sends(creator.talk, creator.client, ApiKey.PRODUCE))
+    assert lines + creator.talk.settle() == [
+        "release Metadata: stalled (earlier read)",
+        "send Metadata upstream, read-only",
+    ]
+
+
+def test_other_clients_of_the_session_require_what_the_dropped_responses_have_shown():
+    creator = Creator(brokers=2)
+    talk = creator.talk
+    creator.misses()
+    talk.shows(1, 11)
+    assert talk.core.sessions.find("service").bound.visible == 11
+    assert creator.responds(UNKNOWN) == []
+    talk.shows(1, 12)
+    assert talk.core.sessions.find("service").bound.visible == 12
