@@ -1,6 +1,8 @@
 """When all brokers have caught up, decided from snapshots of the cluster."""
 
-from tidegate.sidecar.core.cluster.catching_up import NO_HEAD, CatchingUp
+from dataclasses import replace
+
+from tidegate.sidecar.core.cluster.catching_up import NO_HEAD, NO_POSITIONS, CatchingUp
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
 from tidegate.sidecar.core.cluster.view import Head
@@ -75,3 +77,10 @@ def test_older_list_of_brokers_may_lack_one() -> None:
     rules = CatchingUp(effective=False)
     assert rules.missing(survey(10, head=head(10), listed_at=9)) == ["the list of brokers may be out of date"]
     assert rules.missing(survey(10, head=head(10), listed_at=10)) == []
+
+
+def test_a_broker_without_a_position_only_has_to_respond_and_leaves_the_rest_unproven() -> None:
+    rules, found = CatchingUp(effective=False), survey(10, 10, head=head(10), listed_at=-1)
+    first, second = found.brokers
+    assert rules.missing(replace(found, brokers=(first, replace(second, offset=None)))) == []
+    assert rules.unproven == (NO_POSITIONS,)

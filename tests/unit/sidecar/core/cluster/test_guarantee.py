@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.unit.sidecar.core.cluster.scripted import Scripted, level_with_head
 from tests.unit.sidecar.core.conversation import PROBE_SETTINGS, Conversation, address, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
 from tidegate.sidecar.core.cluster import guarantee, support
@@ -204,3 +205,50 @@ def test_a_slow_first_head_may_be_that_of_a_resumed_leader():
     assert talk.core.cluster.view.head is None
     talk.head(quorum(12))
     assert talk.core.cluster.view.head.offset == 12
+
+
+@pytest.mark.parametrize(("node_ids", "prefix"), [((2,), "broker 2: "), ((3, 1), "brokers 1, 3: "), ((1, 2, 3), "")])
+def test_an_obstacle_is_named_once_with_its_brokers_unless_all_have_it(node_ids, prefix):
+    script = level_with_head(1, 2, 3)
+    for node_id in node_ids:
+        script(ProbeDelayed(node_id, 1000, throttled=True))
+    assert guarantee_of(script.cluster) == (Guarantee.DEGRADED, [prefix + guarantee.THROTTLED])
+
+
+def test_a_failed_describe_quorum_degrades_the_guarantee_until_the_next_head():
+    script = level_with_head(1)
+    script.head_fails(1, "NOT_CONTROLLER", refused=False)
+    reason = "head not confirmed: DescribeQuorum through broker 1 failed: NOT_CONTROLLER"
+    assert guarantee_of(script.cluster) == (Guarantee.DEGRADED, [reason])
+    script.head(10)
+    assert guarantee_of(script.cluster) == (Guarantee.FULL, [])
+
+
+def test_a_broker_that_is_down_or_unknown_has_no_obstacle():
+    script = Scripted(1)
+    script(ProbeDelayed(1, 1000, throttled=True))
+    assert [obstacle_of(script.cluster, node_id) for node_id in (1, 9)] == [None, None]
+
+
+@pytest.mark.parametrize(
+    ("faults", "is_impaired"), [({1: True}, False), ({1: False, 2: False}, False), ({1: True, 2: False}, True)]
+)
+def test_a_cluster_is_impaired_if_all_refuse_the_head_and_one_not_as_kafka_does(faults, is_impaired):
+    script = level_with_head(1, 2)
+    for via, is_fault in faults.items():
+        script.head_fails(via, is_fault=is_fault)
+    assert guarantee.is_impaired(script.cluster) is is_impaired
+
+
+@pytest.mark.parametrize(
+    ("offer", "weaknesses", "verdict"),
+    [
+        (ClusterSupport.HEAD, [], "this login gets the full guarantee"),
+        (ClusterSupport.HEAD, ["slow"], "this cluster offers this login the full guarantee, but"),
+        (ClusterSupport.POSITIONS, ["no head", "slow"], "this login gets the brokers' positions, but not the head"),
+    ],
+)
+def test_the_verdict_promises_the_full_guarantee_only_without_a_weakness(offer, weaknesses, verdict):
+    first, *others = guarantee.verdict_lines(offer, weaknesses)
+    assert first.startswith(f"Verdict: {verdict}")
+    assert others == [f"Why not more: {weakness}." for weakness in weaknesses]

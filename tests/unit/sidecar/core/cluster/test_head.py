@@ -1,5 +1,7 @@
 """Which DescribeQuorum responses confirm the head."""
 
+from dataclasses import replace
+
 import pytest
 
 from tidegate.sidecar.core.cluster.head import (
@@ -9,7 +11,9 @@ from tidegate.sidecar.core.cluster.head import (
     Voter,
     advanced,
     broker_max,
+    error_of,
     evaluate,
+    leader_time_ms,
     lease_holds,
 )
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
@@ -144,3 +148,37 @@ def test_version_0_has_no_timestamps_and_so_no_lease() -> None:
 def test_a_response_with_an_error_is_ignored() -> None:
     assert QuorumDescription.from_response(response(error_code=3)) is None
     assert QuorumDescription.from_response({"topics": []}) is None
+
+
+@pytest.mark.parametrize(
+    ("decoded", "error_code"),
+    [
+        (response(error_code=6) | {"error_code": 31}, 31),
+        (response(error_code=6) | {"error_code": 0}, 6),
+        ({"error_code": 0, "topics": []}, 0),
+    ],
+)
+def test_the_error_of_a_response_goes_before_that_of_its_partition(decoded, error_code) -> None:
+    assert error_of(decoded) == error_code
+
+
+def test_times_that_a_response_lacks_are_unknown() -> None:
+    (voter,) = QuorumDescription.from_response(response()).voters
+    assert (voter.last_fetch_ms, voter.last_caught_up_ms, leader_time_ms(quorum(leader_id=9))) == (-1, -1, -1)
+
+
+@pytest.mark.parametrize(
+    ("now_ms", "fetched_ms", "holds"), [(5000, 4000, True), (5000, 3999, False), (0, 0, True), (0, -1, False)]
+)
+def test_a_fetch_counts_for_one_second_also_by_a_clock_that_has_just_begun(now_ms, fetched_ms, holds) -> None:
+    voters = tuple(Voter(replica_id=n, last_fetch_ms=fetched_ms, last_caught_up_ms=now_ms) for n in (1, 2))
+    assert lease_holds(replace(quorum(), voters=voters)) is holds
+
+
+def test_epoch_0_is_that_of_a_leader_whose_successor_cannot_have_less() -> None:
+    assert evaluate(known(10, epoch=0), quorum(epoch=1, high_watermark=10)) is Verdict.REGRESSED
+
+
+@pytest.mark.parametrize(("sent", "is_tentative"), [(19, True), (20, False)])
+def test_a_head_stays_tentative_until_one_is_confirmed_that_is_as_recent(sent, is_tentative) -> None:
+    assert advanced(replace(known(sent=20), is_tentative=True), quorum(), Seq(sent)).is_tentative is is_tentative

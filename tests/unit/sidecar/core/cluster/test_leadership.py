@@ -106,3 +106,56 @@ def test_fetches_say_nothing_about_a_second_silence(pauses, after_ms, took_ms, v
         for voter in woken.voters
     ]
     assert take(replace(woken, voters=tuple(voters)), after_ms, after_ms + took_ms) is verdict
+
+
+def judge(leadership, response, *, at_ms, took_ms=0, sent=1, now=2, known=KNOWN, **pauses):
+    return leadership.evaluate(known, response, sent=sent, sent_ms=at_ms - took_ms, now=now, now_ms=at_ms, **pauses)
+
+
+def with_voters(count):
+    return replace(quorum(50), voters=quorum(50).voters[:count])
+
+
+@pytest.mark.parametrize(("voters", "silent_ms", "in_doubt"), [(2, 1400, False), (2, 1401, True), (1, 10**6, False)])
+def test_after_1400_ms_of_silence_another_leader_may_exist_unless_there_is_one_voter(voters, silent_ms, in_doubt):
+    leadership = Leadership()
+    assert leadership.is_in_doubt(0), "nothing is known yet"
+    judge(leadership, with_voters(voters), at_ms=5000)
+    assert leadership.is_in_doubt(5000 + silent_ms) is in_doubt
+
+
+@pytest.mark.parametrize(("fetched_ms", "verdict"), [(1_000_099, Verdict.NO_LEASE), (1_000_100, Verdict.CONFIRMED)])
+def test_after_a_silence_only_fetches_count_that_come_100_ms_after_the_first_response(fetched_ms, verdict):
+    leadership, woken = Leadership(), quorum(50, fetched_ms_ago=0)
+    assert judge(leadership, woken, at_ms=5000) is Verdict.NO_LEASE
+    voters = tuple(replace(voter, last_fetch_ms=fetched_ms, last_caught_up_ms=1_000_200) for voter in woken.voters)
+    assert judge(leadership, replace(woken, voters=voters), at_ms=5200) is verdict
+
+
+@pytest.mark.parametrize(("after_ms", "verdict"), [(1000, Verdict.DEPOSED), (1001, Verdict.REGRESSED)])
+def test_a_leader_of_a_lower_epoch_leads_another_log_if_it_outlasts_a_lease(after_ms, verdict):
+    leadership = Leadership()
+    judge(leadership, quorum(7, epoch=1), at_ms=5000)
+    assert judge(leadership, quorum(7, epoch=1), at_ms=5000 + after_ms) is verdict
+
+
+@pytest.mark.parametrize(("first", "pauses"), [(quorum(50), False), (quorum(50, fetched_ms_ago=0), True)])
+@pytest.mark.parametrize(("sent", "verdict"), [(10, Verdict.CONFIRMED), (11, Verdict.REGRESSED)])
+def test_one_record_less_is_another_log_if_it_was_asked_after_the_head_was_known(first, pauses, sent, verdict):
+    leadership = Leadership()
+    judge(leadership, first, at_ms=5000, now=10, pauses=pauses)
+    assert judge(leadership, quorum(49), at_ms=5001, sent=sent, now=12, pauses=pauses) is verdict
+
+
+@pytest.mark.parametrize(("epoch", "verdict"), [(0, Verdict.TENTATIVE), (-1, Verdict.NO_LEASE)])
+def test_a_head_is_tentative_only_after_that_of_a_leader(epoch, verdict):
+    known = replace(KNOWN, leader_epoch=epoch)
+    assert judge(Leadership(), quorum(50, fetched_ms_ago=0), at_ms=5000, known=known, pauses=True) is verdict
+
+
+@pytest.mark.parametrize(
+    ("offset", "took_ms", "verdict"),
+    [(50, 200, Verdict.CONFIRMED), (50, 201, Verdict.NO_LEASE), (-2, 201, Verdict.UNKNOWN)],
+)
+def test_a_first_head_is_suspect_if_it_takes_more_than_200_ms(offset, took_ms, verdict):
+    assert judge(Leadership(), quorum(offset, fetched_ms_ago=0), at_ms=5000, took_ms=took_ms, known=None) is verdict

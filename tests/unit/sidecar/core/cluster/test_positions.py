@@ -1,5 +1,8 @@
 """What responses to probes show of a broker."""
 
+import pytest
+
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster import positions
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Broker
@@ -55,3 +58,23 @@ def test_a_broker_supports_the_versions_that_it_offers() -> None:
     assert not broker.supports(3, 13)
     assert not broker.supports(75, 0)
     assert FRESH.supports(75, 0)
+
+
+@pytest.mark.parametrize(
+    ("epoch", "api_key", "is_reported"),
+    [(0, ApiKey.DESCRIBE_QUORUM, True), (-1, ApiKey.DESCRIBE_QUORUM, False), (7, ApiKey.STOP_REPLICA, False)],
+)
+def test_only_a_kraft_broker_with_an_epoch_claims_a_position(epoch, api_key, is_reported) -> None:
+    assert positions.is_reported(epoch, {api_key: (0, 1)}) is is_reported
+
+
+@pytest.mark.parametrize(("sent", "expected"), [(8, (0, 13)), (9, (1, 10))])
+def test_a_lower_position_is_no_restart_if_a_response_has_overtaken_the_probe(sent, expected) -> None:
+    broker = probed(positions.reported(FRESH, sent=Seq(5), learned=Seq(8), offset=13), 10, sent=sent)
+    assert (broker.incarnation, broker.visible) == expected
+
+
+def test_whether_a_broker_carries_the_state_has_to_be_found_out_for_each_process() -> None:
+    broker = positions.probed(FRESH, sent=Seq(1), offset=1, carries_state=True)
+    others = (FRESH, positions.incarnation_ended(broker), probed(FRESH, 1, sent=1))
+    assert [each.carries_state for each in (broker, *others)] == [True, False, False, False]

@@ -133,3 +133,80 @@ def test_a_timeline_keeps_recent_offsets_and_some_old_ones():
     assert len(timeline) <= MARKS_MAX
     assert timeline.first_above(9800).offset == 9801
     assert 9000 < timeline.first_above(9000).offset < 9100
+
+
+def shows(delays, node_id, offset, sent_ms, *, took_ms=0, incarnation=0):
+    delays.position(Broker(node_id=node_id, visible=offset, incarnation=incarnation), sent_ms, sent_ms + took_ms)
+
+
+def at_offset_10(*node_ids):
+    delays = Delays()
+    for node_id in node_ids:
+        shows(delays, node_id, 10, 0)
+    return delays
+
+
+def sample(delays, *, lacks_ms, has_ms, took_ms=0):
+    """Returns the sample, if any, of broker 2 when it is probed at these times without offset 11, and with it."""
+    shows(delays, 2, 10, lacks_ms)
+    shows(delays, 2, 11, has_ms, took_ms=took_ms)
+    return delays.of(2).total_ms if sum(delays.of(2).counts) else None
+
+
+@pytest.mark.parametrize(("late_ms", "gap_ms", "delay_ms"), [(101, 181, 101), (101, 182, None), (100, 1, None)])
+def test_a_delay_above_100_ms_counts_for_any_change_if_the_broker_is_probed_again_soon(late_ms, gap_ms, delay_ms):
+    delays = at_offset_10(1, 2)
+    shows(delays, 1, 11, 1000)
+    assert sample(delays, lacks_ms=1000 + late_ms, has_ms=1000 + late_ms + gap_ms) == delay_ms
+
+
+@pytest.mark.parametrize(
+    ("acknowledged_ms", "took_ms", "delay_ms"),
+    [([920], 80, 30), ([920], 81, None), ([919], 0, None), ([919, 990], 0, None)],
+)
+def test_a_short_delay_counts_if_write_and_probes_follow_each_other_within_80_ms(acknowledged_ms, took_ms, delay_ms):
+    delays = at_offset_10(1, 2)
+    for at_ms in acknowledged_ms:
+        delays.written(11, at_ms)
+    shows(delays, 1, 11, 1000)
+    assert sample(delays, lacks_ms=1030, has_ms=1030, took_ms=took_ms) == delay_ms
+
+
+@pytest.mark.parametrize(("offset", "sent_ms", "delay_ms"), [(10, 920, 30), (10, 919, None), (-1, 920, None)])
+def test_a_short_delay_counts_if_two_brokers_lacked_the_change_80_ms_before(offset, sent_ms, delay_ms):
+    delays = at_offset_10(1, 2)
+    shows(delays, 3, offset, sent_ms)
+    shows(delays, 1, 10, 950)
+    shows(delays, 1, 11, 1000)
+    assert sample(delays, lacks_ms=1030, has_ms=1031) == delay_ms
+
+
+@pytest.mark.parametrize(("removed", "delay_ms"), [(1, None), (9, 200)])
+def test_the_changes_are_discarded_with_a_broker_that_had_a_position(removed, delay_ms):
+    delays = at_offset_10(1, 2)
+    shows(delays, 1, 11, 1000)
+    delays.forget(removed)
+    assert sample(delays, lacks_ms=1200, has_ms=1201) == delay_ms
+
+
+def test_a_broker_that_returns_without_a_position_discards_the_changes_only_once():
+    delays = at_offset_10(1, 2, 3)
+    shows(delays, 3, -1, 500, incarnation=1)
+    shows(delays, 1, 11, 1000)
+    shows(delays, 3, -1, 1100, incarnation=1)
+    assert sample(delays, lacks_ms=1200, has_ms=1201) == 200
+
+
+def test_the_typical_delay_is_the_median_of_the_last_15_samples_within_15_minutes():
+    delay = Delay()
+    for delay_ms in range(1, 18):
+        delay.add(delay_ms, 0)
+    assert [delay.typical_ms(now_ms) for now_ms in (899_999, 900_000)] == [10, None]
+
+
+def test_a_sample_at_the_limit_of_a_bucket_belongs_to_it():
+    delay = Delay()
+    for limit_ms in (10, 50, 100, 250, 500, 1000, 5000):
+        delay.add(limit_ms, 0)
+        delay.add(limit_ms + 0.5, 0)
+    assert delay.counts == [1, 2, 2, 2, 2, 2, 2, 1]

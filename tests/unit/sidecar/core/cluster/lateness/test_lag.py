@@ -1,5 +1,7 @@
 """A position is compared only with heads that were confirmed before its probe was sent."""
 
+import pytest
+
 from tidegate.sidecar.core.cluster.lateness.lag import Lag, Lags
 from tidegate.sidecar.core.cluster.view import Broker, Head
 
@@ -51,3 +53,45 @@ def test_heads_of_a_former_log_do_not_count():
     lags.head(head_at(4), 52_000)
     assert lags.of(broker, head_at(4)) == Lag(None, 0)
     assert lags.of(probed(lags, 3, sent_ms=53_000), head_at(4)) == Lag(1, 1000)
+
+
+def test_a_broker_that_has_caught_up_is_not_behind_when_the_head_moves_on():
+    lags = Lags()
+    confirmed(lags, [10, 11])
+    probed(lags, 10, sent_ms=11_500)
+    broker = probed(lags, 11, sent_ms=11_600)
+    assert lags.of(broker, confirmed(lags, [12])) == Lag(0, 0)
+
+
+def test_the_lag_counts_from_the_first_head_above_the_present_position():
+    lags = Lags()
+    head = confirmed(lags, [10, 11, 12])
+    assert [lags.of(probed(lags, offset, sent_ms=12_500), head) for offset in (10, 11)] == [Lag(2, 1500), Lag(1, 500)]
+
+
+def test_a_head_that_is_confirmed_again_and_again_displaces_no_earlier_one():
+    lags = Lags()
+    head = confirmed(lags, [10, 11, 12])
+    for now_ms in range(12_000, 13_000):
+        lags.head(head, now_ms)
+    assert lags.of(probed(lags, 10, sent_ms=13_000), head) == Lag(2, 2000)
+
+
+@pytest.mark.parametrize(
+    "end", [lambda lags: lags.forget(1), lambda lags: probed(lags, -1, sent_ms=12_600)], ids=["removed", "restarted"]
+)
+def test_a_lag_is_not_held_against_the_next_process(end):
+    lags = Lags()
+    head = confirmed(lags, [10, 11, 12])
+    probed(lags, 11, sent_ms=12_500)
+    end(lags)
+    assert lags.of(Broker(node_id=1, visible=9), head) == Lag(None, 0)
+    assert lags.of(probed(lags, 9, sent_ms=13_000), head) == Lag(3, 3000)
+
+
+def test_a_broker_has_no_lag_at_the_highest_known_offset_which_may_be_above_the_head():
+    lags = Lags()
+    head = confirmed(lags, [10])
+    lags.shown(12, 11_000)
+    assert lags.of(probed(lags, 11, sent_ms=11_500), head) == Lag(1, 500)
+    assert lags.of(Broker(node_id=1, visible=12), head) == Lag(0, 0)

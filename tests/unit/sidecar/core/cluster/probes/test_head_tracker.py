@@ -2,12 +2,15 @@
 
 from dataclasses import replace
 
+import pytest
+
 from tests.unit.sidecar.core.conversation import quorum
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.probes.head_tracker import RETRY_MS, HeadTracker
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
+from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.turn import Turn
 
 PROBE_SETTINGS = ProbeSettings(idle_interval_ms=1000, min_interval_ms=2, timeout_ms=500)
@@ -87,3 +90,190 @@ def test_a_lost_connection_ends_its_probe() -> None:
     probes.tracker.lost(ONE)
     assert not probes.answered(ONE, Seq(1))
     assert probes.due(1000, Seq(2), [ONE]) == ONE
+
+
+KNOWN = Head(offset=10, leader_epoch=5, probe_sent=Seq(1))
+WOKEN = quorum(10, fetched_ms_ago=0)
+
+
+class Asking:
+    """A tracker whose requests are sent when they are due."""
+
+    def __init__(self, *live, wanted=False, **settings):
+        self.live, self.turn, self.sent = live, Turn(), {}
+        self.turn.begin(1000)
+        self.tracker = HeadTracker(self.turn, ProbeSettings(**{"timeout_ms": 60_000} | settings))
+        self.tracker.want(wanted)
+
+    def ask(self):
+        """Returns the broker that gets the next request."""
+        self.turn.begin(max(self.turn.now_ms, self.tracker.wakeup_ms(self.live)))
+        self.tracker.probe(self.live)
+        (request,) = self.turn.actions
+        self.sent[request.via], self.sent_ms = request.sent, self.turn.now_ms
+        return request.via
+
+    def wait(self, ms):
+        self.turn.begin(self.turn.now_ms + ms)
+
+    def responds(self, via, response=None, *, known=None, took_ms=0, **fields):
+        self.wait(took_ms)
+        return self.tracker.received(HeadReceived(via, self.sent[via], response or quorum(10), **fields), known)
+
+    def fails(self, via, reason="", *, refused=False, **fields):
+        self.wait(0)
+        return self.tracker.failed(HeadFailed(via, self.sent[via], refused, reason, **fields))
+
+    @property
+    def interval_ms(self):
+        return self.tracker.wakeup_ms(self.live) - self.sent_ms
+
+
+@pytest.mark.parametrize(
+    ("response", "interval_ms"),
+    [
+        ({"took_ms": 200}, 1000),
+        ({"took_ms": 450}, 750),
+        ({"took_ms": 450, "connect_ms": 100}, 850),
+        ({"took_ms": 900}, 500),
+    ],
+)
+def test_a_long_round_trip_shortens_the_interval_by_up_to_half(response, interval_ms):
+    asking = Asking(ONE)
+    asking.responds(asking.ask(), **response)
+    assert asking.interval_ms == interval_ms
+    asking.fails(asking.ask())
+    assert asking.interval_ms == 1000
+
+
+@pytest.mark.parametrize(
+    ("interval_ms", "needs_lease", "expects"),
+    [(None, False, True), (1001, False, True), (1000, False, False), (None, True, False), (1001, True, False)],
+)
+def test_a_tentative_head_is_expected_only_after_a_pause_of_the_sidecars_own(interval_ms, needs_lease, expects):
+    asking = Asking(ONE, idle_interval_ms=interval_ms)
+    asking.tracker.needs_lease |= needs_lease
+    asking.responds(asking.ask())
+    assert not asking.tracker.expects_tentative
+    asking.wait(1401)
+    assert asking.tracker.expects_tentative is expects
+
+
+def test_a_new_tracker_idles_unless_it_is_told_otherwise():
+    asking = Asking(ONE, idle_interval_ms=5000)
+    asking.responds(asking.ask())
+    assert asking.interval_ms == 5000
+    asking.tracker.is_active = True
+    assert asking.interval_ms == 1000
+
+
+@pytest.mark.parametrize(
+    ("needs_lease", "forwarder", "interval_ms"), [(False, ONE, 2), (True, ONE, 20), (False, TWO, 20)]
+)
+def test_the_head_is_asked_less_often_while_another_tentative_one_would_not_help(needs_lease, forwarder, interval_ms):
+    asking = Asking(ONE, wanted=True, idle_interval_ms=5000)
+    asking.tracker.needs_lease = needs_lease
+    asking.tracker.prefer(forwarder, asking.turn.seq)
+    assert asking.responds(asking.ask(), WOKEN, known=KNOWN) is Verdict.TENTATIVE
+    assert asking.interval_ms == interval_ms
+
+
+def test_a_confirmed_head_includes_the_writes_through_any_broker():
+    asking = Asking(ONE)
+    asking.tracker.prefer(TWO, asking.turn.seq)
+    assert list(asking.tracker.tentative.forwarders) == [TWO]
+    asking.responds(asking.ask())
+    assert not asking.tracker.tentative.forwarders
+
+
+def test_after_each_response_that_does_not_count_the_next_broker_is_asked_20_ms_later():
+    asking, asked = Asking(1, 2, 3, wanted=True), []
+    for _ in range(4):
+        asked.append(via := asking.ask())
+        asking.tracker.prefer(via, asking.turn.seq)
+        asking.responds(via, quorum(10, fetched_ms_ago=2000))
+        assert (asking.interval_ms, asking.tracker.problem) == (20, Verdict.NO_LEASE.value)
+    assert asked == [1, 2, 3, 1]
+
+
+@pytest.mark.parametrize(("reason", "shown"), [("NOT_CONTROLLER", "NOT_CONTROLLER"), ("", "no response")])
+def test_a_failure_names_the_broker_and_the_reason(reason, shown):
+    asking = Asking(TWO)
+    assert not asking.fails(asking.ask(), reason)
+    assert asking.tracker.problem == f"DescribeQuorum through broker 2 failed: {shown}"
+
+
+def test_the_head_is_overdue_after_200_ms_and_unavailable_from_the_timeout_until_a_response():
+    asking = Asking(ONE, timeout_ms=1000)
+    tracker, states = asking.tracker, []
+    assert not tracker.became_unavailable()
+    asking.ask()
+    for ms in (199, 1, 799, 1, 1):
+        asking.wait(ms)
+        states.append((tracker.is_overdue, tracker.became_unavailable()))
+    assert states == [(False, False), (True, False), (True, False), (True, True), (True, False)]
+    assert (tracker.unavailable, tracker.problem) == (True, "no broker has responded to DescribeQuorum within 1000 ms")
+    asking.responds(ONE)
+    assert (tracker.unavailable, tracker.problem, tracker.is_overdue) == (False, None, False)
+
+
+@pytest.mark.parametrize(("fault", "retry_ms", "faulty"), [({}, 30_000, set()), ({"is_fault": True}, 5000, {ONE})])
+def test_a_broker_that_refuses_is_asked_again_later_and_a_response_ends_its_refusal(fault, retry_ms, faulty):
+    asking = Asking(ONE)
+    tracker = asking.tracker
+    assert asking.fails(asking.ask(), "DENIED", refused=True, **fault)
+    assert (asking.interval_ms, tracker.refusals, tracker.faulty) == (retry_ms, {ONE: "DENIED"}, faulty)
+    asking.responds(asking.ask())
+    asking.live = (ONE, TWO)
+    assert (asking.interval_ms, tracker.refusals, tracker.faulty, tracker.has_refusals) == (1000, {}, set(), False)
+
+
+def test_of_several_brokers_that_refuse_the_first_is_asked_again_first():
+    asking = Asking(ONE, TWO)
+    for _ in range(2):
+        asking.fails(asking.ask(), refused=True)
+    assert (asking.ask(), asking.sent_ms) == (ONE, 31_000)
+
+
+def test_a_refusal_by_all_is_new_once_for_each_time_and_no_unavailability():
+    asking = Asking(ONE, timeout_ms=1000)
+    tracker = asking.tracker
+    for _ in range(2):
+        asking.ask()
+        asking.wait(1000)
+        assert tracker.became_unavailable()
+        asking.fails(ONE, refused=True)
+        assert [tracker.refused_by_all() for _ in range(2)] == [True, False]
+        assert (tracker.unavailable, tracker.is_overdue) == (False, False)
+        asking.responds(asking.ask())
+
+
+@pytest.mark.parametrize(("is_fault", "still_counts"), [(False, True), (True, False)])
+def test_a_broker_that_has_refused_is_asked_at_the_usual_interval_once_it_reconnects(is_fault, still_counts):
+    asking = Asking(ONE)
+    asking.fails(asking.ask(), refused=True, is_fault=is_fault)
+    asking.tracker.lost(ONE)
+    assert asking.tracker.are_refused([ONE]) is still_counts
+    assert asking.interval_ms == (1000 if still_counts else 20)
+
+
+def test_nothing_counts_of_a_broker_that_has_left():
+    asking = Asking(ONE)
+    tracker = asking.tracker
+    asking.responds(asking.ask())
+    asking.fails(asking.ask(), refused=True)
+    asking.ask()
+    tracker.forget(ONE)
+    assert not asking.fails(ONE, refused=True), "its request was lost"
+    assert (tracker.refusals, tracker.was_confirmed_through(ONE, Seq(0))) == ({}, False)
+
+
+def test_the_brokers_that_the_head_is_wanted_through_take_turns():
+    asking, asked = Asking(1, 2, 3, wanted=True), []
+    asking.tracker.want_through(frozenset({2, 3}))
+    for _ in range(4):
+        asked.append(via := asking.ask())
+        asking.responds(via)
+        sent = asking.sent[via]
+        assert [asking.tracker.was_confirmed_through(via, since) for since in (sent - 1, sent)] == [True, False]
+    assert asked in ([2, 3, 2, 3], [3, 2, 3, 2])
