@@ -29,10 +29,11 @@ class Scripted:
         """Discovery found these brokers."""
         return self(ClusterDescribed(cluster_id, -1, tuple(map(address, node_ids))))
 
-    def shows(self, node_id, offset, **fields):
-        """A broker is probed now, and responds at once."""
-        self.cluster.position_probes.opened(node_id)
+    def shows(self, node_id, offset, *, took_ms=0, **fields):
+        """A broker is probed now, whether that is due or not. Its connection took as long to open as the probe does."""
+        self.cluster.position_probes.opened(node_id, took_ms)
         self.cluster.position_probes.due(self.now_ms, sent := self.turn.next_seq())
+        self.now_ms += took_ms
         return self(PositionReceived(node_id, sent, offset, **fields))
 
     def ask_head(self, via):
@@ -42,11 +43,8 @@ class Scripted:
         self.now_ms = max(self.now_ms, tracker.wakeup_ms([via]))
         self.turn.begin(self.now_ms)
         tracker.probe([via])
-        return self.turn.seq if self.turn.actions else self._ask_after_timeout(via)
-
-    def _ask_after_timeout(self, via):
-        assert self.cluster.head_tracker.became_unavailable()
-        return self.ask_head(via)
+        (request,) = self.turn.actions
+        return request.sent
 
     def head(self, offset, *, via=1, **response):
         """The leader responds at once that the log ends here."""

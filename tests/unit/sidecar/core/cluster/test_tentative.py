@@ -1,5 +1,7 @@
 """Which writes a tentative head is known to include."""
 
+from dataclasses import replace
+
 import pytest
 
 from tidegate.sidecar.core.cluster.tentative import TentativeHeads
@@ -64,3 +66,43 @@ def test_a_head_that_includes_only_the_first_of_two_writes_holds_as_of_its_own_r
     heads.written(1, 20)
     heads.received(1, 15)
     assert heads.proven(view_of(head_sent=5, probes_sent=(30, 40)), 0).probe_sent == 15
+
+
+def test_a_head_through_another_broker_holds_only_as_of_the_first_write_that_it_may_lack():
+    heads = TentativeHeads()
+    for seq in (12, 10, 14):
+        heads.written(1, seq)
+    heads.received(2, 20)
+    assert heads.proven(view_of(head_sent=5, probes_sent=(30, 40)), 0).probe_sent == 10
+
+
+@pytest.mark.parametrize(("now_ms", "is_proven"), [(2600, True), (2601, False)])
+def test_a_broker_counts_as_down_for_1600_ms_after_it_was_tried(now_ms, is_proven):
+    heads, view = TentativeHeads(), view_of(head_sent=5, probes_sent=(30,))
+    heads.received(1, 20)
+    heads.found_down(2, 1000)
+    view = replace(view, brokers={**view.brokers, 2: Broker(node_id=2)})
+    assert (heads.proven(view, now_ms) is not None) is is_proven
+
+
+def test_a_head_that_a_broker_was_above_does_not_count_when_that_broker_is_gone():
+    heads = TentativeHeads()
+    heads.received(1, 20)
+    assert heads.proven(view_of(head_sent=5, probes_sent=(30, 40), visible=51), 0) is None
+    assert heads.proven(view_of(head_sent=5, probes_sent=(30,)), 0) is None
+
+
+def test_a_round_of_probes_needs_later_ones_and_lasts_until_a_later_head():
+    heads = TentativeHeads()
+    assert heads.to_probe(view_of(head_sent=5, probes_sent=(10, 11)), 10, 0, is_wanted=True) == {1}
+    assert heads.to_probe(view_of(head_sent=10, probes_sent=(10, 11)), 20, 0, is_wanted=True) == {1}
+
+
+def test_a_head_that_is_not_wanted_waits_for_no_positions_and_the_next_one_for_new_ones():
+    heads = TentativeHeads()
+    heads.received(1, 20)
+    assert not heads.is_blocked(live=[1, 2])
+    for is_wanted in (True, False):
+        heads.to_probe(view_of(head_sent=5, probes_sent=(6, 11)), 10, 0, is_wanted=is_wanted)
+        assert heads.is_blocked(live=[1, 2]) is is_wanted
+    assert heads.to_probe(view_of(head_sent=5, probes_sent=(11, 11)), 30, 0, is_wanted=True) == {1, 2}

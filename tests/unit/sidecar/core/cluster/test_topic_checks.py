@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster import topic_checks
 from tidegate.sidecar.core.cluster.ids import NodeId
@@ -83,3 +85,41 @@ def test_refused_configs_leave_replicas_unproven() -> None:
         [],
         ["that topic orders has enough replicas in sync: TOPIC_AUTHORIZATION_FAILED"],
     )
+
+
+def test_the_requests_create_nothing_and_ask_as_a_consumer_would() -> None:
+    assert topic_checks.metadata_request(["t"]) == {"topics": [{"name": "t"}], "allow_auto_topic_creation": False}
+    resource = {"resource_type": 2, "resource_name": "t", "configuration_keys": ["min.insync.replicas"]}
+    assert topic_checks.configs_request(["t"]) == {"resources": [resource]}
+    without_epoch = {"name": "t", "partitions": [{"partition_index": 0, "leader_id": 1, "isr_nodes": [1]}]}
+    asked = {"partition_index": 0, "current_leader_epoch": -1, "timestamp": -1}
+    assert topic_checks.offset_requests(topic_checks.partitions({"topics": [without_epoch]})) == {
+        1: {"replica_id": -1, "topics": [{"name": "t", "partitions": [asked]}]}
+    }
+
+
+@pytest.mark.parametrize(
+    ("leader_id", "error_code", "is_missing"), [(0, 0, False), (-1, 0, True), (1, ErrorCode.LISTENER_NOT_FOUND, True)]
+)
+def test_a_partition_needs_a_leader_which_may_be_broker_0_and_no_error(leader_id, error_code, is_missing) -> None:
+    found = topic(leader_id)
+    found["partitions"][0]["error_code"] = error_code
+    assert any(topic_checks.without_leaders(ONE, {"topics": [found]})) is is_missing
+
+
+@pytest.mark.parametrize(
+    ("other", "lines"),
+    [
+        (topic(1, 2) | {"topic_id": b"a"}, []),
+        (topic(1, 2), []),
+        (topic(1) | {"topic_id": b"b"}, ["brokers 1 and 2 show different ids of topic orders"]),
+        (topic(1) | {"topic_id": b"a"}, ["broker 1 shows 2 partitions of topic orders, broker 2 shows 1"]),
+    ],
+)
+def test_brokers_must_agree_on_the_id_of_a_topic_if_they_have_one_and_on_its_partitions(other, lines) -> None:
+    responses = {1: {"topics": [topic(1, 2) | {"topic_id": b"a"}]}, 2: {"topics": [other]}}
+    assert list(topic_checks.disagreements(responses)) == lines
+
+
+def test_without_a_known_minimum_no_number_of_replicas_is_too_low() -> None:
+    assert topic_checks.out_of_sync([partition(0, 1, in_sync=0)], configs(None)) == ([], [])

@@ -179,3 +179,156 @@ def test_a_leader_that_was_never_probed_is_asked_for_offsets():
     shown = as_received(ApiKey.METADATA, {"topics": [{"name": "t", "partitions": [{"leader_id": 1}]}]})
     assert check.in_effect(Broker(node_id=1), shown).api_key == ApiKey.LIST_OFFSETS
     assert check.in_effect(Broker(node_id=1, versions={ApiKey.METADATA: (0, 12)}), shown) is None
+
+
+DENIED = {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
+
+
+@pytest.mark.parametrize(("key", "results"), [(ApiKey.CREATE_TOPICS, "topics"), (ApiKey.CREATE_PARTITIONS, "results")])
+def test_a_topic_that_only_the_response_names_needs_one_partition(key, results):
+    shown = {"topics": [{"name": "t", "partitions": [{"leader_id": 0}]}]}
+    assert judged(key, {}, {results: [{"name": "t"}]}, shown) is SHOWN
+
+
+def test_every_partition_of_a_new_topic_needs_a_leader():
+    partitions = [{"partition_index": 0, "leader_id": -1}, {"partition_index": 1, "leader_id": 1}]
+    request, shown = (
+        {"topics": [{"name": "t", "num_partitions": 2}]},
+        {"topics": [{"name": "t", "partitions": partitions}]},
+    )
+    assert judged(ApiKey.CREATE_TOPICS, request, {"topics": [{"name": "t"}]}, shown) is NOT_YET
+
+
+@pytest.mark.parametrize(
+    ("target", "finding"), [([1, 2], SHOWN), ([2, 1], NOT_YET), ([1, 3], NOT_YET), ([1], UNKNOWN), (None, UNKNOWN)]
+)
+def test_a_reassignment_cannot_be_seen_if_it_is_cancelled_or_has_replicas_left_to_remove(target, finding):
+    request = {"topics": [{"name": "t", "partitions": [{"replicas": target}]}]}
+    response = {"responses": [{"name": "t", "partitions": [{}]}]}
+    shown = {"topics": [{"name": "t", "partitions": [{"replica_nodes": [1, 2]}]}]}
+    assert judged(ApiKey.ALTER_PARTITION_REASSIGNMENTS, request, response, shown) is finding
+
+
+def config_checks(kind=TOPIC, name="t", *, operation=SET, value="v", key=ApiKey.INCREMENTAL_ALTER_CONFIGS, **result):
+    response = {"responses": [{"resource_type": kind, "resource_name": name, **result}]}
+    resource = {"resource_type": kind, "resource_name": name}
+    change = {"name": "k", "value": value} | ({} if key == ApiKey.ALTER_CONFIGS else {"config_operation": operation})
+    return checks_of(key, {"resources": [resource | {"configs": [change]}]}, response)
+
+
+def described(*entries, version=-1):
+    return as_received(ApiKey.DESCRIBE_CONFIGS, {"results": [{"configs": entries}]}, version)
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "source"),
+    [(2, "t", 1), (4, "1", 2), (4, "", 3), (16, "m", 7), (32, "g", 8)],
+    ids=["topic", "broker", "all brokers", "client metrics", "group"],
+)
+def test_a_config_has_to_come_from_the_resource_that_it_was_set_on(kind, name, source):
+    (check,) = config_checks(kind, name)
+    findings = {each: check.judge(described({"name": "k", "value": "v", "config_source": each})) for each in range(9)}
+    assert findings == dict.fromkeys(range(9), NOT_YET) | {source: SHOWN}
+
+
+@pytest.mark.parametrize(("is_default", "finding"), [(False, SHOWN), (True, NOT_YET)])
+def test_without_a_source_a_config_counts_unless_it_is_the_default(is_default, finding):
+    (check,) = config_checks()
+    config = {"name": "k", "value": "v", "is_default": is_default, "is_sensitive": False}
+    assert check.judge({"results": [{"error_code": 0, "configs": [config]}]}) is finding
+
+
+def test_log_levels_and_configs_that_were_refused_are_not_checked():
+    assert config_checks(8, "1") == config_checks(**DENIED) == []
+
+
+def test_configs_cannot_be_judged_without_a_result_or_of_an_unknown_kind_of_resource():
+    (of_topic,), (of_unknown,) = config_checks(), config_checks(64)
+    assert [of_topic.judge({"results": []}), of_unknown.judge(described())] == [UNKNOWN, UNKNOWN]
+
+
+@pytest.mark.parametrize(("name", "node_id"), [("2147483647", 2**31 - 1), ("21474836470", None), ("one", None)])
+def test_the_name_of_a_broker_resource_is_a_node_id_only_with_up_to_ten_digits(name, node_id):
+    assert [check.node_id for check in config_checks(BROKER, name)] == [node_id]
+
+
+@pytest.mark.parametrize(
+    ("operation", "value", "shown", "finding"),
+    [
+        pytest.param(1, "v", {"value": "v"}, NOT_YET, id="deleted, whatever the value"),
+        pytest.param(0, None, {"value": "v"}, NOT_YET, id="set to null"),
+        pytest.param(0, "v", {"value": None}, UNKNOWN, id="not shown"),
+        pytest.param(0, "v", {"value": "hidden", "is_sensitive": True}, UNKNOWN, id="sensitive"),
+        pytest.param(2, "a,b", {"value": "a,c"}, NOT_YET, id="half appended"),
+        pytest.param(3, "a,b", {"value": "b,c"}, NOT_YET, id="half subtracted"),
+    ],
+)
+def test_each_operation_on_a_config_has_to_be_shown_whole(operation, value, shown, finding):
+    (check,) = config_checks(operation=operation, value=value)
+    assert check.judge(described({"name": "k", "config_source": 1, **shown})) is finding
+
+
+@pytest.mark.parametrize(
+    ("key", "finding"), [(ApiKey.ALTER_CONFIGS, NOT_YET), (ApiKey.INCREMENTAL_ALTER_CONFIGS, SHOWN)]
+)
+def test_only_alter_configs_removes_the_configs_that_it_does_not_name(key, finding):
+    (check,) = config_checks(key=key)
+    assert check.judge(described(*({"name": name, "value": "v", "config_source": 1} for name in "kl"))) is finding
+
+
+def test_all_quotas_of_exactly_that_entity_have_to_be_shown():
+    entity = [{"entity_type": "user", "entity_name": "u"}]
+    values = [{"key": key, "value": 1.0} for key in "ab"]
+    request, response = {"entries": [{"entity": entity, "ops": values}]}, {"entries": [{"entity": entity}]}
+    (check,) = checks_of(ApiKey.ALTER_CLIENT_QUOTAS, request, response)
+    assert check.request == {"components": [{"entity_type": "user", "match_type": 0, "match": "u"}], "strict": True}
+    findings = [check.judge({"error_code": 0, "entries": [{"values": values[:count]}]}) for count in (1, 2)]
+    assert findings == [NOT_YET, SHOWN]
+
+
+@pytest.mark.parametrize(
+    ("key", "items", "results"),
+    [(ApiKey.CREATE_ACLS, "creations", "results"), (ApiKey.DELETE_ACLS, "filters", "filter_results")],
+)
+def test_only_the_acls_that_a_response_confirms_are_checked(key, items, results):
+    (check,) = checks_of(key, {items: [{"operation": n} for n in (3, 4, 5)]}, {results: [DENIED, {}]})
+    assert (check.request["operation"], check.as_writer) == (4, False)
+
+
+def test_all_credentials_have_to_be_shown_and_each_is_tried_with_its_mechanism():
+    new = [{"name": "u", "mechanism": mechanism, "iterations": 4096, "salt": b"s"} for mechanism in (1, 2)]
+    check, *logins = checks_of(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, {"upsertions": new}, {"results": [{"user": "u"}]})
+    shown = [{"error_code": 0, "results": [{"user": "u", "credential_infos": new[:count]}]} for count in (1, 2)]
+    assert list(map(check.judge, shown)) == [NOT_YET, SHOWN]
+    assert [login.mechanism for login in logins] == ["SCRAM-SHA-256", "SCRAM-SHA-512"]
+
+
+def test_a_token_that_expires_after_0_ms_is_still_shown_and_only_to_its_writer():
+    request, response = {"hmac": b"h", "expiry_time_period_ms": 0}, {"expiry_timestamp_ms": 9}
+    (check,) = checks_of(ApiKey.EXPIRE_DELEGATION_TOKEN, request, response)
+    assert (check.judge(as_received(check.api_key, tokens(9))), check.as_writer) == (SHOWN, True)
+
+
+@pytest.mark.parametrize(
+    ("levels", "finding"), [({"raised": 2}, SHOWN), ({"raised": 2, "off": 1}, NOT_YET), ({}, NOT_YET)]
+)
+def test_all_features_that_were_updated_have_to_be_shown_and_one_at_level_0_is_not_listed(levels, finding):
+    updates = [{"feature": name, "max_version_level": n} for name, n in (("raised", 2), ("off", 0), ("failed", 3))]
+    response = {"results": [{"feature": "raised"}, {"feature": "off"}, {"feature": "failed", **DENIED}]}
+    (check,) = checks_of(ApiKey.UPDATE_FEATURES, {"feature_updates": updates}, response, version=1)
+    shown = {"finalized_features": [{"name": name, "max_version_level": n} for name, n in levels.items()]}
+    assert check.judge(as_received(ApiKey.API_VERSIONS, shown)) is finding
+
+
+def test_no_response_shows_that_a_broker_was_unregistered():
+    assert [checks_of(ApiKey.UNREGISTER_BROKER, {}, response) for response in ({}, DENIED)] == [[None], []]
+
+
+def test_of_several_results_a_refusal_counts_first_then_one_that_may_change():
+    names = ("shown", "absent", "late", "denied")
+    (check,) = checks_of(ApiKey.CREATE_TOPICS, {}, {"topics": [{"name": name} for name in names]})
+    shown = {"name": "shown", "partitions": [{}]}
+    late = {"name": "late", "error_code": ErrorCode.LEADER_NOT_AVAILABLE}
+    responses = ([shown], [shown, late], [shown, late, {"name": "denied", **DENIED}])
+    findings = [check.judge(as_received(ApiKey.METADATA, {"topics": topics})) for topics in responses]
+    assert [finding.name for finding in findings] == ["UNKNOWN", "NOT_YET", "REFUSED"]

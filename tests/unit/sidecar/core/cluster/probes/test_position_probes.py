@@ -1,5 +1,6 @@
 """When brokers are probed for their positions."""
 
+from dataclasses import replace
 from itertools import pairwise
 
 import pytest
@@ -108,3 +109,116 @@ def test_the_last_of_many_awaited_brokers_is_probed_at_full_pace_at_once() -> No
     probes.want(frozenset({TWO}))
     assert probes.wakeup_ms() == 2
     assert probes.due(20, Seq(2)) == [TWO]
+
+
+def answer_due(probes, now_ms, offset=10):
+    """All brokers that are due respond at once. The number of the probe, and so the idle interval, stays the same."""
+    for node_id in probes.due(now_ms, Seq(1)):
+        probes.answered(node_id, Seq(1))
+        probes.found(node_id, offset)
+
+
+def probed_at_0(*node_ids, **settings):
+    probes = PositionProbes(replace(PROBE_SETTINGS, **settings))
+    for node_id in node_ids:
+        probes.opened(node_id)
+    answer_due(probes, 0)
+    return probes
+
+
+@pytest.mark.parametrize(
+    ("round_trip_ms", "timeout_ms", "slow"), [(500, 500, [False, False]), (501, 10_000, [False, True])]
+)
+def test_a_broker_that_was_slow_to_connect_gets_more_time_and_is_slow_if_it_needs_it(round_trip_ms, timeout_ms, slow):
+    probes = PositionProbes(PROBE_SETTINGS)
+    probes.opened(ONE, round_trip_ms)
+    probes.due(0, Seq(1))
+    assert probes.wakeup_ms() == timeout_ms
+    assert [probes.was_slow(ONE, now_ms) for now_ms in (500, 501)] == slow
+    probes.reset_timeout(ONE)
+    assert probes.wakeup_ms() == 500
+
+
+def test_a_muted_broker_is_not_probed_earlier_because_a_request_waits():
+    probes = probed_at_0(ONE)
+    probes.mute(ONE, 300)
+    probes.want(frozenset({ONE}))
+    assert probes.wakeup_ms() == 300
+
+
+def test_an_awaited_broker_is_probed_less_often_as_soon_as_many_others_are_awaited():
+    probes = probed_at_0(ONE)
+    for count, wakeup_ms in ((1, 2), (30, 20)):
+        probes.want(frozenset(range(1, count + 1)))
+        assert probes.wakeup_ms() == wakeup_ms
+
+
+def test_a_broker_without_a_probe_connection_is_not_probed_for_any_reason():
+    probes = PositionProbes(PROBE_SETTINGS)
+    probes.request(ONE)
+    probes.advance(ONE, 0)
+    probes.position_reported(ONE, 0)
+    assert probes.wakeup_ms() == float("inf")
+
+
+def test_a_position_in_a_response_counts_as_a_probe_unless_one_is_in_flight():
+    probes = probed_at_0(ONE)
+    for sent_ms in (100, 50):
+        probes.position_reported(ONE, sent_ms)
+    assert probes.wakeup_ms() == 1100
+    probes.want(frozenset({ONE}))
+    assert probes.wakeup_ms() == 102
+    probes.due(102, Seq(2))
+    probes.position_reported(ONE, 200)
+    assert probes.wakeup_ms() == 602
+
+
+def test_each_probe_times_out_at_its_own_time():
+    probes = PositionProbes(PROBE_SETTINGS)
+    for node_id in (1, 2, 3):
+        probes.opened(node_id)
+        probes.due(100 * node_id, Seq(node_id))
+    for node_id in (1, 2, 3):
+        assert probes.overdue(100 * node_id + 500) == [node_id]
+        probes.closed(node_id)
+
+
+def test_a_probe_that_is_brought_forward_replaces_the_next_idle_one():
+    probes = probed_at_0(ONE, idle_interval_ms=None)
+    idle_ms = probes.wakeup_ms()
+    probes.advance(ONE, 0)
+    assert probes.wakeup_ms() == 1000
+    answer_due(probes, 1000)
+    assert probes.wakeup_ms() == 2 * idle_ms
+
+
+@pytest.mark.parametrize(("interval_ms", "is_requested"), [(None, True), (5000, False)])
+def test_it_replaces_none_if_it_was_due_anyway_or_the_interval_is_configured(interval_ms, is_requested):
+    probes = probed_at_0(ONE, idle_interval_ms=interval_ms)
+    idle_ms = probes.wakeup_ms()
+    probes.advance(ONE, 0)
+    if is_requested:
+        probes.request(ONE)
+    answer_due(probes, 1000)
+    assert probes.wakeup_ms() == 1000 + idle_ms
+
+
+@pytest.mark.parametrize(("now_ms", "wakeup_ms"), [(9999, 50_000), (10_000, 1000)])
+def test_an_idle_probe_is_brought_forward_by_40_seconds_at_most(now_ms, wakeup_ms):
+    probes = probed_at_0(ONE, idle_interval_ms=50_000)
+    probes.advance(ONE, now_ms)
+    assert probes.wakeup_ms() == wakeup_ms
+
+
+@pytest.mark.parametrize(("brokers", "has_bursts"), [(1, False), (2, True), (30, True), (31, False)])
+def test_only_two_to_thirty_brokers_get_bursts(brokers, has_bursts):
+    probes = probed_at_0(*range(brokers), idle_interval_ms=10**6, bursts=True)
+    assert (probes.wakeup_ms() < 10**6) is has_bursts
+
+
+def test_a_burst_keeps_the_minimum_interval_and_ends_for_all_brokers_at_once():
+    probes = probed_at_0(ONE, TWO, idle_interval_ms=10**6, bursts=True, min_interval_ms=120)
+    answer_due(probes, begin_ms := probes.wakeup_ms())
+    assert probes.wakeup_ms() == begin_ms + 120
+    answer_due(probes, begin_ms + 120, offset=11)
+    assert probes.due(begin_ms + 800, Seq(2)) == []

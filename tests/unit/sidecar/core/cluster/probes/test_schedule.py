@@ -5,13 +5,16 @@ from dataclasses import replace
 
 import pytest
 
+from tests.unit.sidecar.core.cluster.scripted import level_with_head
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster import state, tentative
-from tidegate.sidecar.core.cluster.events import HeadReceived, ProbeOpened
+from tidegate.sidecar.core.cluster.actions import IdleEnded, ProbeHead
+from tidegate.sidecar.core.cluster.events import HeadReceived, ProbeClosed, ProbeOpened
 from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
 from tidegate.sidecar.core.cluster.head import Voter
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.exchanges.events import StateRequested
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
@@ -290,3 +293,96 @@ def test_a_write_ends_idling_before_it_is_sent():
     assert core.request(client, ApiKey.METADATA) == ["send Metadata upstream"]
     core.respond(core.last[-1])
     assert core.request(client, ApiKey.CREATE_TOPICS) == ["idle ended", "send CreateTopics upstream"]
+
+
+def scheduled(interval_ms=MINUTE_MS):
+    """Returns a cluster whose two brokers and head were probed at 1000 ms, and its schedule."""
+    script = level_with_head(1, 2, idle_interval_ms=interval_ms)
+    return script, ProbeSchedule(script.cluster, script.turn)
+
+
+def is_idle_at(now_ms, script, schedule, given_up=()):
+    script.turn.begin(now_ms)
+    schedule.select_pace((), given_up)
+    return schedule.is_idle
+
+
+@pytest.mark.parametrize("need", [ProbeSchedule.brokers_needed, ProbeSchedule.looked])
+def test_a_need_for_the_brokers_ends_idling_for_two_seconds(need):
+    script, schedule = scheduled()
+    assert not schedule.is_idle
+    assert is_idle_at(5000, script, schedule)
+    need(schedule)
+    assert script.turn.actions == [IdleEnded()]
+    assert [is_idle_at(now_ms, script, schedule) for now_ms in (6999, 7000)] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("interval_ms", "given_up", "down"), [(1000, (), ()), (MINUTE_MS, (1,), ()), (MINUTE_MS, (), (1, 2))]
+)
+def test_there_is_no_idling_at_a_short_interval_with_a_broker_given_up_or_with_all_down(interval_ms, given_up, down):
+    script, schedule = scheduled(interval_ms)
+    for node_id in down:
+        script(ProbeClosed(node_id, "closed"))
+    assert not is_idle_at(5000, script, schedule, given_up)
+
+
+@pytest.mark.parametrize(("node_id", "is_idle"), [(1, True), (2, False), (9, True)], ids=["live", "down", "unknown"])
+def test_a_client_ends_idling_if_it_depends_on_a_broker_that_is_down(node_id, is_idle):
+    script, schedule = scheduled()
+    script(ProbeClosed(2, "closed"))
+    schedule.check([node_id])
+    assert is_idle_at(5000, script, schedule) is is_idle
+
+
+@pytest.mark.parametrize("is_one_down", [False, True])
+def test_a_wait_for_a_position_ends_idling_only_if_a_broker_is_down(is_one_down):
+    script, schedule = scheduled()
+    if is_one_down:
+        script(ProbeClosed(2, "closed"))
+    assert is_idle_at(5000, script, schedule)
+    schedule.want(frozenset({1}), head=False)
+    assert schedule.is_idle is not is_one_down
+
+
+def test_where_the_head_is_refused_a_wait_for_it_has_all_brokers_probed_instead():
+    script, schedule = scheduled()
+    for via in (1, 2):
+        script.head_fails(via)
+    assert is_idle_at(5000, script, schedule)
+    schedule.want(frozenset(), head=True)
+    schedule.send()
+    assert [action.node_id for action in script.turn.actions] == [1, 2]
+    assert schedule.is_idle
+
+
+def test_the_head_is_asked_through_the_broker_that_it_is_wanted_through():
+    script, schedule = scheduled()
+    script.turn.begin(1100)
+    schedule.want(frozenset(), head=True, through=frozenset({2}))
+    schedule.send()
+    assert script.turn.actions == [ProbeHead(2, script.turn.seq)]
+
+
+def test_a_look_keeps_the_head_at_the_active_pace_for_two_and_a_half_seconds():
+    script, schedule = scheduled()
+    schedule.looked()
+    for now_ms, is_active in ((3499, True), (3500, False)):
+        is_idle_at(now_ms, script, schedule)
+        assert script.cluster.head_tracker.is_active is is_active
+
+
+@pytest.mark.parametrize("old", ["head", "position"])
+def test_a_first_look_waits_half_a_second_for_anything_that_is_one_and_a_half_seconds_old(old):
+    script, schedule = scheduled()
+    script.now_ms = 2200
+    script.shows(1, 10)
+    if old == "head":
+        script.shows(2, 10)
+    else:
+        script.head(10)
+    script.turn.begin(2499)
+    schedule.looked()
+    for now_ms, is_catching_up in ((2499, False), (2500, True), (2998, True), (2999, False)):
+        script.turn.begin(now_ms)
+        assert schedule.is_catching_up is is_catching_up
