@@ -77,6 +77,15 @@ class Scene(fakes.Harness):
         return self._socket
 
     @property
+    def broker_transport(self):
+        return self._upstreams[-1][1]
+
+    @property
+    def forwarded(self):
+        """The bytes that the broker has got."""
+        return bytes(self.broker_transport.written)
+
+    @property
     def causes(self):
         """Why the connections of clients have ended."""
         return {cause: count for (side, cause), count in self.driver.counters.closed.items() if side == "client"}

@@ -93,7 +93,7 @@ async def test_input_is_undelivered_only_while_something_holds_it_up():
         await scene.sends(produce(0)[:20])
         scene.transport.peer.send(b"unread")
         assert scene.client.undelivered_bytes == 0
-        scene.client.upstream._transport.get_write_buffer_size = lambda: 1000
+        scene.broker_transport.get_write_buffer_size = lambda: 1000
         scene.broker_slow(True)
         assert scene.client.undelivered_bytes == 1000 + 20 + len(b"unread")
         scene.client.close("broker_malformed")
