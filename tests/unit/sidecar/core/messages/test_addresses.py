@@ -203,3 +203,16 @@ def test_the_throttle_time_of_every_gated_read_is_found(key: int) -> None:
         payload = response(key, 1 if key == ApiKey.DESCRIBE_ACLS else version, {"throttle_time_ms": 77})
         assert finish(throttle_time_ms(payload, key, 1 if key == ApiKey.DESCRIBE_ACLS else version)) == 77
     assert finish(throttle_time_ms(b"", METADATA, 2)) == 0
+
+
+def test_once_an_extra_port_is_in_use_spare_ones_are_extra_ones_first():
+    found = ports(1, 2, extra=ExtraPorts(range(19105, 19108)))
+    assert list(found.spare()) == [19104, 19103]
+    found.move(2, 19106)
+    assert found.advertised(2) == ("sidecar", 19106)
+    assert list(found.spare()) == [19107, 19105, 19104, 19103, 19102]
+
+
+def test_node_0_at_port_1_is_a_coordinator():
+    (found,) = rewritten(FIND_COORDINATOR, 4, {"coordinators": [broker(0) | {"port": 1}]}, ports(0))["coordinators"]
+    assert (found["host"], found["port"]) == ("sidecar", 19104)

@@ -88,6 +88,7 @@ def config(resource_type, name):
     return {"resources": [{"resource_type": resource_type, "resource_name": name}]}
 
 
+A_AND_ALL = exactly(A) | EVERYTHING
 WRITES = [
     (ApiKey.CREATE_TOPICS, 7, {"topics": TWO}, exactly(A, B)),
     (ApiKey.CREATE_PARTITIONS, 3, {"topics": TWO}, exactly(A, B)),
@@ -98,6 +99,8 @@ WRITES = [
     (ApiKey.ALTER_CONFIGS, 2, config(2, "a"), exactly(A)),
     (ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, config(32, "g"), exactly(G)),
     (ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, config(4, "1"), EVERYTHING),
+    (ApiKey.ALTER_CONFIGS, 2, {"resources": config(2, "a")["resources"] + config(4, "")["resources"]}, A_AND_ALL),
+    (ApiKey.CREATE_ACLS, 3, {"creations": acl(2, "a", 3)["creations"] + acl(4, "", 3)["creations"]}, A_AND_ALL),
     (ApiKey.CREATE_ACLS, 3, acl(5, "t", 3), exactly(T)),
     (ApiKey.CREATE_ACLS, 3, acl(2, "a", 4), beginning(A)),
     (ApiKey.CREATE_ACLS, 3, acl(3, "*", 3), any_of(GROUP)),

@@ -100,3 +100,7 @@ def test_raw_tokens_follow_only_the_first_version_of_the_handshake():
 def test_a_login_goes_on_after_the_first_message_of_scram_and_the_error_of_oauthbearer():
     messages = b"r=4f2a91,s=QQ==,i=4096", b'{"status":"invalid_token"}', b"v=rmF9pq==", b""
     assert list(map(is_challenge, messages)) == [True, True, False, False]
+
+
+def test_while_no_request_is_in_flight_all_frames_of_a_broker_are_tokens():
+    assert pass_tokens(framed(bytes(8)), 1000, is_response(None)) == Passed(12, 0, over=False)

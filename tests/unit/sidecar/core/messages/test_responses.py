@@ -1,14 +1,24 @@
 """What the sidecar reads in a response: brokers that it may connect to, positions, errors and throttle times."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from tests.unit.sidecar.core.messages.test_addresses import broker, ports, response
+from tests.unit.sidecar.core.messages.test_named import payload_of
 from tests.unit.sidecar.core.messages.test_requests import metadata, read
 from tests.unit.sidecar.core.messages.test_versions import offered
+from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.headers import response_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES, finish
+from tidegate.codec.software import Software
+from tidegate.codec.timeouts import ClusterFacts
 from tidegate.sidecar.core.cluster.events import Address
+from tidegate.sidecar.core.messages import responses
 from tidegate.sidecar.core.messages.disposition import plain_request
+from tidegate.sidecar.core.messages.response_cache import RESPONSE_BYTES_MAX
 from tidegate.sidecar.core.messages.responses import (
     TOPIC_ERRORS_MAX,
     addresses_of,
@@ -16,6 +26,8 @@ from tidegate.sidecar.core.messages.responses import (
     is_refusal,
     is_unchanged,
     read_response,
+    refusal,
+    rewritten_api_versions,
     throttle_time_ms,
     topic_errors,
 )
@@ -90,3 +102,36 @@ def test_the_errors_of_many_topics_are_read_in_pieces_and_up_to_a_limit():
 @pytest.mark.parametrize(("api_key", "version"), [(ApiKey.METADATA, 99), (ApiKey.HEARTBEAT, 4)])
 def test_a_response_that_cannot_be_read_has_no_throttle_time(api_key, version):
     assert finish(throttle_time_ms(b"\xff" * 20, api_key, version)) == 0
+
+
+def test_metadata_is_never_forwarded_unchanged():
+    assert not is_unchanged(response(ApiKey.METADATA, 12, {}), read(metadata("a")))
+
+
+@pytest.mark.parametrize(("size", "is_cached"), [(RESPONSE_BYTES_MAX, True), (RESPONSE_BYTES_MAX + 1, False)])
+def test_an_api_versions_response_is_kept_for_its_repeats_unless_it_is_long(size, is_cached):
+    payload = offered({ApiKey.METADATA: (0, 99)}).ljust(size)
+    responses._api_versions_body.cache_clear()
+    assert rewritten_api_versions(payload, 3) == rewritten_api_versions(payload, 3)
+    assert responses._api_versions_body.cache_info().currsize == is_cached
+
+
+def refused(api_key, version, asked, software=Software.OTHER, *, spares=False):
+    """Returns the body of the response to a read that timed out."""
+    exchange = SimpleNamespace(request=read(payload_of(api_key, version, asked)), correlation_id=9)
+    cluster = ClusterFacts(cluster_id="c", controller_id=1, brokers=((1, "sidecar", 19101, None),))
+    if (payload := refusal(exchange, cluster, "late", software, spares_acknowledgements=spares)) is None:
+        return None
+    assert payload[:4] == b"\0\0\0\t"
+    return decode_response(api_key, version, payload, response_body_offset(payload, api_key, version))
+
+
+def test_the_refusal_of_describe_cluster_is_for_the_endpoints_that_were_asked_for():
+    body = refused(ApiKey.DESCRIBE_CLUSTER, 1, {"endpoint_type": 2}, spares=True)
+    assert (body["error_code"], body["endpoint_type"]) == (ErrorCode.REQUEST_TIMED_OUT, 2)
+
+
+def test_only_metadata_gets_an_empty_response_in_the_place_of_a_close_to_spare_acknowledgements():
+    assert refused(ApiKey.METADATA, 12, {}) is refused(ApiKey.DESCRIBE_ACLS, 3, {}, spares=True) is None
+    body = refused(ApiKey.METADATA, 12, {}, spares=True)
+    assert (body["brokers"], body["topics"]) == ([], [])

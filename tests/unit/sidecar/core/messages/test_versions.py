@@ -249,6 +249,7 @@ def test_the_throttle_time_is_read_from_version_1(version, throttle_time_ms):
 
 
 def test_the_refusal_of_a_version_has_the_range_from_0_and_no_position():
+    assert unsupported_api_versions(9) == bytes.fromhex("00000009 0023 00000001 0012 0000") + bytes((0, newest(KEY)))
     found = read_api_versions(unsupported_api_versions(9), 3, 4)
     assert (found.error_code, found.versions, found.position) == (UNSUPPORTED, {KEY: (0, newest(KEY))}, None)
 
@@ -279,3 +280,21 @@ def test_a_list_that_is_known_is_not_decoded_again(version):
         return steps_of(lambda: read_api_versions(payload, version, 4))
 
     assert steps(50) == steps(5)
+
+
+def test_a_position_is_signed_and_minus_one_without_its_field():
+    assert read_api_versions(offered({}), 3, 4).position == -1
+    assert read_api_versions(offered({}, finalized_features_epoch=-2), 3, 4).position == -2
+
+
+def test_entries_may_have_tagged_fields():
+    entries = [{"api_key": ApiKey.FETCH, "min_version": 4, "max_version": 99, "unknown_tags": {0: b"new"}}]
+    payload = offered({}, api_keys=entries, finalized_features_epoch=41)
+    found = read_api_versions(narrow_api_versions(payload, 3, 4), 3, 4)
+    assert (found.versions, found.position) == ({ApiKey.FETCH: (4, newest(ApiKey.FETCH))}, 41)
+
+
+def test_a_count_that_is_written_in_more_bytes_than_it_needs_is_read():
+    payload = bytes.fromhex("00000001 0000 8200 0012 0000 0003 00 00000007 00")
+    found = read_api_versions(payload, 3, 4)
+    assert (found.versions, found.throttle_time_ms) == ({KEY: (0, 3)}, 7)
