@@ -179,3 +179,44 @@ def test_a_broker_that_was_given_up_is_waited_for_again_only_at_half_the_timeout
     writes(talk, client)
     talk.head(quorum(22))
     assert talk.shows(1, 22) == ["CreateTopics gives up 2: late", *GIVEN_UP], "it is two seconds late, of three"
+
+
+def test_a_timeout_of_one_millisecond_is_one():
+    talk = conversation()
+    assert creates(talk, talk.client(1), timeout_ms=1) == TIMED_OUT
+
+
+def test_a_timeout_that_ends_with_the_wait_gives_up_the_late_brokers():
+    talk = conversation()
+    creates(talk, talk.client(1), timeout_ms=3000)
+    assert talk.wait(3000) == ["CreateTopics gives up 1, 2: late", *GIVEN_UP]
+
+
+def test_the_earliest_timeout_of_a_connection_counts():
+    talk = conversation()
+    creates(talk, client := talk.client(1), timeout_ms=1000)
+    creates(talk, client, timeout_ms=2000, validate_only=True)
+    assert talk.wait(900) == TIMED_OUT
+
+
+@pytest.mark.parametrize(
+    ("barrier", "waits_ms", "is_pending"), [("auto", 900, True), ("auto", 3000, False), ("effective", 900, False)]
+)
+def test_uses_wait_in_the_place_of_a_writer_only_with_auto_and_before_the_timeout(barrier, waits_ms, is_pending):
+    talk = conversation(Barrier(barrier))
+    creates(talk, talk.client(1), timeout_ms=1000)
+    assert "deliver" in talk.wait(waits_ms)
+    assert talk.core.gate.barrier.pending.is_waiting is is_pending
+
+
+@pytest.mark.parametrize("found_behind", [True, False])
+def test_a_wait_that_is_cut_short_gives_up_only_a_broker_that_was_found_behind_since(found_behind):
+    talk = conversation(brokers=1)
+    talk.head(quorum(20))
+    talk.wait(3000)
+    talk.probed(1, 10)
+    creates(talk, client := talk.client(1))
+    if found_behind:
+        talk.shows(1, 10)
+    talk.close(client)
+    assert (1 in talk.core.gate.given_up) is found_behind

@@ -11,11 +11,12 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import ResponseHeader, encode_response_header
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
-from tidegate.sidecar.core.cluster.events import ProbeDelayed
+from tidegate.sidecar.core.cluster.events import PositionReceived, ProbeDelayed
 from tidegate.sidecar.core.cluster.known_topics import DELETED_MAX, KnownTopics, serves
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes import leader_waits
 
 ASKED = ["ask 2: ListOffsets"]
 MISSING = {"name": "orders", "error_code": 3}
@@ -212,3 +213,86 @@ def test_a_read_that_has_used_up_the_stall_limit_does_not_wait_for_leaders_too()
     assert talk.request(client, METADATA) + answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
     assert "send Metadata upstream" in talk.wait(100)
     assert reader.gets(topic()) == ["deliver"]
+
+
+@pytest.mark.parametrize("barrier", Barrier)
+def test_responses_are_searched_for_new_topics_only_if_changes_have_to_be_in_effect(barrier):
+    assert conversation(barrier).core.gate.leader_waits.is_enabled is (barrier.value not in ("none", "visible"))
+
+
+def test_beyond_a_limit_responses_wait_only_for_topics_that_are_waited_for_anyway(monkeypatch):
+    monkeypatch.setattr(leader_waits, "WAITS_MAX", 1)
+    reader = Reader()
+    assert reader.reads(topic()) + reader.reads(topic()) == ASKED
+    assert reader.reads(topic("payments")) == ["deliver"]
+    reader.leader_says(True)
+    assert reader.reads(topic("payments")) == ASKED
+
+
+def test_a_leader_that_does_not_answer_is_ready_with_a_record_after_what_the_responding_broker_had():
+    reader = Reader()
+    talk = reader.talk
+    reader.reads(topic())
+    assert talk.core.gate.wanted_probes() == ({1}, False)
+    assert talk.shows(1, 11) == []
+    assert talk.core.gate.wanted_probes() == ({2}, False)
+    assert talk.shows(1, 20) + talk.shows(2, 11) == []
+    assert talk.shows(2, 12) == released()
+
+
+def test_the_broker_that_has_shown_a_topic_is_asked_for_it_at_once():
+    reader = Reader()
+    reader.reads(MISSING)
+    assert reader.reads(topic(leaders=(1,))) == ["ask 1: ListOffsets"]
+
+
+def test_the_highest_position_stands_for_a_responding_broker_that_cannot_be_probed():
+    reader = Reader(brokers=3)
+    talk = reader.talk
+    talk.shows(3, 15)
+    reader.reads(topic())
+    reader.leader_says(None)
+    assert talk(ProbeDelayed(1, 5000, throttled=True)) + talk.shows(2, 14) == []
+    assert talk.shows(2, 15) == released()
+
+
+def test_a_leader_of_too_many_partitions_to_ask_for_has_to_show_them():
+    reader = Reader()
+    assert reader.reads(topic(leaders=[2] * 400)) + reader.talk.shows(1, 11) + reader.talk.shows(2, 10) == []
+    assert reader.talk.shows(2, 11) == released()
+
+
+def test_a_leader_without_logs_is_not_asked_and_only_has_to_show_the_topic():
+    reader = Reader()
+    talk = reader.talk
+    talk.wait(1000)
+    talk(PositionReceived(2, talk.probes.pop(2), 10, versions={ApiKey.DESCRIBE_QUORUM: (0, 2)}))
+    reader.reads(MISSING)
+    assert reader.reads(topic()) + talk.shows(1, 11) == []
+    assert talk.shows(2, 11) == released()
+
+
+@pytest.mark.parametrize("verdict", [True, None])
+def test_a_leader_without_a_position_is_asked_at_once_and_waited_for_only_if_it_can_be_asked(verdict):
+    reader = Reader()
+    reader.talk.shows(2, None)
+    reader.reads(MISSING)
+    assert reader.reads(topic()) == ASKED
+    assert reader.leader_says(verdict) == released()
+
+
+def test_a_response_that_shares_a_wait_ends_with_that():
+    reader = Reader()
+    reader.reads(topic())
+    reader.talk.wait(2000)
+    reader.reads(topic())
+    assert reader.talk.wait(999) == []
+    assert reader.talk.wait(1) == [released("given_up")[0], *released("given_up")]
+
+
+def test_the_refresh_of_a_running_client_waits_for_new_partitions_for_the_stall_limit_at_most():
+    reader = Reader()
+    reader.talk.request(reader.client, METADATA)
+    reader.talk.last[-1].is_refresh = True
+    assert reader.gets(topic()) + reader.talk.wait(99) == ASKED
+    assert reader.talk.wait(1) == released("given_up")

@@ -12,6 +12,7 @@ from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     CONFIGS,
     conversation,
     grants,
+    patient,
     serves_topic,
     shows_topic,
     writes,
@@ -19,11 +20,16 @@ from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
 from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_at
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.exchanges.actions import WatchUses
+from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource
+from tidegate.sidecar.core.messages.named import ELEMENTS_MAX
+from tidegate.sidecar.core.routing.purgatory import Progress
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes import pending_writes
+from tidegate.sidecar.core.routing.writes import uses as uses_module
 from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
-from tidegate.sidecar.core.routing.writes.uses import SAMPLES_MAX, SAMPLES_PER_CONNECTION
+from tidegate.sidecar.core.routing.writes.uses import SAMPLE_MS, SAMPLES_MAX, SAMPLES_PER_CONNECTION
 
 PRODUCE, COMMIT = ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT
 ORDERS, OLD = topics("orders"), topics("old")
@@ -316,3 +322,241 @@ def test_during_a_bulk_job_a_limited_number_of_established_produces_is_looked_at
             looked_at[producer] += uses.watches(producer, PRODUCE)
             talk.uses(producer, PRODUCE, OLD)
     assert (looked_at.total(), max(looked_at.values())) == (SAMPLES_MAX, SAMPLES_PER_CONNECTION)
+
+
+def test_the_samples_are_renewed_with_the_first_write_after_a_pause():
+    job = Job()
+    talk, uses = job.talk, job.talk.core.gate.uses
+    talk.uses(producer := talk.client(1), PRODUCE, OLD)
+    job.held(11)
+    job.pauses(SAMPLE_MS)
+    job.held(1)
+    for _ in range(SAMPLES_PER_CONNECTION):
+        talk.uses(producer, PRODUCE, OLD)
+    renewals = recorded(talk, WatchUses)
+    for pause_ms, is_renewed in ((SAMPLE_MS - 1, False), (1, True)):
+        job.pauses(pause_ms)
+        job.held(1)
+        assert (uses.watches(producer, PRODUCE), len(renewals)) == (is_renewed, is_renewed)
+
+
+def test_produce_is_not_sampled_without_a_series():
+    talk = conversation(Barrier.ON_USE)
+    talk.uses(producer := talk.client(2), PRODUCE, OLD)
+    writes(talk, talk.client(1))
+    assert not talk.core.gate.uses.watches(producer, PRODUCE)
+
+
+@pytest.mark.parametrize("api_key", [PRODUCE, METADATA])
+@pytest.mark.parametrize("names", [ORDERS, OLD], ids=["written", "another"])
+def test_a_producer_that_uses_what_a_job_has_written_makes_its_writes_wait_again(api_key, names):
+    job = Job()
+    talk = job.talk
+    job.held(11)
+    written = {"resources": [{"resource_type": 2, "resource_name": "orders"}]}
+    assert "deliver" in talk.write(job.client, CONFIGS, written, {}, client_id="job")
+    talk.request(talk.client(1), METADATA, names=ORDERS)
+    assert job.held(1) == 0, "to read a change back is no use"
+    producer = talk.client(1)
+    producer.is_running = True
+    talk.uses(producer, PRODUCE, names) if api_key == PRODUCE else talk.request(producer, METADATA, names=names)
+    assert ("deliver" in talk.write(job.client, CONFIGS, {}, {}, client_id="job")) is (names is OLD)
+
+
+def test_the_relay_is_told_to_show_requests_only_if_it_may_have_begun_to_skip_them():
+    talk = pending(brokers=1)
+    assert writes(talk, talk.client(1)) == ["deliver"]
+    talk.wait(3000)
+    assert writes(talk, talk.client(1)) == ["deliver"], "no request has come since"
+    talk.wait(3000)
+    talk.uses(talk.client(1), PRODUCE)
+    assert writes(talk, talk.client(1)) == ["watch uses", "deliver"]
+
+
+def test_without_pending_writes_only_the_first_commit_is_looked_at():
+    talk = conversation(Barrier.ON_USE)
+    uses, client = talk.core.gate.uses, talk.client(1)
+    assert [uses.watches(client, api_key) for api_key in (COMMIT, PRODUCE)] == [True, False]
+    talk.uses(client, COMMIT)
+    assert not uses.watches(client, COMMIT)
+
+
+def test_an_admin_client_waits_although_it_has_named_the_topic_before():
+    talk = pending()
+    admin, consumer = talk.client(2), talk.client(2)
+    talk.uses(admin, ApiKey.LIST_OFFSETS, OLD)
+    talk.uses(consumer, ApiKey.JOIN_GROUP, OLD)
+    configures(talk, talk.client(1), "old")
+    assert talk.uses(admin, ApiKey.LIST_OFFSETS, OLD) == []
+    assert talk.uses(consumer, ApiKey.LIST_OFFSETS, OLD) is None
+
+
+@pytest.mark.parametrize(("named", "is_forgotten"), [(2 * ELEMENTS_MAX, False), (2 * ELEMENTS_MAX + 1, True)])
+def test_what_a_connection_has_named_is_remembered_up_to_a_limit(named, is_forgotten):
+    talk = pending()
+    talk.uses(consumer := talk.client(2), ApiKey.JOIN_GROUP, topics("old", *map(str, range(named - 1))))
+    configures(talk, talk.client(1), "old")
+    assert (talk.uses(consumer, ApiKey.LIST_OFFSETS, OLD) is not None) is is_forgotten
+
+
+def knows(talk, *names):
+    known = talk.core.gate.leader_waits.known
+    known.add(find_new(known, *(topic(name, topic_id=name[1].encode()) for name in names)))
+
+
+def running(talk, node_id=1):
+    client = talk.client(node_id)
+    client.is_running, client.client_id = True, ""
+    return client
+
+
+def asks(talk, client, names):
+    """Returns whether a Metadata request is a first use, and whether it is a refresh."""
+    talk.request(client, METADATA, names=names)
+    return talk.last[-1].use is not None, talk.last[-1].is_refresh
+
+
+@pytest.mark.parametrize(
+    ("client_id", "asks_before", "waits"),
+    [("", True, False), ("", False, True), ("another", True, True), (None, True, True)],
+)
+def test_a_commit_is_no_first_use_if_its_client_had_asked_for_the_topic_before_requests_were_looked_at(
+    client_id, asks_before, waits
+):
+    talk = conversation(Barrier.ON_USE)
+    knows(talk, "orders")
+    asks(talk, talk.client(1), ORDERS if asks_before else OLD)
+    configures(talk, talk.client(1), "other")
+    asks(talk, talk.client(1), ORDERS)
+    configures(talk, talk.client(1))
+    consumer = running(talk, 2)
+    consumer.client_id = client_id
+    assert (talk.uses(consumer, COMMIT, ORDERS) is not None) is waits
+
+
+def test_a_refresh_is_that_of_a_running_client_for_known_topics_that_it_has_asked_for():
+    talk = conversation(Barrier.EFFECTIVE)
+    knows(talk, "orders", "old")
+
+    def is_refresh(names, client=None):
+        return asks(talk, client or running(talk), names)[1]
+
+    assert [is_refresh(ORDERS), is_refresh(ORDERS), is_refresh(ORDERS | OLD)] == [False, True, False]
+    assert [is_refresh(topics("missing")), is_refresh(topics("missing"))] == [False, False]
+    assert [is_refresh(EVERYTHING), is_refresh(ORDERS, talk.client(1))] == [False, False]
+
+
+@pytest.mark.parametrize(("limit", "is_remembered"), [(2, True), (1, False)])
+def test_beyond_a_limit_the_topics_of_clients_count_as_new(monkeypatch, limit, is_remembered):
+    monkeypatch.setattr(uses_module, "TOPICS_MAX", limit)
+    talk = conversation(Barrier.VISIBLE)
+    asks(talk, running(talk), ORDERS | OLD)
+    assert asks(talk, running(talk), ORDERS) == (False, is_remembered)
+
+
+@pytest.mark.parametrize(("write", "expected"), [(configures, (False, True)), (writes, (True, False))])
+def test_a_topic_that_was_asked_for_before_is_a_first_use_only_if_it_was_made_anew(write, expected):
+    talk = conversation(Barrier.ON_USE)
+    knows(talk, "orders")
+    asks(talk, running(talk), ORDERS)
+    write(talk, talk.client(1))
+    assert asks(talk, running(talk), ORDERS) == expected
+
+
+class Lookup:
+    """A producer has sent records to broker 2, which lacks a config of orders. Its own broker 1 acts upon that."""
+
+    def __init__(self, *, has_records=True):
+        talk = self.talk = patient(Barrier.ON_USE)
+        self.client = talk.client(1)
+        talk.uses(talk.client(2), PRODUCE if has_records else COMMIT, OLD)
+        configures(talk, talk.client(1))
+        talk.head(quorum(11))
+        talk.shows(1, 11)
+        talk.shows(1, 12)
+
+    def gets(self, names, *listed):
+        talk = self.talk
+        assert "send Metadata upstream" in talk.request(self.client, METADATA, names=names)
+        new = find_new(talk.core.gate.leader_waits.known, *(topic(name, leaders=(-1,)) for name in listed))
+        return talk(ResponseReceived(self.client.upstream_responded(), b"response", new_topics=new))
+
+
+@pytest.mark.parametrize(
+    ("names", "listed", "why"), [(ORDERS, [], "first use"), (EVERYTHING, ["orders"], "new topic")], ids=["named", "all"]
+)
+def test_the_first_metadata_for_a_topic_waits_for_the_brokers_that_have_producers(names, listed, why):
+    lookup = Lookup()
+    assert lookup.gets(names, *listed) + lookup.talk.shows(2, 11) == []
+    assert lookup.talk.shows(2, 12) == [f"release Metadata: proven ({why})", "deliver"]
+
+
+@pytest.mark.parametrize(
+    ("has_records", "names", "listed"),
+    [
+        (False, ORDERS, []),
+        (True, OLD, []),
+        (True, EVERYTHING, []),
+        (True, EVERYTHING, ["old"]),
+        (True, OLD, ["orders"]),
+    ],
+)
+def test_no_other_metadata_waits(has_records, names, listed):
+    lines = Lookup(has_records=has_records).gets(names, *listed)
+    assert lines == ["release Metadata: proven (new topic)"] * len(listed) + ["deliver"]
+
+
+@pytest.mark.parametrize(("limit", "waits"), [(2, True), (1, False)])
+def test_a_list_of_very_many_new_topics_is_no_use_of_them(monkeypatch, limit, waits):
+    monkeypatch.setattr(uses_module, "ELEMENTS_MAX", limit)
+    assert ("deliver" not in Lookup().gets(EVERYTHING, "orders", "old")) is waits
+
+
+def test_metadata_is_not_proven_if_a_broker_with_producers_leaves():
+    lookup = Lookup()
+    lookup.gets(ORDERS)
+    assert lookup.talk.described(1) + lookup.talk.down(2) == ["release Metadata: given_up (first use)", "deliver"]
+
+
+def test_a_held_use_tells_its_offset_and_whether_only_the_effect_is_missing():
+    talk = patient(Barrier.ON_USE)
+    for offset in (11, 12):
+        configures(talk, talk.client(1))
+        talk.head(quorum(offset))
+    talk.uses(talk.client(2), PRODUCE, ORDERS)
+    (held,) = talk.core.gate.purgatory.held
+    talk.shows(2, 11)
+    assert held.progress() == Progress(12, waits_for_effect=False)
+    talk.shows(2, 12)
+    assert held.progress() == Progress(12, waits_for_effect=True)
+
+
+def test_a_use_has_the_whole_timeout_although_its_write_is_older():
+    talk = pending(configures)
+    talk.shows(2, 11)
+    talk.wait(1000)
+    assert talk.uses(talk.client(2), PRODUCE, ORDERS) + talk.wait(2999) == []
+    assert talk.wait(1) == resumed("given_up")
+    assert 2 not in talk.core.gate.given_up, "it shows the write"
+
+
+def test_a_use_that_waits_in_vain_gives_up_its_broker_although_writes_keep_coming():
+    talk = pending(configures)
+    talk.uses(talk.client(2), PRODUCE, ORDERS)
+    talk.wait(2000)
+    configures(talk, talk.client(1))
+    assert talk.wait(1000) == resumed("given_up")
+    assert talk.core.gate.given_up.node_ids == {2}
+
+
+def test_a_use_whose_client_has_left_is_not_forwarded():
+    talk = pending()
+    talk.uses(client := talk.client(2), PRODUCE)
+    assert talk.close(client) == resumed("client_left")[:1]
+
+
+def test_a_use_does_not_wait_once_the_head_is_refused():
+    talk = pending()
+    talk.uses(talk.client(2), PRODUCE)
+    talk.all_refuse_head()
+    assert not talk.core.gate.purgatory.held

@@ -11,6 +11,7 @@ from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseBlocked, UpstreamClosed
+from tidegate.sidecar.core.routing.purgatory import Progress
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 
 CONFIGS = ApiKey.INCREMENTAL_ALTER_CONFIGS
@@ -382,3 +383,132 @@ def test_removed_barrier_holds_no_response_any_longer() -> None:
     other = talk.client(2)
     reload(talk, write_barrier=Barrier.NONE)
     assert talk.close(other) == PROVEN, "any event will do"
+
+
+def test_a_held_write_tells_its_offset_and_whether_only_the_effect_is_missing():
+    talk = conversation(Barrier.EFFECTIVE)
+    changes_config(talk, talk.client(1))
+    (write,) = talk.core.gate.barrier.writes.values()
+    assert write.progress() == Progress(None, waits_for_effect=False)
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    assert write.progress() == Progress(11, waits_for_effect=False)
+    talk.shows(2, 11)
+    assert write.progress() == Progress(11, waits_for_effect=True)
+
+
+def recent(talk):
+    return [(w.outcome, w.waited_ms, w.offset, w.waited_for) for w in talk.core.gate.barrier.recent.kept]
+
+
+@pytest.mark.parametrize("barrier", [Barrier.NONE, Barrier.ON_USE])
+def test_a_write_that_is_not_held_is_among_the_recent_ones_and_required_of_reads(barrier):
+    talk = conversation(barrier)
+    writes(talk, talk.client(1))
+    assert recent(talk) == [(None, 0, None, ())]
+    assert talk.request(talk.client(1), METADATA) + talk.head(quorum(11)) + talk.shows(1, 10) == []
+
+
+def test_the_recent_writes_tell_how_long_each_has_waited_and_for_whom_last():
+    talk = conversation(brokers=3)
+    talk.core.gate.given_up.add(3)
+    writes(talk, talk.client(1))
+    since_ms = talk.now_ms
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    talk.shows(2, 11)
+    waited_ms = talk.now_ms - since_ms
+    writes(talk, talk.client(1))
+    talk.wait(3000)
+    assert recent(talk) == [("given_up", waited_ms, 11, (2,)), ("given_up", 3000, None, ())]
+
+
+def test_after_a_held_write_a_read_requires_the_head_that_the_barrier_has_found():
+    talk = conversation(brokers=1)
+    written(talk)
+    talk.shows(1, 11)
+    assert talk.core.sessions.find("service").bound.offset == 11
+
+
+def test_a_read_behind_an_acl_goes_on_when_the_barrier_has_proven_that():
+    talk = conversation(Barrier.EFFECTIVE, brokers=1)
+    grants(talk, client := talk.client(1))
+    talk.request(client, METADATA)
+    talk.head(quorum(11))
+    assert talk.shows(1, 11) == ["ask 1: DescribeAcls"]
+    assert "send Metadata upstream" in talk.answers(1, {"resources": [{}]})
+
+
+def test_an_acl_that_is_only_shown_is_not_in_effect_for_the_next_read():
+    talk = conversation(Barrier.VISIBLE, brokers=1)
+    grants(talk, client := talk.client(1))
+    talk.head(quorum(11))
+    assert "deliver" in talk.shows(1, 11)
+    assert talk.request(client, METADATA) == []
+    assert "send Metadata upstream" in talk.shows(1, 12)
+
+
+def test_a_lower_barrier_ends_the_wait_for_an_effect_whose_offset_is_known():
+    talk = conversation(Barrier.EFFECTIVE, brokers=1)
+    changes_config(talk, talk.client(1))
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    reload(talk, write_barrier=Barrier.VISIBLE)
+    assert talk.wait(0) == CONFIGS_PROVEN
+
+
+def test_a_longer_timeout_does_not_apply_to_held_writes_and_leaves_them_their_effect():
+    talk = conversation(Barrier.EFFECTIVE, brokers=1)
+    changes_config(talk, talk.client(1))
+    since_ms = talk.now_ms
+    reload(talk, wait_timeout_ms=9000)
+    assert talk.head(quorum(11)) + talk.shows(1, 11) + wait_until(talk, since_ms + 2999) == []
+    assert talk.wait(1)[0] == "IncrementalAlterConfigs gives up 1: late"
+
+
+def test_a_longer_timeout_lets_a_late_broker_be_waited_for_again():
+    talk = patient(Barrier.VISIBLE, brokers=1)
+    written(talk)
+    talk.wait(3000)
+    talk.shows(1, 10)
+    assert 1 in talk.core.gate.given_up
+    reload(talk, wait_timeout_ms=60_000)
+    talk.shows(1, 10)
+    assert 1 not in talk.core.gate.given_up
+
+
+def test_in_another_log_no_broker_is_given_up_and_no_topic_was_deleted():
+    talk = conversation(Barrier.ON_USE)
+    talk.write(talk.client(1), ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": "orders"}]})
+    talk.head(quorum(5000))
+    talk.core.gate.given_up.add(2)
+    talk.head(quorum(10, epoch=6))
+    assert not talk.core.gate.given_up.node_ids
+    assert "deliver" in writes(talk, talk.client(1))
+
+
+def test_the_answers_of_brokers_do_not_count_for_another_log():
+    talk = conversation(Barrier.EFFECTIVE)
+    written(talk)
+    talk.shows(1, 11)
+    shows_topic(talk, 1)
+    assert talk.head(quorum(10, epoch=6)) == ["ask 2: Metadata"]
+    assert talk.core.gate.barrier.writes
+
+
+def test_a_long_response_is_read_in_pieces_before_brokers_are_asked():
+    talk = conversation(Barrier.EFFECTIVE, brokers=1)
+    created = {"topics": [{"name": "orders", "error_message": "x" * 10_000}]}
+    talk.write(talk.client(1), CREATE, created, created)
+    talk.head(quorum(11))
+    assert (talk.shows(1, 11), talk.settle()) == ([], ["ask 1: Metadata"])
+
+
+def test_a_broker_that_was_given_up_stays_late_whatever_ends_the_wait():
+    talk = conversation(Barrier.EFFECTIVE)
+    client = written(talk)
+    talk.shows(2, 11)
+    talk.core.gate.given_up.add(2)
+    assert talk.shows(1, 11) == ["ask 1: Metadata"]
+    answered(talk, sends(talk, client, ApiKey.FETCH))
+    assert talk.wait(100) == ["CreateTopics gives up 2: late", "CreateTopics gives up 1: stalled", *GIVEN_UP]

@@ -1,9 +1,22 @@
 """The write barrier without a head, and without positions."""
 
+import pytest
+
 from tests.unit.sidecar.core.conversation import Conversation
+from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import recorded
 from tests.unit.sidecar.core.routing.writes.test_leader_waits import METADATA, MISSING, find_new, topic
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import GIVEN_UP, PROVEN, shows_topic, writes
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
+    CONFIGS,
+    GIVEN_UP,
+    PROVEN,
+    grants,
+    reload,
+    shows_topic,
+    writes,
+)
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseReceived
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.writes.write_barrier import ASKING_MAX
@@ -144,3 +157,113 @@ def test_a_broker_that_was_too_late_for_a_write_does_not_delay_new_topics():
     talk.request(reader := talk.client(1), METADATA)
     new = find_new(talk.core.gate.leader_waits.known, topic(leaders=(2,)))
     assert "deliver" in talk(ResponseReceived(reader.upstream_responded(), b"response", new_topics=new))
+
+
+@pytest.mark.parametrize(("wait_timeout_ms", "blind_ms"), [(9000, 1000), (900, 300)])
+def test_a_broker_that_does_not_tell_gets_a_second_or_a_third_of_the_timeout(wait_timeout_ms, blind_ms):
+    talk = cluster_at(None, None)
+    reload(talk, wait_timeout_ms=wait_timeout_ms)
+    writes(talk, talk.client(1))
+    assert found(talk, 1) + talk.answers(2, NoAnswer.UNSUPPORTED) + talk.wait(blind_ms - 1) == []
+    assert talk.wait(1) == ["CreateTopics gives up 2: unproven", *GIVEN_UP]
+
+
+@pytest.mark.parametrize(("barrier", "is_proven"), [(Barrier.VISIBLE, True), (Barrier.EFFECTIVE, False)])
+def test_without_positions_a_config_that_is_shown_is_not_known_to_be_in_effect(barrier, is_proven):
+    talk = cluster_at(None, barrier=barrier)
+    resource = {"resource_type": 2, "resource_name": "orders"}
+    talk.write(talk.client(1), CONFIGS, {"resources": [resource]}, {"responses": [resource]})
+    assert ("deliver" in talk.answers(1, {"results": [resource]})) is is_proven
+
+
+@pytest.mark.parametrize(("position", "then"), [(None, ["ask 2: ListOffsets"]), (10, [])])
+def test_only_a_leader_without_a_position_has_to_serve_the_topic_to_be_found(position, then):
+    talk = cluster_at(position, position, barrier=Barrier.EFFECTIVE)
+    writes(talk, talk.client(1))
+    for node_id in (1, 2) if position else ():
+        talk.shows(node_id, position)
+    assert shows_topic(talk, 2) == then
+
+
+def test_the_next_process_of_a_broker_is_asked_anew():
+    talk = cluster_at(10, 10)
+    writes(talk, talk.client(2))
+    talk.shows(1, 10)
+    talk.shows(2, 10)
+    found(talk, 1)
+    talk.down(1)
+    talk.up(1, at=10)
+    assert asked(talk) == [2, 1]
+    assert found(talk, 1) + talk.shows(1, 11) + talk.shows(2, 11) == PROVEN
+
+
+@pytest.mark.parametrize("was_late", [True, False])
+def test_the_time_until_a_broker_shows_the_object_counts_as_late_if_it_has_lacked_it(was_late):
+    talk = cluster_at(None)
+    released = recorded(talk, Released)
+    writes(talk, talk.client(1))
+    if was_late:
+        talk.answers(1, {"topics": [MISSING]})
+    talk.wait(400)
+    found(talk, 1)
+    assert [(each.held_ms, each.late_ms) for each in released] == [(400, 400 * was_late)]
+
+
+@pytest.mark.parametrize(("takes_ms", "is_awaited"), [(1500, True), (1501, False)])
+def test_a_broker_without_a_position_is_awaited_again_once_it_takes_half_of_the_timeout(takes_ms, is_awaited):
+    talk = cluster_at(None, None)
+    talk.core.gate.given_up.add_for(2, ApiKey.CREATE_TOPICS)
+    writes(talk, talk.client(1))
+    assert "deliver" in found(talk, 1)
+    talk.wait(takes_ms)
+    found(talk, 2)
+    assert talk.core.gate.given_up.includes(2) is not is_awaited
+
+
+def test_only_so_many_searches_outlast_their_holds():
+    talk = cluster_at(None, None)
+    talk.core.gate.given_up.add_for(2, ApiKey.CREATE_TOPICS)
+    for _ in range(2 * ASKING_MAX + 2):
+        writes(talk, talk.client(1))
+        assert "deliver" in found(talk, 1)
+    assert len(talk.core.gate.purgatory.of_kind(WriteSearch)) == 2 * ASKING_MAX
+
+
+@pytest.mark.parametrize(("write", "effective"), [(writes, -1), (grants, 12)])
+def test_a_write_that_is_located_after_its_response_has_left_is_required_of_its_session(write, effective):
+    talk = cluster_at(10, 10)
+    write(talk, client := talk.client(1))
+    talk.close(client)
+    talk.shows(1, 10)
+    talk.shows(2, 10)
+    talk.answers(1, {"topics": [{"name": "orders", "partitions": [{}]}], "resources": [{}]})
+    talk.shows(1, 12)
+    bound = talk.core.sessions.find("service").bound
+    assert (bound.visible, bound.applied, bound.effective) == (12, 12, effective)
+    assert not talk.core.gate.purgatory.of_kind(WriteSearch)
+
+
+def test_a_long_write_is_read_in_pieces_before_the_search():
+    talk = cluster_at(None, None)
+    created = {"topics": [{"name": "orders", "error_message": "x" * 10_000}]}
+    assert (talk.write(talk.client(1), ApiKey.CREATE_TOPICS, created, created), talk.settle()) == ([], SEARCH)
+
+
+def test_without_a_barrier_no_broker_has_to_show_the_object_any_longer():
+    talk = cluster_at(None, None)
+    writes(talk, talk.client(1))
+    reload(talk, write_barrier=Barrier.NONE)
+    assert talk.wait(0) == PROVEN
+
+
+def test_a_bulk_job_that_has_to_be_held_is_told_of_the_head():
+    talk = cluster_at(None, barrier=Barrier.AUTO)
+    messages = recorded(talk, LogMessage)
+    for _ in range(11):
+        assert "deliver" not in writes(talk, talk.client(1))
+        talk.shows(1, None)
+        talk.wait(1000)
+        talk.answers(1, {"topics": [{"name": "orders", "partitions": [{}]}]})
+    (hint,) = (each.message for each in messages if "Bulk" in each.message)
+    assert "have waited 10 s" in hint
+    assert "can find the head of the metadata log" in hint

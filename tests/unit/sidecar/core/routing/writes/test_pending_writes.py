@@ -1,0 +1,258 @@
+"""Writes that were acknowledged early: what they delay, when brokers are asked for them, and when they end."""
+
+import pytest
+
+from tests.unit.sidecar.core.conversation import quorum, topics
+from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA
+from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import recorded
+from tests.unit.sidecar.core.routing.writes.test_many_held_writes import heads
+from tests.unit.sidecar.core.routing.writes.test_uses import COMMIT, OLD, ORDERS, PRODUCE, configures, resumed
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
+    patient,
+    serves_topic,
+    shows_topic,
+    wait_until,
+    writes,
+)
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.exchanges.names import Resource, any_of
+from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes import pending_writes
+from tidegate.sidecar.core.routing.writes.broker_checks import PAUSE_MS_MAX
+from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
+
+SENT = "send Metadata upstream"
+
+
+def after(*steps, head=11, **settings):
+    """These writes were acknowledged, up to this offset, and are waited for a minute."""
+    talk = patient(Barrier.ON_USE, wait_timeout_ms=60_000, **settings)
+    for write in steps:
+        write(talk, talk.client(1))
+    heads(talk, head)
+    return talk
+
+
+def deletes(talk, client):
+    return talk.write(client, ApiKey.DELETE_TOPICS, {"topics": [{"name": "old"}]}, {"responses": [{"name": "old"}]})
+
+
+def waits(talk, names, api_key=PRODUCE, node_id=2):
+    return talk.uses(talk.client(node_id), api_key, names) is not None
+
+
+def acts_upon(talk, node_id, offset):
+    return talk.shows(node_id, offset) + talk.shows(node_id, offset + 1)
+
+
+def is_pending(talk):
+    return talk.core.gate.barrier.pending.is_waiting
+
+
+def test_a_deletion_only_has_to_be_shown():
+    talk = after(deletes)
+    assert talk.uses(talk.client(2), PRODUCE, OLD) + talk.shows(2, 11) == resumed()
+    talk.shows(1, 11)
+    talk.wait(QUIET_MS)
+    assert not is_pending(talk)
+
+
+@pytest.mark.parametrize(("kind", "is_delayed"), [(Resource.TOPIC, True), (Resource.GROUP, False)])
+def test_a_use_that_may_concern_any_of_a_kind_waits_for_the_writes_of_that_kind(kind, is_delayed):
+    assert waits(after(writes), any_of(kind)) is is_delayed
+
+
+@pytest.mark.parametrize(("pattern", "limit"), [(3, "NAMES_MAX"), (4, "PREFIXES_MAX")], ids=["literal", "prefixed"])
+@pytest.mark.parametrize(("count", "names_everything"), [(2, False), (3, True)])
+def test_a_write_with_too_many_names_delays_every_use(monkeypatch, pattern, limit, count, names_everything):
+    monkeypatch.setattr(pending_writes, limit, 2)
+    acls = [{"resource_type": 2, "resource_name": name, "resource_pattern_type": pattern} for name in "abc"[:count]]
+    talk = after(lambda talk, client: talk.write(client, ACLS, {"creations": acls}, {}))
+    assert (waits(talk, topics("a")), waits(talk, OLD)) == (True, names_everything)
+
+
+@pytest.mark.parametrize(("length", "asked"), [(30_000, ["ask 2: Metadata"]), (32_767, [])])
+def test_a_long_write_is_read_in_pieces_and_a_longer_one_waits_for_the_next_record(length, asked):
+    created = {"topics": [{"name": "orders", "error_message": "x" * length}]}
+    talk = after(lambda talk, client: talk.write(client, CREATE, created, created))
+    assert talk.uses(talk.client(2), PRODUCE, ORDERS) + talk.shows(2, 11) == []
+    assert talk.settle() == asked
+    assert talk.shows(2, 12) == resumed()
+
+
+def test_a_broker_that_fails_a_check_is_asked_again_while_a_use_waits():
+    talk = after(writes)
+    talk.uses(talk.client(2), PRODUCE, ORDERS)
+    talk.shows(2, 11)
+    assert talk.answers(2, {"topics": [{"name": "orders", "error_code": 3}]}) == []
+    assert talk.wait(PAUSE_MS_MAX) == ["ask 2: Metadata"]
+
+
+def test_uses_at_two_brokers_go_on_one_by_one():
+    talk = after(writes)
+    talk.shows(1, 11)
+    assert talk.uses(talk.client(2), PRODUCE, ORDERS) == []
+    assert talk.uses(talk.client(1), ApiKey.FETCH, ORDERS) == ["ask 1: Metadata"]
+    assert shows_topic(talk, 1) == resumed(api="Fetch")
+    assert acts_upon(talk, 2, 11) == ["ask 2: Metadata", *resumed()]
+
+
+def proven_at_broker_2():
+    talk = after(writes)
+    talk.uses(talk.client(2), PRODUCE, ORDERS)
+    talk.shows(2, 11)
+    shows_topic(talk, 2)
+    assert serves_topic(talk) == resumed()
+    return talk
+
+
+def test_a_check_does_not_count_for_the_next_process_of_its_broker():
+    talk = proven_at_broker_2()
+    talk.down(2)
+    talk.up(2, at=11)
+    assert talk.uses(talk.client(2), PRODUCE, ORDERS) == ["ask 2: Metadata"]
+
+
+def test_a_check_does_not_count_for_another_log():
+    talk = proven_at_broker_2()
+    talk.wait(1000)
+    talk.head_response(quorum(10, epoch=6))
+    talk.head(quorum(11, epoch=6))
+    assert waits(talk, ORDERS)
+
+
+def test_writes_end_without_the_next_record_once_every_broker_has_passed_their_checks():
+    talk = proven_at_broker_2()
+    talk.uses(talk.client(1), PRODUCE, ORDERS)
+    talk.shows(1, 11)
+    shows_topic(talk, 1)
+    messages = recorded(talk, LogMessage)
+    talk.wait(60_000)
+    assert (is_pending(talk), messages) == (False, [])
+
+
+@pytest.mark.parametrize(("late", "names"), [((2,), "broker 2"), ((1, 2), "brokers 1, 2")])
+def test_the_brokers_that_lack_them_after_the_timeout_are_named_and_given_up(late, names):
+    talk = patient(Barrier.ON_USE)
+    writes(talk, talk.client(1))
+    talk.wait(1000)
+    configures(talk, talk.client(1))
+    since_ms, messages = talk.now_ms, recorded(talk, LogMessage)
+    heads(talk, 12)
+    for node_id in {1, 2}.difference(late):
+        acts_upon(talk, node_id, 12)
+    wait_until(talk, since_ms + 2999)
+    assert is_pending(talk), "the timeout counts from the last write"
+    talk.wait(1)
+    assert (is_pending(talk), talk.core.gate.given_up.node_ids) == (False, set(late))
+    assert not talk.core.gate.barrier.pending.writes
+    assert [each.message for each in messages if each.level == "warning"] == [
+        f"acknowledged writes were not known to be in effect on {names} within consistency.wait_timeout_ms"
+    ]
+
+
+def test_the_first_head_after_a_write_counts_and_no_later_one():
+    talk = after(writes, brokers=1)
+    talk.head(quorum(50))
+    assert talk.uses(talk.client(1), PRODUCE, ORDERS) + acts_upon(talk, 1, 11) == ["ask 1: Metadata", *resumed()]
+    talk.wait(QUIET_MS)
+    assert not is_pending(talk)
+
+
+def test_writes_that_all_brokers_act_upon_are_dropped_while_more_keep_coming():
+    talk = after(writes, brokers=1)
+    configures(talk, talk.client(1))
+    talk.head(quorum(20))
+    acts_upon(talk, 1, 11)
+    configures(talk, talk.client(1), "old")
+    assert [write.names for write in talk.core.gate.barrier.pending.writes] == [ORDERS, OLD]
+
+
+@pytest.mark.parametrize("has_producer", [True, False])
+def test_brokers_are_probed_without_a_pause_in_the_writes_while_one_keeps_a_new_producer_from_the_relay(has_producer):
+    talk = after(writes)
+    if has_producer:
+        producer = talk.client(2)
+        for _ in range(2):
+            assert talk.uses(producer, PRODUCE, OLD) is None
+    configures(talk, talk.client(1))
+    talk.head(quorum(12))
+    assert talk.core.gate.wanted_probes() == ({1, 2} if has_producer else set(), False)
+
+
+@pytest.fixture
+def two_at_most(monkeypatch):
+    monkeypatch.setattr(pending_writes, "WRITES_MAX", 2)
+
+
+def configures_other(talk, client):
+    configures(talk, client, "other")
+
+
+@pytest.mark.usefixtures("two_at_most")
+class TestWritesThatBecomeOne:
+    def test_they_need_the_effect_of_the_older(self):
+        talk = after(configures, deletes, configures_other)
+        assert talk.uses(talk.client(2), PRODUCE, ORDERS) + talk.shows(2, 11) == []
+        assert talk.shows(2, 12) == resumed()
+
+    def test_two_deletions_only_have_to_be_shown(self):
+        talk = after(deletes, deletes, configures_other)
+        assert talk.uses(talk.client(2), PRODUCE, OLD) + talk.shows(2, 11) == resumed()
+
+    def test_they_keep_the_offset_of_the_later(self):
+        talk = after(configures, configures)
+        configures_other(talk, talk.client(1))
+        talk.head(quorum(50))
+        assert talk.uses(talk.client(2), PRODUCE, ORDERS) + acts_upon(talk, 2, 11) == resumed()
+
+    def test_the_checks_of_the_later_prove_nothing(self):
+        talk = after(lambda talk, client: configures(talk, client, "old"), writes)
+        talk.uses(talk.client(2), PRODUCE, ORDERS)
+        talk.shows(2, 11)
+        assert shows_topic(talk, 2) + serves_topic(talk) == ["ask 2: ListOffsets", *resumed()]
+        configures_other(talk, talk.client(1))
+        assert talk.uses(talk.client(2), PRODUCE, OLD) == []
+
+    def test_they_have_the_new_partitions_of_the_older(self):
+        talk = patient(Barrier.ON_USE)
+        talk.uses(consumer := talk.client(2), COMMIT, ORDERS)
+        for write in (writes, configures_other, configures_other):
+            write(talk, talk.client(1))
+        assert talk.uses(consumer, COMMIT, ORDERS) == []
+
+
+def test_in_another_log_they_require_its_head_and_their_effect():
+    talk = after(writes, head=5000, brokers=1)
+    talk.head(quorum(10, epoch=6))
+    talk.head(quorum(10, epoch=6))
+    talk.wait(QUIET_MS)
+    assert is_pending(talk)
+    assert talk.uses(talk.client(1), PRODUCE, ORDERS) + talk.shows(1, 11) == ["ask 1: Metadata", *resumed()]
+    assert not is_pending(talk)
+
+
+def writes_in(session, write=writes):
+    return lambda talk, _: write(talk, talk.client(1, session=session))
+
+
+@pytest.mark.parametrize(
+    ("sessions", "requires_them"), [(["service"], False), (["service"] * 2, False), (["service", "other"], True)]
+)
+def test_reads_require_them_unless_all_are_of_their_own_session(sessions, requires_them):
+    talk = after(*map(writes_in, sessions))
+    required = talk.core.gate.barrier.pending.required_of_reads(talk.client(1), names_them=True)
+    assert (required and required.offset) == (11 if requires_them else None)
+
+
+@pytest.mark.parametrize(
+    ("is_running", "names", "is_held"), [(True, OLD, False), (True, ORDERS, True), (False, OLD, True)]
+)
+def test_the_read_of_a_running_client_waits_only_if_it_names_them(is_running, names, is_held):
+    talk = after(writes_in("writer"), brokers=1)
+    reader = talk.client(1)
+    reader.is_running = is_running
+    talk.shows(1, 10)
+    assert (SENT not in talk.request(reader, METADATA, names=names)) is is_held
+    assert (SENT in talk.shows(1, 11)) is is_held, "a topic only has to be shown"
