@@ -1,6 +1,6 @@
 """Promises, and the offsets that they become."""
 
-from dataclasses import replace
+from dataclasses import fields, replace
 
 import pytest
 from hypothesis import given
@@ -8,8 +8,17 @@ from hypothesis import strategies as st
 
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 from tidegate.sidecar.core.cluster.load import Load
-from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
-from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason, is_visible, satisfies
+from tidegate.sidecar.core.cluster.view import Broker, Channel, Head, View
+from tidegate.sidecar.core.sessions.bounds import (
+    GONE,
+    AcknowledgedWrite,
+    AfterBroker,
+    AfterEffective,
+    Bound,
+    WaitReason,
+    is_visible,
+    satisfies,
+)
 
 
 def broker(node_id: int = 1, **changes: object) -> Broker:
@@ -319,3 +328,237 @@ def test_a_bound_names_its_offset_once_no_promise_on_the_head_can_raise_it() -> 
     assert bound.offset == 10
     bound.after_head(Seq(30), WaitReason.OWN_WRITE)
     assert bound.offset is None
+
+
+# Whole bounds
+
+
+def required(bound: Bound) -> dict[str, object]:
+    """Returns all that tells a bound from one that requires nothing."""
+    empty, names = Bound(), (field.name for field in fields(bound))
+    return {name: getattr(bound, name) for name in names if getattr(bound, name) != getattr(empty, name)}
+
+
+def test_a_read_captures_all_that_its_session_requires() -> None:
+    offsets = {"visible": 1, "effective": 2, "applied": 3, "lost": 4, "change": 5}
+    promises = {"head": 6, "head_best_effort": 7, "head_effective": 8, "head_applied": 9, "change_since": 10}
+    reasons = {"why": WaitReason.TOKEN, "head_why": WaitReason.OWN_WRITE, "write": AcknowledgedWrite(19, "app", 0)}
+    brokers = {
+        "brokers": {1: AfterBroker(0, 11)},
+        "effective_brokers": {2: AfterEffective(0, 12)},
+        "in_effect_on": {3: 0},
+    }
+    everything = offsets | promises | reasons | brokers
+    assert required(Bound(**everything).capture()) == everything
+
+
+def test_a_promise_on_the_head_that_is_no_later_changes_neither_requirement_nor_reason() -> None:
+    bound = Bound()
+    bound.after_head(Seq(30), WaitReason.OWN_WRITE, effective=True)
+    for seq in (30, 20):
+        bound.after_head(Seq(seq), WaitReason.LOST_BROKER)
+        bound.after_head(Seq(seq), WaitReason.TOKEN, effective=True)
+    promises = dict.fromkeys(("head", "head_best_effort", "head_applied", "head_effective"), 30)
+    assert required(bound) == promises | {"head_why": WaitReason.OWN_WRITE}
+
+
+@pytest.mark.parametrize(("other", "seq"), [(broker(), 70), (broker(incarnation=1), 60), (broker(2), 60)])
+def test_a_promise_is_renewed_only_on_the_same_process(other, seq) -> None:
+    bound = Bound()
+    bound.after_broker(broker(), Seq(60))
+    assert bound.renew_broker(other, Seq(70)) is (seq == 70)
+    assert required(bound) == {"brokers": {1: AfterBroker(0, seq)}}
+
+
+def test_an_offset_explains_a_bound_only_if_it_raises_it_and_is_effective_only_on_request() -> None:
+    bound = Bound(visible=10, why=WaitReason.OWN_WRITE)
+    for offset in (10, 9):
+        bound.at_least(offset, effective=True)
+        bound.at_least_applied(offset)
+    assert required(bound) == {"visible": 10, "effective": 10, "applied": 10, "why": WaitReason.OWN_WRITE}
+    bound.at_least(11)
+    assert required(bound) == {"visible": 11, "effective": 10, "applied": 10}
+    assert (bound.offset, Bound(visible=10, effective=12).offset) == (11, 12)
+
+
+@pytest.mark.parametrize(
+    ("writes", "expected"),
+    [
+        (Bound(visible=12), {"visible": 12, "applied": 12, "in_effect_on": {1: 0}}),
+        (Bound(head=30), {"head": 30, "head_applied": 30, "head_why": WaitReason.OWN_WRITE, "in_effect_on": {1: 0}}),
+        (Bound(effective=12), {"effective": 12}),
+        (Bound(head_effective=30), {"head_effective": 30}),
+    ],
+)
+def test_included_writes_raise_a_bound_and_those_with_an_effect_void_what_checks_have_proven(writes, expected) -> None:
+    bound = Bound(effective=8, head_effective=20, in_effect_on={1: 0})
+    bound.include(writes)
+    assert required(bound) == {"effective": 8, "head_effective": 20} | expected
+
+
+@pytest.mark.parametrize(
+    ("token", "present", "expected"),
+    [
+        pytest.param(12, head(12, sent=5), {"visible": 12, "applied": 12, "why": WaitReason.CLIENT_STATE}, id="exists"),
+        pytest.param(10, head(12, sent=5), {"applied": 10}, id="required anyway"),
+        pytest.param(7, head(12, sent=5), {}, id="older"),
+    ],
+)
+def test_a_clients_token_is_required_once_any_head_has_reached_it(token, present, expected) -> None:
+    at_once, later = Bound(visible=10, applied=8), Bound(visible=10, applied=8)
+    at_once.require_client_token(token, Seq(30), present)
+    later.require_client_token(token, Seq(30), None)
+    assert later.head_promised == 30
+    later.resolve_head(present)
+    assert required(at_once) == required(later) == {"visible": 10, "applied": 8, "client_token": token} | expected
+
+
+@pytest.mark.parametrize(
+    ("changes", "unreachable"),
+    [({}, True), ({"probe_sent": 30}, False), ({"leader_epoch": -1}, False), ({"is_tentative": True}, False)],
+)
+def test_only_a_later_head_that_a_leader_has_confirmed_refutes_a_token(changes, unreachable) -> None:
+    bound = Bound()
+    bound.require_client_token(13, Seq(30), replace(Head(offset=12, leader_epoch=0, probe_sent=Seq(31)), **changes))
+    assert (bound.unreachable, bound.head_promised) == (unreachable, 30)
+
+
+def test_a_head_changes_nothing_in_a_bound_without_an_earlier_promise() -> None:
+    promises = dict.fromkeys(("head", "head_best_effort", "head_applied", "head_effective", "change_since"), 30)
+    for before in ({}, promises):
+        bound = Bound(**before)
+        bound.resolve_head(head(12, sent=30))
+        assert required(bound) == before
+
+
+@pytest.mark.parametrize(("earlier", "later"), [("head", "head_best_effort"), ("head_best_effort", "head")])
+def test_of_two_promises_on_the_head_the_one_made_with_its_probe_remains(earlier, later) -> None:
+    bound = Bound(**{earlier: 20, later: 30})
+    bound.resolve_head(head(12, sent=30))
+    assert required(bound) == {later: 30, "visible": 12, "why": WaitReason.NEW_SESSION}
+
+
+def test_a_head_explains_a_bound_that_it_is_level_with_and_lowers_nothing() -> None:
+    bound = Bound(visible=12, applied=13, effective=14)
+    bound.after_head(Seq(30), WaitReason.OWN_WRITE, effective=True)
+    bound.resolve_head(head(12, sent=31))
+    reasons = dict.fromkeys(("why", "head_why"), WaitReason.OWN_WRITE)
+    assert required(bound) == {"visible": 12, "applied": 13, "effective": 14} | reasons
+
+
+@pytest.mark.parametrize(
+    ("promised", "since", "expected"), [(30, 30, (12, NEVER)), (30, NEVER, (7, NEVER)), (NEVER, 30, (7, 30))]
+)
+def test_the_offset_of_a_change_is_that_of_the_first_head_that_a_write_waited_for(promised, since, expected) -> None:
+    bound = Bound(head=promised, change=7, change_since=since)
+    bound.resolve_head(head(12, sent=31))
+    assert (bound.change, bound.change_since) == expected
+
+
+def test_a_head_resolves_the_promises_on_brokers_that_are_earlier_and_still_open() -> None:
+    effective = {1: AfterEffective(0, 39), 2: AfterEffective(0, 40), 3: AfterEffective(0, 39, offset=9)}
+    bound = Bound(head=30, brokers={1: AfterBroker(0, 39), 2: AfterBroker(0, 40)}, effective_brokers=effective)
+    bound.resolve_head(head(12, sent=40))
+    assert list(bound.brokers) == [2]
+    assert [promise.offset for promise in bound.effective_brokers.values()] == [12, -1, 9]
+
+
+@pytest.mark.parametrize(("epoch", "offset"), [(0, 12), (-1, None)])
+def test_the_highest_position_is_no_confirmed_head(epoch, offset) -> None:
+    bound = Bound(head=30)
+    bound.resolve_confirmed_head(None)
+    bound.resolve_confirmed_head(replace(head(12, sent=31), leader_epoch=epoch))
+    assert bound.offset == offset
+
+
+def test_a_view_resolves_the_promises_on_its_brokers_and_on_its_head() -> None:
+    bound = Bound(head=30, brokers={1: AfterBroker(0, 40), 9: AfterBroker(0, 40)})
+    bound.resolve(View(brokers={1: broker(1), 2: broker(2, visible=99)}))
+    assert (bound.visible, bound.to_probe, bound.head_promised) == (10, {9}, 30)
+    bound.resolve(View(head=head(12, sent=31)))
+    assert bound.offset == 12
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        pytest.param({"head": 30, "head_applied": 30}, {"head": 30, "head_applied": 30}, id="a write"),
+        pytest.param({"head_best_effort": 30, "lost": 15}, {"visible": 15}, id="a lost broker"),
+        pytest.param(
+            {"head": 20, "head_applied": 20, "head_best_effort": 30},
+            {"head": 20, "head_applied": 20, "visible": 12},
+            id="a write, then a read",
+        ),
+        pytest.param(
+            {"head": 20, "head_applied": 30, "head_best_effort": 30, "lost": 15},
+            {"head": 20, "head_applied": 20, "visible": 15, "applied": 15},
+            id="a write, then a lost authorizer",
+        ),
+    ],
+)
+def test_the_highest_position_replaces_an_unavailable_head_except_for_writes(before, after) -> None:
+    bound = Bound(**before)
+    bound.fall_back_to_highest_offset(12)
+    assert required(bound) == after
+
+
+@pytest.mark.parametrize(("require", "applied"), [(Bound.after_broker, -1), (Bound.after_effective, 15)])
+def test_a_tentative_head_is_raised_to_the_highest_last_position_of_the_lost_brokers(require, applied) -> None:
+    bound = Bound()
+    for node_id, seq, position in ((1, 40, 15), (2, 30, 14)):
+        require(bound, broker(node_id), Seq(seq))
+        bound.broker_changed(broker(node_id, visible=position), broker(node_id, incarnation=1))
+    assert bound.head_applied == (NEVER if applied < 0 else 40)
+    bound.resolve_head(replace(head(12, sent=41), is_tentative=True))
+    assert (bound.visible, bound.applied, bound.lost, bound.head_promised) == (15, applied, -1, NEVER)
+
+
+def test_what_was_effective_on_a_broker_is_fixed_by_its_first_later_probe() -> None:
+    bound = Bound()
+    bound.after_effective(broker(), Seq(40))
+    for offset in (10, 11):
+        bound.resolve_broker(broker(visible=offset))
+    assert required(bound) == {"effective_brokers": {1: AfterEffective(0, 40, offset=10)}}
+
+
+@pytest.mark.parametrize(
+    ("bound", "shown", "met"),
+    [
+        (Bound(visible=10, effective=8), True, True),
+        (Bound(visible=11), False, False),
+        (Bound(head=30), False, False),
+        (Bound(effective=9), True, False),
+        (Bound(effective=9, in_effect_on={1: 0}), True, True),
+        (Bound(effective=9, in_effect_on={1: 1, 2: 0}), True, False),
+    ],
+)
+def test_a_broker_meets_a_bound_that_it_shows_if_its_position_or_a_check_proves_the_effect(bound, shown, met) -> None:
+    assert (bound.is_shown_by(broker()), bound.is_met_by(broker())) == (shown, met)
+    assert satisfies(bound, broker(), channel(), effective=False) is met
+
+
+def test_no_effect_is_proven_while_its_offset_is_unknown_or_on_a_connection_that_no_probe_covers() -> None:
+    assert not Bound(head_effective=30, in_effect_on={1: 0}).is_effective_on(broker())
+    later = channel(established=60, position=10)
+    assert not satisfies(Bound(effective=9, in_effect_on={1: 0}), broker(), later, effective=False)
+
+
+@pytest.mark.parametrize("changes", [{"lists_no_brokers": True}, {"resolved_address": "192.0.2.7:9092"}])
+def test_a_position_proves_nothing_of_a_fenced_broker_or_at_another_address(changes) -> None:
+    assert not is_visible(Bound(visible=10), broker(**changes), channel())
+
+
+def test_a_position_on_the_connection_counts_beyond_the_probed_one_unless_it_is_none() -> None:
+    bound = Bound(visible=12)
+    assert is_visible(bound, broker(), channel(position=12))
+    assert not is_visible(bound, broker(positions=False), channel(position=12))
+
+
+def test_what_other_brokers_had_in_effect_is_required_except_for_a_brokers_own_state() -> None:
+    promises = {1: AfterEffective(0, 40), 2: AfterEffective(0, 40, offset=9), 3: AfterEffective(0, 40, offset=8)}
+    bound = Bound(effective_brokers=promises)
+    assert not satisfies(bound, broker(effective=8), channel(), effective=True)
+    assert satisfies(bound, broker(effective=8), channel(), effective=True, is_local=True)
+    assert satisfies(bound, broker(effective=9), channel(), effective=True)
+    assert not is_visible(bound, broker(incarnation=1), channel())
+    assert not is_visible(bound, broker(), channel(established=60, position=10))

@@ -44,3 +44,10 @@ def test_the_session_itself_is_not_touched(level: Level) -> None:
     read = required(level, bound, Seq(40))
     read.after_head(Seq(99), WaitReason.OWN_WRITE)
     assert (bound.head, list(bound.brokers)) == (0, [1])
+
+
+def test_linearizable_replaces_a_promise_on_what_was_effective_by_one_on_the_head() -> None:
+    bound = session()
+    bound.after_effective(Broker(node_id=NodeId(2), up=True), Seq(50))
+    read = required(Level.LINEARIZABLE, bound, Seq(40))
+    assert (read.head, read.to_probe) == (50, set())

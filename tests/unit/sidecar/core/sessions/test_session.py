@@ -7,7 +7,7 @@ import pytest
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Head
 from tidegate.sidecar.core.sessions.bounds import WaitReason
-from tidegate.sidecar.core.sessions.session import Scope, Sessions, session_name
+from tidegate.sidecar.core.sessions.session import Scope, Session, Sessions, session_name
 
 
 @pytest.mark.parametrize(
@@ -133,3 +133,138 @@ def test_a_broker_is_probed_until_a_probe_has_redeemed_its_promises() -> None:
         sessions.promised.clear()
         sessions.broker_changed(broker, replace(broker, probe_sent=Seq(probe_sent)))
         assert sessions.promised == promised
+
+
+ONE, TWO = (Broker(node_id=NodeId(node_id), up=True, visible=10, effective=8) for node_id in (1, 2))
+
+
+def started(name: str = "a") -> tuple[Sessions, Session]:
+    """Returns sessions with one that has its first head, offset 5."""
+    sessions = Sessions(10, 1000)
+    session = sessions.of(name, Seq(1), 0)
+    sessions.head_confirmed(Head(offset=5, leader_epoch=1, probe_sent=Seq(2)))
+    return sessions, session
+
+
+def test_a_session_that_was_never_used_has_no_client_and_no_time() -> None:
+    session = Session("a")
+    assert (session.clients, session.last_seen_ms, session.can_prove_effect) == (0, 0, False)
+
+
+def test_reads_go_on_once_a_broker_is_proven_to_act_upon_all_writes() -> None:
+    session = Session("a")
+    session.effect_required(Seq(1), [ONE, TWO])
+    session.bound.effective = 9
+    session.effect_required(Seq(2), [ONE, TWO])
+    held = session.bound.capture()
+    assert not session.effect_proven(Seq(7), [ONE, TWO]), "that is no write of this session"
+    assert not session.effect_proven(Seq(1), [ONE])
+    assert (session.can_prove_effect, held.is_effective_on(ONE)) == (True, False)
+    assert session.effect_proven(Seq(2), [ONE, TWO])
+    assert (session.can_prove_effect, held.is_effective_on(ONE), held.is_effective_on(TWO)) == (False, True, False)
+
+
+@pytest.mark.parametrize(
+    ("required", "checked"), [(9, ONE), (8, replace(ONE, incarnation=1))], ids=["an earlier write", "another process"]
+)
+def test_a_check_proves_nothing_of_a_broker_that_may_not_act_upon_what_was_required_before(required, checked) -> None:
+    session = Session("a")
+    session.bound.effective = required
+    session.effect_required(Seq(1), [ONE])
+    assert session.can_prove_effect is (required <= ONE.effective)
+    assert not session.effect_proven(Seq(1), [checked])
+    assert session.bound.in_effect_on == {}
+
+
+def test_a_new_write_voids_the_proofs_of_earlier_ones_but_not_for_the_reads_before_it() -> None:
+    session = Session("a")
+    session.effect_required(Seq(1), [ONE])
+    session.effect_proven(Seq(1), [ONE])
+    held = session.bound.capture()
+    session.effect_required(Seq(2), [ONE])
+    assert (held.in_effect_on, session.bound.in_effect_on) == ({1: 0}, {})
+    session.reset()
+    assert not session.effect_proven(Seq(2), [ONE])
+
+
+def test_new_limits_apply_at_once() -> None:
+    sessions = Sessions(10, 1000)
+    for name in "abc":
+        sessions.of(name, Seq(1), 50)
+    sessions.limit(2, 100)
+    for now_ms, names in ((150, ["b", "c"]), (151, [])):
+        sessions.forget_idle(now_ms)
+        assert [session.name for session in sessions] == names
+
+
+def test_the_session_of_a_connection_lasts_until_its_last_client_has_left() -> None:
+    sessions, session = started("connection:1")
+    session.clients = 2
+    for is_current in (True, False):
+        sessions.client_left(session)
+        assert sessions.is_current(session) is is_current
+
+
+def test_a_response_requires_what_its_broker_had_and_a_write_the_head_but_neither_an_effect() -> None:
+    sessions, session = started()
+    sessions.require_broker(session, ONE, Seq(3))
+    assert (list(session.bound.brokers), sessions.promised, sessions.awaits_head) == ([1], {1}, False)
+    sessions.require_head(session, Seq(4), WaitReason.OWN_WRITE)
+    assert (session.bound.head, session.bound.head_effective, sessions.awaits_head) == (4, 0, True)
+
+
+@pytest.mark.parametrize("from_effective", [False, True])
+def test_a_response_of_another_process_makes_the_session_await_the_head(from_effective) -> None:
+    sessions, session = started()
+    for seq, broker in ((3, ONE), (4, replace(ONE, incarnation=1))):
+        sessions.require_broker(session, broker, Seq(seq), from_effective=from_effective)
+    assert (session.bound.head_promised, sessions.awaits_head) == (3, True)
+
+
+def test_what_was_effective_on_a_broker_is_required_of_all_once_it_restarts() -> None:
+    sessions, session = started()
+    sessions.require_broker(session, ONE, Seq(3), from_effective=True)
+    probed = replace(ONE, probe_sent=Seq(4))
+    sessions.broker_changed(ONE, probed)
+    assert (session.bound.applied, sessions.awaits_head) == (5, False)
+    sessions.broker_changed(probed, replace(ONE, incarnation=1))
+    assert (session.bound.applied, sessions.awaits_head) == (10, False)
+
+
+def test_a_broker_that_leaves_takes_the_promises_on_any_of_its_processes_with_it() -> None:
+    for incarnation in range(3):
+        sessions, session = started()
+        sessions.require_broker(session, replace(ONE, incarnation=incarnation), Seq(3))
+        sessions.broker_gone(NodeId(1))
+        assert (session.bound.to_probe, session.bound.head_promised) == (set(), 3)
+
+
+def test_no_broker_is_probed_for_a_session_that_was_forgotten() -> None:
+    sessions, session = started()
+    sessions.require_broker(session, ONE, Seq(3))
+    sessions.forget_idle(1001)
+    sessions.promised.clear()
+    sessions.broker_changed(ONE, ONE)
+    assert sessions.promised == set()
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        lambda sessions: sessions.broker_changed(ONE, replace(ONE, probe_sent=Seq(4))),
+        lambda sessions: sessions.reset(Seq(4)),
+    ],
+    ids=["resolved", "another log"],
+)
+def test_a_session_without_a_promise_on_a_broker_costs_its_probes_nothing(end) -> None:
+    sessions, session = started()
+    sessions.require_broker(session, ONE, Seq(3))
+    end(sessions)
+    assert not any(sessions._awaiting_broker.values())
+
+
+def test_a_reset_keeps_the_need_for_an_effect_whose_offset_is_not_known_yet() -> None:
+    sessions, session = started()
+    sessions.require_head(session, Seq(3), WaitReason.OWN_WRITE, effective=True)
+    sessions.reset(Seq(9))
+    assert session.bound.head_effective == 9

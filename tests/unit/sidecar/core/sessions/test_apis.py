@@ -1,0 +1,40 @@
+"""How each API is treated."""
+
+import pytest
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.load import Load
+from tidegate.sidecar.core.cluster.view import Broker, Channel
+from tidegate.sidecar.core.sessions.apis import GATED_READS, TRAITS, api_name, is_use
+from tidegate.sidecar.core.sessions.bounds import Bound, satisfies
+
+OF_THE_AUTHORIZER = {ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_DELEGATION_TOKEN}
+
+
+def test_a_broker_that_shows_a_write_without_acting_on_it_cannot_describe_acls_tokens_or_log_directories():
+    bound = Bound(visible=10, applied=10)
+    broker = Broker(node_id=1, up=True, visible=10, effective=9, probe_sent=2)
+    channel = Channel(channel_id=1, node_id=1, established=1, position=-1, load=Load())
+    held = {key for key in GATED_READS if not satisfies(bound, broker, channel, effective=TRAITS[key].effective)}
+    assert held == {*OF_THE_AUTHORIZER, ApiKey.DESCRIBE_LOG_DIRS}
+
+
+def test_log_directories_are_each_brokers_own_while_acls_and_tokens_are_shared():
+    assert {key for key in GATED_READS if TRAITS[key].pinned} == {ApiKey.DESCRIBE_LOG_DIRS}
+    assert {key for key in GATED_READS if TRAITS[key].shows_shared_effects} == OF_THE_AUTHORIZER
+
+
+@pytest.mark.parametrize("api_key", [ApiKey.PRODUCE, ApiKey.FIND_COORDINATOR, ApiKey.SASL_HANDSHAKE, 9999])
+def test_logins_and_whatever_a_broker_answers_ungated_are_uses(api_key):
+    assert is_use(api_key)
+
+
+@pytest.mark.parametrize(
+    "api_key", [ApiKey.METADATA, ApiKey.CREATE_TOPICS, ApiKey.API_VERSIONS, ApiKey.DESCRIBE_QUORUM]
+)
+def test_gated_reads_writes_and_what_depends_on_no_brokers_metadata_are_no_uses(api_key):
+    assert not is_use(api_key)
+
+
+def test_an_api_has_kafkas_name_and_all_unknown_ones_share_one():
+    assert [api_name(api_key) for api_key in (19, 9999)] == ["CreateTopics", "Unknown"]
