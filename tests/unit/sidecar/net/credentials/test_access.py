@@ -1,13 +1,18 @@
 """How the sidecar connects to brokers: which files are read again for every login."""
 
+import asyncio
+import ssl
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.support.certificates import Authority
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.sidecar.net.credentials.access import Access
+from tidegate.sidecar.net.credentials import token_renewal
+from tidegate.sidecar.net.credentials.access import Access, explain_tls, resolved_address_of
 from tidegate.sidecar.net.credentials.sasl import Credentials
 
 pytestmark = pytest.mark.row("5.4")
@@ -65,3 +70,105 @@ def test_an_invalid_file_does_not_replace_the_tls_context(tmp_path: Path) -> Non
     authority.ca_file.write_text(content)
     access.replace(Access.prepare(security))
     assert access.tls("broker-1") != tls
+
+
+def sasl(**keys):
+    return ClusterSecurity.model_validate({"protocol": "SASL_PLAINTEXT", "sasl": keys})
+
+
+def test_a_file_that_is_lost_a_second_time_is_reported_again(tmp_path, caplog):
+    (file := tmp_path / "token").write_text("first")
+    access = Access(bearer(file))
+    for _ in range(2):
+        file.write_text("next")
+        access.current()
+        file.unlink()
+        access.login_at("broker").current()
+    assert len(caplog.messages) == 2
+
+
+@pytest.mark.parametrize(("password", "warnings"), [("secret\n", 0), ("secret \n", 1)])
+def test_blanks_around_a_password_get_a_warning(tmp_path, caplog, password, warnings):
+    (file := tmp_path / "password").write_text(password)
+    Access(sasl(mechanism="PLAIN", username="alice", password_file=str(file)))
+    warning = f"{file}: blanks around the secret count as part of it; remove them unless they are"
+    assert caplog.messages == [warning] * warnings
+
+
+def test_the_login_for_one_broker_names_its_host_and_follows_a_reload(tmp_path):
+    for name in ("old", "new"):
+        (tmp_path / name).write_text(name)
+    access = Access(bearer(tmp_path / "old"))
+    login = access.login_at("broker-1")
+    access.replace(Access.prepare(bearer(tmp_path / "new")))
+    assert login.current() == Credentials(mechanism="OAUTHBEARER", token="new", host="broker-1")
+    assert access.current().host == ""
+
+
+@pytest.mark.parametrize("source", ["tokens", "tickets"])
+def test_a_renewal_ends_with_a_reload_only_if_that_changes_the_login(tmp_path, source):
+    (file := tmp_path / "token").write_text("t")
+    access, renewal = Access(ClusterSecurity()), Mock()
+    access.replace(replace(Access.prepare(bearer(file)), **{source: renewal}))
+    access.replace(Access.prepare(bearer(file)))
+    assert (getattr(access.current(), source), renewal.close.called) == (renewal, False)
+    access.replace(Access.prepare(ClusterSecurity()))
+    assert renewal.close.called
+
+
+@pytest.mark.parametrize(("source", "words"), [("tokens", "waits for a token"), ("tickets", "waits for the KDC")])
+def test_a_login_says_whom_it_waits_for(tmp_path, source, words):
+    (file := tmp_path / "token").write_text("t")
+    access, renewal = Access(ClusterSecurity()), Mock(is_awaited=False)
+    assert access.awaited is None
+    access.replace(replace(Access.prepare(bearer(file)), **{source: renewal}))
+    assert access.awaited is None
+    renewal.is_awaited = True
+    assert words in access.awaited
+
+
+@pytest.mark.parametrize(("by_endpoint", "attempt_s"), [(True, 40), (False, 0)])
+def test_retries_take_their_times_from_the_configuration(tmp_path, monkeypatch, by_endpoint, attempt_s):
+    (file := tmp_path / "secret").write_text("s")
+    endpoint = {"token_endpoint": "http://127.0.0.1:9/token", "client_id": "alice", "client_secret_file": str(file)}
+    monkeypatch.setattr(token_renewal, "TokenRenewal", lambda _fetch, retries: retries)
+    prepared = Access.prepare(
+        sasl(mechanism="OAUTHBEARER", **(endpoint if by_endpoint else {"token_command": ["true"]}))
+    )
+    assert prepared.tokens == token_renewal.Retries(backoff_s=0.1, backoff_max_s=10, attempt_s=attempt_s)
+
+
+def test_brokers_are_verified_only_by_their_names_and_an_authority_of_our_choice(tmp_path):
+    trust = {"ca_file": str(Authority(tmp_path).ca_file)}
+    access = Access(ClusterSecurity.model_validate({"protocol": "SSL", "ssl": trust}))
+    assert access.verifies_brokers
+    assert access.tls("broker.test.").server_hostname == "broker.test"
+    prepared = Access.prepare(ClusterSecurity())
+    for keys in ({"protocol": "SSL", "ssl": trust | {"verify_hostname": False}}, {"protocol": "SSL"}, {}):
+        access.replace(replace(prepared, security=ClusterSecurity.model_validate(keys)))
+        assert not access.verifies_brokers
+
+
+@pytest.mark.parametrize(("peer", "address"), [(("::1", 9092, 0, 0), "[::1]:9092"), (None, "")])
+def test_the_resolved_address_is_that_of_the_peer(peer, address):
+    assert resolved_address_of(asyncio.Transport({"peername": peer})) == address
+    assert resolved_address_of(None) == ""
+
+
+@pytest.mark.parametrize(
+    ("kind", "said", "explanation"),
+    [
+        (ssl.SSLCertVerificationError, "Hostname mismatch", "the certificate is not for host: Hostname mismatch; conn"),
+        (ssl.SSLCertVerificationError, "expired", "the certificate is not trusted: expired; add its authority to"),
+        (ssl.SSLCertVerificationError, None, "the certificate is not trusted: not valid; "),
+        (ssl.SSLError, "TLSV13_ALERT_CERTIFICATE_REQUIRED", "the broker rejected the client certificate (TLSV13_"),
+        (ssl.SSLError, "TLSV1_ALERT_UNKNOWN_CA", "the broker rejected the client certificate (TLSV1_"),
+        (ssl.SSLError, "WRONG_VERSION_NUMBER", "this port has no TLS; "),
+        (ssl.SSLError, "NO_SHARED_CIPHER", "TLS failed: NO_SHARED_CIPHER"),
+        (ssl.SSLEOFError, None, "TLS failed: SSLEOFError"),
+    ],
+)
+def test_a_failure_of_tls_is_explained(kind, said, explanation):
+    error = kind()
+    error.reason = error.verify_message = said
+    assert explain_tls(error, "host").startswith(explanation)

@@ -1,5 +1,8 @@
 """Which logins of clients become identities, and which do not."""
 
+import logging
+from dataclasses import replace
+
 import pytest
 
 from tests.unit.sidecar.net.admin.test_log_throttle import FakeTimer
@@ -204,3 +207,118 @@ def test_a_login_that_cannot_pass_a_proxy_gets_a_remedy(mechanism, warns, caplog
     driver = FakeDriver()
     driver.handshakes(driver.client(), mechanism)
     assert (mechanism in caplog.text and "--identity sidecar" in caplog.text) == warns
+
+
+def test_a_client_awaits_its_login_until_the_broker_accepts_the_last_message():
+    driver = FakeDriver()
+    client = driver.client()
+    client.awaits_login = True
+    driver.handshakes(client, "SCRAM-SHA-256")
+    driver.authenticates(client, b"n,,n=alice,r=1", response=b"r=12,s=QQ==,i=4096")
+    driver.authenticates(client, b"wrong", error=ErrorCode.SASL_AUTHENTICATION_FAILED)
+    assert client.awaits_login
+    driver.authenticates(client, b"c=biws", response=b"v=proof")
+    assert not client.awaits_login
+    driver.authenticates(client, b"n,,n=alice,r=1", response=b"r=12,s=QQ==,i=4096")
+    assert not client.awaits_login, "it may go on while it logs in again"
+
+
+@pytest.mark.parametrize(("lifetime_ms", "delays_s"), [(0, []), (1, [0.001]), (90_000, [90])])
+@pytest.mark.parametrize("leaves", [False, True])
+def test_an_identity_ends_with_the_session(lifetime_ms, delays_s, leaves):
+    driver, timers = FakeDriver(), []
+    driver.identities = Identities(driver, lambda *arguments: timers.append(FakeTimer(*arguments)) or timers[-1])
+    driver.handshakes(client := driver.client(), "OAUTHBEARER")
+    request = driver.sends(client, ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"token"})
+    driver.responses(client, request, {"auth_bytes": b"", "session_lifetime_ms": lifetime_ms})
+    assert (client.identity, [timer.delay_s for timer in timers]) == (1, delays_s)
+    for timer in timers:
+        if leaves:
+            driver.identities.client_closed(client)
+            assert timer.cancelled
+        else:
+            timer.ring()
+            assert (client.identity, driver.closed, driver.identities.login(1)) == (None, [1], None)
+
+
+def test_a_session_of_version_0_does_not_expire():
+    driver = FakeDriver()
+    driver.identities = Identities(driver, lambda *_: pytest.fail("a timer was set"))
+    driver.handshakes(client := driver.client(), "PLAIN")
+    driver.responses(client, driver.sends(client, ApiKey.SASL_AUTHENTICATE, 0, {"auth_bytes": ALICE}), {})
+    assert client.identity == 1
+
+
+@pytest.mark.parametrize(("size", "identity"), [(65_536, 1), (65_537, None)])
+def test_a_message_of_more_than_64_kib_is_not_kept(size, identity):
+    driver = FakeDriver()
+    assert driver.login(driver.client(), bytes(size)) == identity
+
+
+@pytest.mark.parametrize(("count", "identity"), [(8, 1), (9, None)])
+def test_a_client_with_more_than_eight_sasl_requests_in_flight_gets_no_identity_any_more(count, identity):
+    driver = FakeDriver()
+    client = driver.client()
+    for request in [driver.sends(client, ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"}) for _ in range(count)]:
+        driver.responses(client, request, {})
+    assert driver.login(client, ALICE) == identity
+
+
+def test_a_login_with_another_request_behind_it_gives_no_identity():
+    driver = FakeDriver()
+    driver.handshakes(client := driver.client(), "PLAIN")
+    for request in [driver.sends(client, ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": ALICE}) for _ in range(2)]:
+        driver.responses(client, request, {})
+    assert driver.events == []
+
+
+@pytest.mark.parametrize("malformed", ["request", "response"])
+def test_a_malformed_login_gives_no_identity(malformed):
+    driver = FakeDriver()
+    request = driver.sends(driver.client(), ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": ALICE})
+    driver.handshakes(client := driver.client(), "PLAIN")
+    if malformed == "request":
+        driver.identities.request_sent(client, replace(request, payload=request.payload[:-5]))
+        driver.responses(client, request, {})
+    else:
+        driver.identities.request_sent(client, request)
+        driver.identities.response_received(client, request, bytes(5))
+    assert driver.events == []
+
+
+def test_a_closed_client_is_forgotten_and_a_response_that_comes_later_is_ignored():
+    driver = FakeDriver()
+    driver.handshakes(client := driver.client(), "PLAIN")
+    request = driver.sends(client, ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": ALICE})
+    driver.identities.client_closed(client)
+    driver.responses(client, request, {})
+    assert driver.events == []
+
+
+def test_a_response_to_no_request_changes_nothing():
+    driver = FakeDriver()
+    request = driver.sends(client := driver.client(), ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"})
+    for _ in range(2):
+        driver.responses(client, request, {})
+    driver.authenticates(client, ALICE)
+    assert client.identity == 1
+
+
+def test_each_refused_login_is_logged_and_left_alone_for_exactly_30_s(caplog):
+    caplog.set_level(logging.INFO)
+    driver = FakeDriver()
+    for driver.clock_ms, message in ((0, b"first"), (10_000, b"second")):
+        driver.identities.login_refused(driver.login(driver.client(), message), "expired")
+    assert caplog.messages == ["a client's login was rejected; its reads stay with its own broker: expired"]
+    for driver.clock_ms, expected in ((29_999, [None, None]), (30_000, [3, None]), (40_000, [3, 4])):
+        assert [driver.login(driver.client(), message) for message in (b"first", b"second")] == expected
+
+
+def test_the_number_of_remembered_refusals_is_bounded_and_old_ones_make_room(monkeypatch):
+    monkeypatch.setattr(identities, "IDENTITIES_MAX", 1)
+    driver, remembered = FakeDriver(), []
+    for driver.clock_ms, message in ((0, b"first"), (29_999, b"second"), (30_000, b"third")):
+        driver.identities.login_refused(driver.login(driver.client(), message), "expired")
+        remembered.append(driver.login(client := driver.client(), message) is None)
+        driver.identities.client_closed(client)
+    assert remembered == [True, False, True]

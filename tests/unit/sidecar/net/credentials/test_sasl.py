@@ -7,7 +7,9 @@ import traceback
 from base64 import b64encode
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from scramp import ScramException, ScramMechanism
@@ -15,7 +17,16 @@ from scramp import ScramException, ScramMechanism
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.load import load_security
-from tidegate.sidecar.net.credentials.sasl import ITERATIONS_MAX, Credentials, LoginFailed, known_credential, login
+from tidegate.sidecar.net.credentials.sasl import (
+    ITERATIONS_MAX,
+    Credentials,
+    LoginFailed,
+    ReplayableLogin,
+    known_credential,
+    login,
+    may_reauthenticate,
+    with_token,
+)
 
 PASSWORD = "pässword of alice"
 SALT = b"0123456789abcdef"
@@ -315,3 +326,76 @@ def test_without_sasl_there_are_no_credentials(tmp_path: Path) -> None:
     config = tmp_path / "command.yaml"
     config.write_text("protocol: PLAINTEXT\n")
     assert Credentials.of(load_security(config)) is None
+
+
+REPLAYED = ReplayableLogin(mechanism="OAUTHBEARER", message=b"the client's secret")
+
+
+def refuses(words):
+    def step(message):
+        raise Refusal(words)
+
+    return step
+
+
+@pytest.mark.parametrize("who", [credentials("PLAIN"), REPLAYED])
+async def test_a_login_returns_the_lifetime_of_its_session(who):
+    accepted = {"error_code": 0, "auth_bytes": b"", "session_lifetime_ms": 90_000}
+    broker = Mock(call=AsyncMock(return_value=accepted))
+    assert await login(broker, await with_token(who)) == 90_000
+    assert broker.call.call_count == 2
+
+
+async def test_a_clients_login_is_repeated_as_it_was_and_not_shown():
+    broker = ScriptedBroker(refuses("expired"))
+    with pytest.raises(LoginFailed, match=r"^SASL OAUTHBEARER login failed: expired$"):
+        await login(broker, REPLAYED)
+    assert [body for _, _, body in broker.asked] == [{"mechanism": "OAUTHBEARER"}, {"auth_bytes": REPLAYED.message}]
+    assert "secret" not in repr(REPLAYED)
+
+
+@pytest.mark.parametrize(
+    ("words", "shown"), [("ä" * 301, "ä" * 300), ("two\nlines", "two\\nlines")], ids=["long", "control character"]
+)
+async def test_of_a_brokers_message_300_printable_characters_are_shown(words, shown):
+    reason = await failure(ScriptedBroker(refuses(words)), credentials("PLAIN"))
+    assert reason == f"SASL PLAIN login as 'alice' failed: {shown}"
+
+
+@pytest.mark.parametrize(
+    ("former", "current", "may"),
+    [
+        (credentials("PLAIN"), credentials("PLAIN", password="new"), True),
+        (credentials("PLAIN"), credentials("PLAIN", username="bob"), False),
+        (credentials("PLAIN"), credentials("SCRAM-SHA-256"), False),
+        (Credentials(mechanism="OAUTHBEARER", token="a"), Credentials(mechanism="OAUTHBEARER", token="b"), False),
+        (REPLAYED, REPLAYED, True),
+        (REPLAYED, credentials("OAUTHBEARER"), False),
+        (credentials("OAUTHBEARER"), REPLAYED, False),
+    ],
+)
+def test_a_connection_logs_in_again_only_as_the_same_principal(former, current, may):
+    assert may_reauthenticate(former, current) is may
+
+
+@pytest.mark.parametrize(("offered", "spoken"), [(2, 2), (None, 0)])
+async def test_a_login_that_is_only_begun_has_a_handshake_and_a_long_nonce(offered, spoken):
+    broker = ScriptedBroker(lambda message: b"e=other-error", authenticate_version=offered)
+    assert await known_credential(broker, "SCRAM-SHA-256", "alice") is None
+    assert [asked[:2] for asked in broker.asked] == [(ApiKey.SASL_HANDSHAKE, 1), (ApiKey.SASL_AUTHENTICATE, spoken)]
+    assert len(bytes.fromhex(broker.asked[1][2]["auth_bytes"].decode().removeprefix("n,,n=alice,r="))) >= 16
+
+
+async def test_scram_ignores_extensions_behind_the_brokers_proof():
+    honest = scram_server("SCRAM-SHA-256", PASSWORD)
+    broker = ScriptedBroker(lambda message: honest(message) + b",x=1" * message.startswith(b"c="))
+    assert await login(broker, credentials("SCRAM-SHA-256")) == 0
+
+
+async def test_a_kerberos_login_that_never_ends_is_given_up_and_its_ticket_is_renewed():
+    context = SimpleNamespace(principal="app", first_message=b"ticket", respond=lambda challenge: (b"more", False))
+    tickets, broker = Mock(begin=AsyncMock(return_value=context)), ScriptedBroker(lambda message: b"go on")
+    with pytest.raises(LoginFailed, match="does not verify"):
+        await login(broker, await with_token(Credentials(mechanism="GSSAPI", tickets=tickets)))
+    assert [body["auth_bytes"] for _, _, body in broker.asked[1:]] == [b"ticket", b"more", b"more", b"more"]
+    assert tickets.refused.called

@@ -2,9 +2,12 @@
 
 import asyncio
 import base64
+import json
 import math
 import queue
+import threading
 import time
+from unittest.mock import Mock
 
 import pytest
 
@@ -239,3 +242,53 @@ def test_iam_signs_with_the_profile_for_the_region(monkeypatch, tmp_path):
     assert 0 < token.expires_s - time.time() <= 900
     with pytest.raises(NoToken, match="ProfileNotFound"):
         token_source(Sasl(mechanism="AWS_MSK_IAM", aws_profile="other"))()
+
+
+@pytest.mark.parametrize(
+    ("claims", "expires_in", "expires_s"),
+    [
+        ({"iat": 130, "exp": 190}, None, 190),
+        ({"iat": 131, "exp": 190}, None, 159),
+        ({"iat": 190, "exp": 190}, None, 190),
+        ({"exp": 101}, 60, 101),
+        ({"exp": 100}, 60, 160),
+        ({"exp": 100}, None, 100),
+    ],
+)
+def test_a_token_expires_by_its_claim_unless_the_clocks_differ_by_more_than_30_s(claims, expires_in, expires_s):
+    jwt = f"a.{encoded(json.dumps(claims).encode())}.c"
+    content = json.dumps({"access_token": jwt, "expires_in": expires_in}).encode()
+    assert read_token_response(content, now_s=100).expires_s == expires_s
+
+
+def test_a_token_has_64_kib_at_most_and_is_not_shown():
+    assert "x" not in repr(read_token_response(b"x" * 65_536, 0)).replace("expires", "")
+    for content in (b"x" * 65_537, b'{"token": 5}'):
+        with pytest.raises(NoToken, match="neither a bearer token"):
+            read_token_response(content, 0)
+
+
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [("printf %065536d 0; exit 3", "exit code 3"), ("printf %065537d 0; exit 3", "neither a bearer token")],
+)
+def test_too_much_output_of_a_command_is_named_before_its_exit_code(monkeypatch, script, reason):
+    monkeypatch.setattr(threading, "Timer", timer := Mock())
+    with pytest.raises(NoToken, match=reason):
+        token_source(Sasl(token_command=["sh", "-c", script]))()
+    assert timer.call_args.args[0] == 25
+    assert timer.return_value.cancel.called, "its process id may be another's by then"
+
+
+def test_a_command_that_has_gone_since_the_start_is_named(tmp_path):
+    (program := tmp_path / "program").touch(0o700)
+    fetch = token_source(Sasl(token_command=[str(program), "secret"]))
+    program.unlink()
+    with pytest.raises(NoToken, match=f"^{program} cannot be started: No such file or directory$"):
+        fetch()
+
+
+def test_a_missing_client_secret_is_an_error_at_the_start(tmp_path):
+    keys = {"token_endpoint": "http://127.0.0.1:9/token", "client_id": "a", "client_secret_file": tmp_path / "none"}
+    with pytest.raises(ConfigError, match="cannot be read"):
+        token_source(Sasl(mechanism="OAUTHBEARER", **keys))
