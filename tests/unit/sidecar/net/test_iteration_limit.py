@@ -19,7 +19,7 @@ from tests.unit.sidecar.net.messages import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.core.exchanges.events import ClientClosed, Event, RequestReceived, UpstreamClosed
-from tidegate.sidecar.net.iteration_limit import PER_ITERATION
+from tidegate.sidecar.net.iteration_limit import PER_ITERATION, IterationLimit
 
 CLIENTS: Final = 4 * PER_ITERATION
 
@@ -118,3 +118,15 @@ async def test_clients_may_leave_while_their_reads_queue() -> None:
         driver = sidecar.app.driver
         await until(lambda: not driver.core.connections)
         assert not driver.core.gate.held
+
+
+async def test_sixteen_pieces_of_work_are_done_in_each_iteration_and_in_their_order():
+    limit = IterationLimit()
+    for _ in range(2):
+        done, counts = [], []
+        for number in range(40):
+            limit.handle(partial(done.append, number))
+        for _ in range(4):
+            counts.append(len(done))
+            await asyncio.sleep(0)
+        assert (counts, done) == ([16, 32, 40, 40], list(range(40)))

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
+from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.fakes import Harness
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response, encode_response
@@ -18,7 +19,7 @@ from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.events import ChannelClosed
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 from tidegate.sidecar.net.brokers.upstream import Upstream
-from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks
+from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks, in_pieces
 
 METADATA: Final = ApiKey.METADATA
 NAMES: Final = [f"topic-{number}" for number in range(1000)]
@@ -176,3 +177,46 @@ async def test_a_half_closed_client_gets_its_long_requests_response(harness: Har
     await turn_until_rest(harness)
     assert len(payloads(harness)) == 1
     assert harness.client.closing()
+
+
+def pieces(done, *names):
+    for name in names[:-1]:
+        done.append(name)
+        yield
+    done.append(names[-1])
+    return "result"
+
+
+@in_simulated_time
+async def test_a_coroutine_lets_others_run_between_its_pieces_and_waits_for_no_timer():
+    done = []
+    asyncio.get_running_loop().call_soon(done.append, "other")
+    assert await in_pieces(pieces(done, "first", "second")) == "result"
+    assert (done, elapsed_s()) == (["first", "other", "second"], 0)
+
+
+async def test_a_callback_waits_only_for_the_tasks_of_its_owner():
+    tasks, done, owner = PiecewiseTasks(), [], object()
+    tasks.start(owner, pieces(done, "a1", "a2", "a3"))
+    tasks.start("b", pieces(done, "b1", "b2"))
+    tasks.run_after(owner, lambda: done.append("after a"))
+    tasks.run_after("c", lambda: done.append("after c"))
+    assert done == ["a1", "b1", "after c"]
+    for expected in ("a2", "a3", "b2", "after a"):
+        done.clear()
+        await asyncio.sleep(0)
+        assert done == [expected]
+
+
+async def test_a_task_that_fails_does_not_hold_up_the_next(monkeypatch):
+    def failing():
+        yield
+        raise RuntimeError("a bug")
+
+    tasks, done, errors = PiecewiseTasks(), [], []
+    monkeypatch.setattr(asyncio.get_running_loop(), "call_exception_handler", errors.append)
+    tasks.start("a", failing())
+    tasks.start("b", pieces(done, "b1", "b2"))
+    for _ in range(2):
+        await asyncio.sleep(0)
+    assert (done, [str(each["exception"]) for each in errors]) == (["b1", "b2"], ["a bug"])

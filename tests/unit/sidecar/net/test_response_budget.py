@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar_app import FAST, serving
+from tests.support.simulated_time import at, elapsed_s, in_simulated_time, sleep_until
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response
@@ -15,7 +16,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import peek_correlation_id, response_body_offset
 from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.net import response_budget
-from tidegate.sidecar.net.response_budget import BYTES_MAX, Claim, ResponseBudget
+from tidegate.sidecar.net.response_budget import BYTES_MAX, OVERDUE_S, Claim, ResponseBudget
 
 NAME = "n" * 30_000
 TOPICS = 300
@@ -228,3 +229,89 @@ async def test_a_silent_channel_is_not_read_on_while_an_earlier_response_is_bein
         silent = driver.core.gate.channels.silent
         monkeypatch.setattr(driver.core.gate.channels, "silent", lambda since_ms: silent(since_ms + 100_000))
         assert at.budget._waiting[channel].may_wait()
+
+
+class Timed:
+    """A budget, with the times at which it looks at its responses and has them read."""
+
+    def __init__(self):
+        self.budget, self.over, self.looks_s, self.read_s = ResponseBudget(), set(), [], {}
+
+    def arrives(self, name, size):
+        def is_over():
+            self.looks_s.append(round(elapsed_s(), 6))
+            return name in self.over
+
+        def read_on():
+            assert name not in self.read_s
+            self.read_s[name] = round(elapsed_s(), 6)
+
+        if self.budget.admits(name, Claim(size, is_over, lambda: True, read_on)):
+            read_on()
+
+
+@in_simulated_time
+async def test_responses_share_32_mib_and_one_that_is_over_leaves_its_room_at_once():
+    timed = Timed()
+    timed.arrives("first", 20 << 20)
+    timed.arrives("second", 12 << 20)
+    timed.over.add("first")
+    timed.arrives("third", 20 << 20)
+    timed.arrives("too much", 1)
+    assert list(timed.read_s) == ["first", "second", "third"]
+
+
+@in_simulated_time
+async def test_free_room_is_noticed_within_2_ms_however_many_responses_arrive_meanwhile():
+    timed = Timed()
+    timed.arrives("first", BYTES_MAX)
+    timed.arrives("second", 1)
+    timed.over.add("first")
+    at(0.001, timed.arrives, "third", 1)
+    await sleep_until(0.01)
+    assert timed.read_s == {"first": 0, "second": 0.002, "third": 0.002}
+
+
+@in_simulated_time
+async def test_one_more_response_is_read_each_half_second_while_none_ends(monkeypatch):
+    monkeypatch.setattr(response_budget, "OVERDUE_S", OVERDUE_S)
+    timed = Timed()
+    for name in "abc":
+        timed.arrives(name, BYTES_MAX)
+    await sleep_until(2)
+    assert timed.read_s == pytest.approx({"a": 0, "b": 0.5, "c": 1}, abs=0.005)
+
+
+@in_simulated_time
+async def test_a_response_that_is_replaced_while_it_waits_is_not_read():
+    timed = Timed()
+    timed.arrives("first", BYTES_MAX - 1)
+    timed.arrives("second", 2)
+    timed.arrives("second", 1)
+    assert timed.read_s == {"first": 0, "second": 0}
+    timed.over.add("first")
+    await sleep_until(1)
+
+
+@in_simulated_time
+async def test_while_none_waits_the_budget_looks_four_times_a_second_until_all_is_over():
+    timed = Timed()
+    timed.arrives("first", BYTES_MAX)
+    timed.arrives("second", 1)
+    timed.over.add("first")
+    at(0.6, timed.over.add, "second")
+    await sleep_until(2)
+    assert timed.looks_s == [0, 0.002, 0.252, 0.502, 0.752]
+    timed.arrives("third", 1)
+    await sleep_until(2.3)
+    assert timed.looks_s[5:] == [2.25]
+
+
+@in_simulated_time
+async def test_the_more_responses_wait_the_less_often_the_budget_looks():
+    timed = Timed()
+    timed.arrives("first", BYTES_MAX)
+    for name in range(999):
+        timed.arrives(name, 1)
+    await sleep_until(0.025)
+    assert timed.looks_s == [0, 0.002, 0.012, 0.022]

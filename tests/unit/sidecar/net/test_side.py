@@ -5,10 +5,13 @@ import fcntl
 import socket
 from contextlib import asynccontextmanager, suppress
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 import uvloop
 
+from tests.unit.sidecar.net.lone_relay import OPAQUE, LoneRelay, Notes, asking
+from tidegate.sidecar.net import side as side_module
 from tidegate.sidecar.net.side import Burst, Side
 from tidegate.sidecar.net.traffic import Traffic
 
@@ -177,3 +180,149 @@ def test_nothing_is_written_to_the_next_owner_of_a_descriptor(run):
             assert theirs.recv(100) == b"own"
 
     run(1, steps)
+
+
+# With transports that only note what they are given
+
+
+def noted(notes, burst=None, *, socket=None, is_client=True):
+    side = Side(Traffic(), is_client)
+    side.open(Notes(notes, "out", socket))
+    if burst is not None:
+        side.settle(burst)
+    return side
+
+
+def eager_burst():
+    """Returns a burst that takes the next write."""
+    side = noted([], burst := Burst())
+    for _ in range(64):
+        side.write(b"x")
+    return burst
+
+
+@pytest.mark.parametrize(
+    ("sizes", "written"), [((65_534, 1), [65_535]), ((65_535, 1), [[65_535, 1]]), ((70_000, 0), [70_000]), ((0,), [])]
+)
+@pytest.mark.parametrize("is_client", [True, False])
+def test_output_waits_for_its_transport_and_is_joined_below_64_kib(sizes, written, is_client):
+    side, notes = Side(counters := Traffic(), is_client), []
+    side.settle(Burst())
+    for size in sizes:
+        side.flush(bytes(size))
+    assert (side.unsent_bytes, side.written_bytes) == (sum(sizes), 0)
+    side.open(Notes(notes, "out"))
+    assert notes == [("out", list(map(bytes, each)) if isinstance(each, list) else bytes(each)) for each in written]
+    to_broker = 0 if is_client else sum(sizes)
+    assert (counters.client_bytes_out, counters.broker_bytes_out) == (sum(sizes) - to_broker, to_broker)
+    assert (side.unsent_bytes, side.written_bytes) == (0, to_broker)
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_output_after_the_end_is_dropped(is_open):
+    side, notes = Side(Traffic(), True), []
+    if is_open:
+        side.open(Notes(notes, "out"))
+    side.write(b"early")
+    side.end()
+    side.write(b"late")
+    side.open(Notes(notes, "out"))
+    assert (notes, side.unsent_bytes, side.ended) == ([("out", b"early")] * is_open, 0, True)
+
+
+@pytest.mark.parametrize(("size", "waits"), [(16_384, True), (16_385, False)])
+async def test_only_up_to_16_kib_wait_for_a_burst(size, waits):
+    side = noted(notes := [], eager_burst())
+    side.write(b"x")
+    side.write(bytes(size - 1))
+    assert (notes == []) is waits
+    await next_turn()
+    assert notes == [("out", b"x" + bytes(size - 1))]
+
+
+@pytest.mark.parametrize(("busy", "undeferred"), [(11, 64), (12, 0)])
+async def test_after_a_burst_of_fewer_than_12_writes_the_next_64_leave_at_once(busy, undeferred):
+    burst, notes = eager_burst(), []
+    for count in (20, busy):
+        for _ in range(count):
+            noted(notes, burst).write(b"x")
+        await next_turn()
+    assert len(notes) == 20 + busy
+    side = noted(notes := [], burst)
+    for _ in range(undeferred + 1):
+        side.write(b"y")
+    assert len(notes) == undeferred
+
+
+async def test_a_burst_leaves_with_its_32nd_write():
+    burst, notes, sent = eager_burst(), [], []
+    for _ in range(33):
+        noted(notes, burst).write(b"x")
+        sent.append(len(notes))
+    assert sent == [0] * 31 + [32, 32]
+
+
+async def test_a_diverted_side_sends_what_waits_to_its_socket_and_the_rest_at_once_to_the_new_transport():
+    lone = LoneRelay()
+    lone.relay.broker.settle(eager_burst())
+    lone.relay.send(b"deferred")
+
+    def diverts(data, _position):
+        lone.relay.send(b" corked")
+        lone.relay.broker.divert(Notes(lone.notes, "new"))
+        return len(data)
+
+    lone.then["request"] = diverts
+    assert lone.client_sends(b"?")[1:] == [("broker", b"deferred corked")]
+    lone.relay.send(b"later")
+    assert lone.taken() == [("new", b"later")]
+
+
+def test_a_transport_may_refuse_output_only_if_it_is_closing():
+    side, transport = Side(Traffic(), True), Mock(**{"write.side_effect": RuntimeError("closed")})
+    side.open(transport)
+    side.write(b"x")
+    transport.is_closing.return_value = False
+    with pytest.raises(RuntimeError):
+        side.write(b"x")
+
+
+@pytest.fixture
+def sockets():
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        ours.setblocking(False)
+        theirs.setblocking(False)
+        yield ours, theirs
+
+
+def test_the_socket_is_written_to_directly_only_while_its_transport_buffers_nothing(sockets, monkeypatch):
+    def send(descriptor, data, length, flags):
+        return sockets[0].send(data[:length], flags)
+
+    # What the compiled build has in C.
+    monkeypatch.setattr(side_module, "_COMPILED", True, raising=False)
+    monkeypatch.setattr(side_module, "_c_send", send, raising=False)
+    side, transport = Side(Traffic(), True), Notes(notes := [], "out", sockets[0])
+    side.open(transport)
+    side.settle(Burst())
+    for transport.buffered, data in ((1, b"a"), (0, b"b"), (0, long := bytes(4 << 20))):
+        side.write(data)
+    arrived = sockets[1].recv(len(long))
+    transport.buffered = 1
+    side.write(b"c")
+    assert arrived.startswith(b"b\0")
+    assert notes == [("out", b"a"), ("out", long[len(arrived) - 1 :]), ("out", b"c")]
+
+
+@pytest.mark.parametrize(("left", "buffered", "spliced"), [(65_536, 0, 10), (65_535, 0, 0), (65_536, 1, 0)])
+def test_64_kib_or_more_are_spliced_if_nothing_is_buffered_ahead(sockets, monkeypatch, left, buffered, spliced):
+    monkeypatch.setattr(side_module, "splice", lambda _source, _target, bytes_max: (10, b"refused"))
+    lone, data = LoneRelay(), asking(OPAQUE, body=bytes(70_000))
+    lone.client_sends(data[:-left])
+    for side, connection in zip((lone.relay.client, lone.relay.broker), sockets, strict=True):
+        side.open(transport := Notes(lone.notes, "out", connection))
+        side.settle(Burst())
+    transport.buffered = buffered
+    assert lone.client_sends(b"") == [("out", b"refused")] * bool(spliced)
+    assert (lone.relay.request_left, lone.relay.broker.written_bytes) == (left - spliced, len(data) - left + spliced)

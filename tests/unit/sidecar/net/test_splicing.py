@@ -2,10 +2,12 @@
 
 import asyncio
 import errno
+import fcntl
 import os
 import socket
 from contextlib import suppress
 from random import Random
+from types import SimpleNamespace
 from unittest.mock import Mock, patch
 
 import pytest
@@ -16,6 +18,7 @@ from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.codec.headers import ResponseHeader, encode_response_header
+from tidegate.sidecar.net import splicing
 from tidegate.sidecar.net.side import Burst
 from tidegate.sidecar.net.splicing import open_pipe, splice
 
@@ -258,3 +261,49 @@ def test_nothing_is_taken_if_the_system_refuses(sockets, call):
         assert splice(source.fileno(), target.fileno(), 7) == (0, b"")
     assert refused.called
     assert drained(source) == b"records"
+
+
+def test_the_first_attempt_opens_the_pipe_for_all_later_ones(sockets, pipes):
+    sender, source, target, receiver = sockets
+    sender.send(b"records")
+    taken = [splice(source.fileno(), target.fileno(), 3) for _ in range(5)]
+    assert taken == [(0, b""), (3, b""), (3, b""), (1, b""), (0, b"")]
+    assert drained(receiver) == b"records"
+    assert [fcntl.fcntl(inlet, fcntl.F_GETPIPE_SZ) for _, inlet in pipes] == [256 << 10]
+
+
+@pytest.mark.parametrize(
+    ("bytes_max", "arrived", "moved"),
+    [(1 << 30, 1 << 30, [256 << 10] * 4), (300_000, 1 << 30, [256 << 10, 37_856]), (1 << 30, 5, [5, 0])],
+    ids=["others have their turn", "the limit is reached", "the source has ended"],
+)
+def test_a_splice_moves_a_pipeful_at_a_time_until(monkeypatch, bytes_max, arrived, moved):
+    source, target, counts = -1, -2, []
+
+    def kernel(origin, _destination, count, flags):
+        if origin == source:
+            counts.append(min(count, arrived - sum(counts)))
+        return counts[-1]
+
+    open_pipe()
+    monkeypatch.setattr(os, "splice", kernel)
+    assert splice(source, target, bytes_max) == (sum(moved), b"")
+    assert counts == moved
+
+
+def test_a_splice_ends_when_the_target_takes_only_a_part(monkeypatch, sockets):
+    (sender, source, target, receiver), real = sockets, os.splice
+    sender.send(b"records and more")
+    open_pipe()
+    monkeypatch.setattr(os, "splice", lambda a, b, _, flags: real(a, b, 3 if b == target.fileno() else 7, flags=flags))
+    assert splice(source.fileno(), target.fileno(), 100) == (7, b"ords")
+    assert (drained(receiver), drained(source)) == (b"rec", b" and more")
+
+
+@pytest.mark.parametrize("lacks", ["Linux", "the call"])
+def test_no_pipe_is_opened_on_a_system_that_cannot_splice(monkeypatch, pipes, lacks):
+    if lacks == "Linux":
+        monkeypatch.setattr(splicing, "sys", SimpleNamespace(platform="darwin"))
+    else:
+        monkeypatch.delattr(os, "splice")
+    assert (splice(-1, -2, 100), pipes) == ((0, b""), [])
