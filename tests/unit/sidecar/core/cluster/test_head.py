@@ -4,8 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from tidegate.codec import decode_request, encode_request
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.head import (
     LEASE_MS,
+    METADATA_LOG,
     QuorumDescription,
     Verdict,
     Voter,
@@ -182,3 +185,12 @@ def test_epoch_0_is_that_of_a_leader_whose_successor_cannot_have_less() -> None:
 @pytest.mark.parametrize(("sent", "is_tentative"), [(19, True), (20, False)])
 def test_a_head_stays_tentative_until_one_is_confirmed_that_is_as_recent(sent, is_tentative) -> None:
     assert advanced(replace(known(sent=20), is_tentative=True), quorum(), Seq(sent)).is_tentative is is_tentative
+
+
+def test_describe_quorum_asks_for_the_only_partition_of_the_metadata_log() -> None:
+    sent = encode_request(ApiKey.DESCRIBE_QUORUM, 1, METADATA_LOG)
+    (topic,) = decode_request(ApiKey.DESCRIBE_QUORUM, 1, sent)["topics"]
+    assert (topic["topic_name"], [each["partition_index"] for each in topic["partitions"]]) == (
+        "__cluster_metadata",
+        [0],
+    )

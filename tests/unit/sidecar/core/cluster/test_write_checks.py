@@ -332,3 +332,11 @@ def test_of_several_results_a_refusal_counts_first_then_one_that_may_change():
     responses = ([shown], [shown, late], [shown, late, {"name": "denied", **DENIED}])
     findings = [check.judge(as_received(ApiKey.METADATA, {"topics": topics})) for topics in responses]
     assert [finding.name for finding in findings] == ["UNKNOWN", "NOT_YET", "REFUSED"]
+
+
+def test_an_id_of_zeros_is_none_so_the_topic_may_be_shown_with_any():
+    response, shown = (
+        {"topics": [{"name": "t", "topic_id": bytes(16)}]},
+        {"name": "t", "topic_id": NEW, "partitions": [{}]},
+    )
+    assert judged(ApiKey.CREATE_TOPICS, {}, response, {"topics": [shown]}) is SHOWN

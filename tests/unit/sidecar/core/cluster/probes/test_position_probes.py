@@ -222,3 +222,7 @@ def test_a_burst_keeps_the_minimum_interval_and_ends_for_all_brokers_at_once():
     assert probes.wakeup_ms() == begin_ms + 120
     answer_due(probes, begin_ms + 120, offset=11)
     assert probes.due(begin_ms + 800, Seq(2)) == []
+
+
+def test_there_are_no_bursts_unless_they_are_asked_for():
+    assert probed_at_0(ONE, TWO, idle_interval_ms=10**6).wakeup_ms() == 10**6
