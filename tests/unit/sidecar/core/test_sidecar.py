@@ -4,19 +4,39 @@ import pytest
 
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import CLUSTER, PROBE_SETTINGS, Conversation, address, quorum
+from tests.unit.sidecar.core.routing.reads.scene import request_of
+from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import at_rest
+from tests.unit.sidecar.core.routing.test_gate_states import resting, token
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, written
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.events import BrokersSeen, ClusterDescribed, ProbeOpened
 from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 from tidegate.sidecar.core.cluster.offset_validator import STANDSTILL_MS
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
-from tidegate.sidecar.core.exchanges.events import ChannelThrottled, RequestReceived, UpstreamOpened
+from tidegate.sidecar.core.exchanges.events import (
+    ChannelThrottled,
+    IdentityChanged,
+    LeaderChanged,
+    RequestReceived,
+    ResponseBlocked,
+    ResponseBuilt,
+    ResponseReceived,
+    StateRequested,
+    Tick,
+    UpstreamClosed,
+    UpstreamOpened,
+    UseRequested,
+)
 from tidegate.sidecar.core.exchanges.exchange import Request
+from tidegate.sidecar.core.exchanges.names import Use
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.levels import Level
+from tidegate.sidecar.core.sidecar import Sidecar
 
 METADATA, CREATE = ApiKey.METADATA, ApiKey.CREATE_TOPICS
 
@@ -439,3 +459,268 @@ def test_to_hold_a_read_costs_no_more_because_many_are_held():
         return steps_of(lambda: talk.request(client, METADATA))
 
     assert steps(200) <= steps(10) + 100
+
+
+def test_a_reload_applies_the_level_and_the_limit_on_sessions_at_once():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    talk.token("other")
+    client = talk.client(1)
+    talk.shows(1, 10)
+    talk.token()
+    talk.core.reconfigure(GateSettings(level=Level.LINEARIZABLE), sessions_max=1, session_idle_ms=1000)
+    assert talk.core.wakeup_ms() <= talk.now_ms
+    assert [session.name for session in talk.core.sessions] == ["service"]
+    assert talk.request(client, METADATA) == []
+    assert talk.core.cluster.head_tracker.needs_lease
+
+
+def test_idle_sessions_are_looked_for_every_ten_seconds_and_kept_for_half_an_hour():
+    core = Sidecar(GateSettings())
+    core.sessions.of("idle", 1, 0)
+    for now_ms, sessions, wakeup_ms in (
+        (1_800_000, 1, 1_810_000),
+        (1_809_999, 1, 1_810_000),
+        (1_810_000, 0, 1_820_000),
+    ):
+        core.handle(Tick(), now_ms)
+        assert (len(core.sessions), core.wakeup_ms()) == (sessions, wakeup_ms)
+    core.sessions.of("idle", 1, 19_999)
+    core.handle(Tick(), 1_820_000)
+    assert len(core.sessions) == 0
+
+
+def idle(brokers=2):
+    """A sidecar with the default intervals, whose brokers were last probed three seconds ago."""
+    talk = Conversation(brokers=brokers, probe_settings=ProbeSettings(idle_interval_ms=None))
+    talk.up(*range(1, brokers + 1), at=10)
+    talk.token()
+    for _ in range(3):
+        talk.wait(1000)
+        while talk.head_probes:
+            talk.head_response(quorum(10))
+        for node_id in list(talk.probes):
+            talk.probed(node_id, 10)
+    talk.wait(3000)
+    assert (talk.probes, talk.head_probes, talk.core.probes.is_idle) == ({}, {}, True)
+    return talk
+
+
+def test_a_client_of_the_bootstrap_port_waits_until_one_of_the_least_used_brokers_has_answered():
+    talk = idle(brokers=4)
+    talk.client(1)
+    talk.wait(0)
+    talk.probed(1, 10)
+    talk.wait(1500)
+    assert not talk.probes
+    assert talk.core.awaits_responding_broker()
+    talk.wait(0)
+    assert set(talk.probes) == {2, 3, 4}
+    talk.probed(3, 10)
+    assert not talk.core.awaits_responding_broker()
+    assert talk.client(None).node_id == 3
+
+
+@pytest.mark.parametrize("idle_interval_ms", [1000, None])
+def test_no_client_waits_for_a_probe_if_those_are_frequent_or_no_broker_is_up(idle_interval_ms):
+    talk = Conversation(probe_settings=ProbeSettings(idle_interval_ms=idle_interval_ms))
+    assert talk.core.awaits_responding_broker() is False
+
+
+def test_the_broker_of_a_new_client_is_probed_and_each_client_has_a_number():
+    talk = idle()
+    clients = [talk.client(2, connected=False) for _ in range(2)]
+    talk.wait(0)
+    assert set(talk.probes) == {2}
+    assert talk.core.connections == dict(enumerate(clients, 1))
+    for client in clients:
+        talk.close(client)
+    assert (talk.core.connections, dict(talk.core._clients_of)) == ({}, {}), "nothing is left of them"
+
+
+@pytest.mark.parametrize(
+    ("event", "ends_idling"),
+    [
+        (lambda client: RequestReceived(client, request_of(CREATE)), True),
+        (lambda client: RequestReceived(client, request_of(ApiKey.SASL_HANDSHAKE)), False),
+        (lambda client: BrokersSeen((address(1),)), True),
+        (lambda client: StateRequested(), True),
+        (lambda client: Tick(), False),
+    ],
+    ids=["a write", "a login", "an address", "a look", "a tick"],
+)
+def test_idling_ends_when_all_live_brokers_have_to_be_known(event, ends_idling):
+    talk = idle()
+    client = talk.client(1)
+    client.awaits_login = True
+    assert ("idle ended" in talk(event(client))) is ends_idling
+
+
+def test_an_idle_sidecar_probes_a_broker_that_takes_a_quarter_of_a_second_for_a_routed_read():
+    talk = idle()
+    talk.core.gate.reconfigure(GateSettings(level=Level.EVENTUAL))
+    talk.channel(2)
+    assert "send Metadata to broker 2" in talk.request(talk.client(1, connected=False), METADATA)
+    talk.wait(249)
+    assert 2 not in talk.probes
+    talk.wait(1)
+    assert 2 in talk.probes
+
+
+def test_an_idle_sidecar_probes_a_broker_once_for_the_promise_that_a_response_has_left():
+    talk = idle()
+    client = talk.client(1)
+    talk.respond(sends(talk, client, ApiKey.FIND_COORDINATOR))
+    talk.wait(1000)
+    assert 1 in talk.probes
+    assert not talk.core.sessions.promised
+
+
+@pytest.mark.parametrize(("brokers", "is_batched"), [(7, False), (8, True)])
+def test_the_positions_of_many_brokers_are_judged_together_at_the_next_tick(brokers, is_batched):
+    talk = conversation(brokers=brokers)
+    written(talk)
+    talk.wait(3)
+    for node_id in list(talk.probes):
+        talk.probed(node_id, 10)
+        assert (talk.core.wakeup_ms() == talk.now_ms) is is_batched
+    talk.wait(3)
+    lines = [line for node_id in list(talk.probes) for line in talk.probed(node_id, 11)]
+    assert ("deliver" in lines, "deliver" in talk.settle()) == (not is_batched, is_batched)
+
+
+def test_the_position_that_a_read_waits_for_is_not_asked_of_a_broker_without_one():
+    talk = Conversation()
+    at_rest(talk, 1, 2)
+    talk.shows(2, None)
+    talk.request(talk.client(1), METADATA)
+    talk.wait(3)
+    assert set(talk.probes) == {1}
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        lambda read: ResponseReceived(read, b"response"),
+        lambda read: ResponseBuilt(read, b"sorry"),
+        LeaderChanged,
+        lambda read: UpstreamClosed(read.connection),
+        lambda read: ResponseBlocked(read.connection),
+        lambda read: IdentityChanged(read.connection, 7),
+        lambda read: UseRequested(read.connection, ApiKey.FETCH, Use(since={}, before=1)),
+    ],
+)
+def test_what_is_reported_of_a_client_after_it_has_left_changes_nothing(event):
+    talk = Conversation()
+    routed_reads(talk)
+    read = talk.last[-1]
+    client = read.connection
+    answered(talk, sends(talk, client, ApiKey.PRODUCE))
+    talk.close(client)
+    assert talk(event(read)) == []
+    assert (client.identity, client.session.bound.brokers, talk.core.gate.wakeup_ms()) == (OWN, {}, float("inf"))
+
+
+def test_a_client_is_closed_if_its_broker_has_left_while_the_connection_to_that_was_opened():
+    talk = Conversation()
+    client = talk.client(2, connected=False)
+    talk.described(1)
+    assert (talk.open_upstream(client), client.upstream) == (["close client: broker_left"], None)
+
+
+@pytest.mark.parametrize("is_streamed", [False, True])
+def test_a_produce_response_that_names_a_new_leader_binds_the_session_and_is_no_position(is_streamed):
+    talk = resting()
+    client = talk.client(1)
+    produce = sends(talk, client, ApiKey.PRODUCE)
+    state = token(15)
+    talk(
+        LeaderChanged(produce, state)
+        if is_streamed
+        else ResponseReceived(produce, b"", leader_changed=True, state=state)
+    )
+    assert (list(client.session.bound.brokers), produce.token) == ([1], 15)
+    assert (talk.core.cluster.view.brokers[1].visible, client.upstream.position) == (10, -1)
+
+
+def test_a_token_is_the_position_of_its_connection_until_a_rejection_contradicts_it():
+    talk = resting()
+    client = talk.client(1)
+    talk.shows(1, 10)
+    for offset, position in ((12, 12), (11, 12)):
+        talk.request(client, METADATA, api_version=12)
+        talk.respond(talk.last[-1], token=offset)
+        assert client.upstream.position == position
+    talk.request(client, METADATA, api_version=12)
+    talk.reject(talk.last[-1], Rejection.STALE)
+    assert client.upstream.position == -1
+    assert not talk.core.cluster.members.cluster_id_doubted
+
+
+def test_the_token_of_a_dropped_response_does_not_count_for_the_next():
+    talk = resting(1)
+    client = talk.client(1)
+    talk.shows(1, 10)
+    talk.request(client, METADATA, api_version=12, may_create=True)
+    talk.respond(talk.last[-1], creates=True, token=10)
+    talk.respond(talk.last[-1])
+    assert list(client.session.bound.brokers) == [1]
+
+
+def test_a_rejection_turns_the_promises_on_its_broker_into_ones_on_the_head():
+    talk = resting(1)
+    client = talk.client(1)
+    talk.shows(1, 10)
+    talk.request(client, METADATA, api_version=12)
+    talk.respond(talk.last[-1])
+    talk.request(client, METADATA, api_version=12)
+    talk.reject(talk.last[-1], Rejection.STALE)
+    assert (client.session.bound.brokers, bool(client.session.bound.head_promised)) == ({}, True)
+
+
+def test_a_response_without_brokers_is_delivered_where_no_broker_has_a_position():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=None)
+    talk.request(talk.client(1), METADATA)
+    assert talk.reject(talk.last[-1], Rejection.NO_BROKERS) == ["deliver"]
+
+
+def test_without_describe_quorum_a_token_moves_the_head_and_resolves_promises_on_it():
+    talk = Conversation(brokers=1, carries_state=True)
+    talk.up(1, at=10)
+    talk.all_refuse_head()
+    client = talk.client(1)
+    talk.request(client, METADATA, api_version=12)
+    talk.shows(1, 10)
+    talk.respond(talk.last[-1], token=10)
+    assert talk.token("new") == []
+    talk.request(client, METADATA, api_version=12)
+    assert "token: 12" in talk.respond(talk.last[-1], token=12)
+
+
+def test_only_the_responses_to_reads_are_shown_among_the_recent_reads():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=10)
+    talk.request(talk.client(1), CREATE)
+    talk.respond(talk.last[-1])
+    assert talk.core.gate.recent.latest() == []
+
+
+def test_a_read_in_flight_to_a_broker_that_has_left_is_answered_all_the_same():
+    talk = Conversation(level=Level.EVENTUAL)
+    talk.up(1, 2, at=10)
+    talk.request(talk.client(2), METADATA)
+    talk.down(2)
+    talk.described(1)
+    assert talk.respond(talk.last[-1]) == ["deliver"]
+
+
+def test_a_read_is_rerouted_when_the_probe_of_the_broker_that_has_it_times_out():
+    talk = Conversation(settings=GateSettings(wait_timeout_ms=60_000))
+    routed_reads(talk)
+    read = talk.last[-1]
+    lines = []
+    while 2 in talk.core.cluster.live:
+        lines += talk.wait(1000) + talk.shows(1, 11)
+    assert lines == ["reset probe of 2", "send Metadata upstream"]
+    assert (read.channel.node_id, talk.core.gate.channels.established) == (1, {})

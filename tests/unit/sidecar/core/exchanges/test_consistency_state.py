@@ -15,6 +15,7 @@ from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.consistency_state import (
     STALE_METADATA,
     Rejection,
+    can_carry,
     rejection_in,
     stamp_of,
     state_in,
@@ -98,3 +99,9 @@ def test_only_reads_to_brokers_with_the_proposal_are_stamped() -> None:
     assert stamp_of(ApiKey.METADATA, 8, bound, carrying, "the-cluster") is None
     assert stamp_of(ApiKey.METADATA, 12, bound, Broker(node_id=NODE), "the-cluster") is None
     assert stamp_of(ApiKey.METADATA, 12, bound, None, "the-cluster") is None
+
+
+def test_only_the_header_of_a_flexible_response_can_have_a_state() -> None:
+    # That of ApiVersions never has tagged fields, so that any client can read it.
+    versions = [(ApiKey.METADATA, 8), (ApiKey.METADATA, 9), (ApiKey.API_VERSIONS, 3)]
+    assert [can_carry(*each) for each in versions] == [False, True, False]

@@ -17,10 +17,12 @@ from tidegate.sidecar.core.routing.reads.decide import (
     Hold,
     _among_all,
     decide,
+    has_less_loaded_broker,
+    is_fresh,
     upstream_may_answer,
 )
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
-from tidegate.sidecar.core.sessions.bounds import AfterBroker, Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import AfterBroker, AfterEffective, Bound, WaitReason
 
 API, VERSION = 3, 12
 
@@ -201,3 +203,45 @@ def test_deciding_for_upstream_equals_comparing_all_brokers(data: st.DataObject)
     )
     event(f"{'decided at once' if at_once else 'compared all brokers'}")
     assert decide(candidates, view, scene.loads, Seq(7)) == _among_all(candidates, view, scene.loads, Seq(7))
+
+
+@pytest.mark.parametrize(("loads", "is_less"), [({}, False), (dict.fromkeys((1, 2, 3, 4), 2), False), ({1: 1}, True)])
+def test_only_a_broker_with_fewer_requests_in_flight_is_less_loaded(loads, is_less):
+    scene = Scene(load=loads)
+    assert has_less_loaded_broker(scene.channels[1], scene.loads) is is_less
+
+
+def test_brokers_that_are_equal_in_all_else_take_turns():
+    scene = Scene(visible={1: 9})
+    view = View(brokers=scene.brokers)
+    assert {forwarded(decide(scene.find(), view, scene.loads, Seq(seq))) for seq in range(64)} == {2, 3}
+
+
+def test_no_channel_is_opened_to_a_broker_that_is_as_loaded_as_the_chosen_one():
+    assert Scene(visible={1: 9}).decide().open_channel is None
+
+
+def test_one_broker_that_shows_all_is_enough_for_only_the_effect_to_be_missing():
+    assert held(Scene(visible={1: 9, 2: 9}).decide(effective=True)).is_visible
+
+
+def test_a_read_waits_for_the_one_broker_that_supports_its_version():
+    scene = Scene(visible={2: 9})
+    for node_id in (1, 3, 4):
+        scene.brokers[node_id] = replace(scene.brokers[node_id], versions={API: (0, VERSION - 1)})
+    assert held(scene.decide()).open_channel is None
+
+
+def test_a_channel_is_opened_to_the_broker_that_the_session_has_a_promise_on():
+    scene = Scene()
+    scene.bound.brokers[NodeId(4)] = AfterBroker(0, Seq(60))
+    assert held(scene.decide()).open_channel == 4
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_only_effects_that_brokers_share_have_to_be_those_that_another_has_shown(is_shared):
+    scene = Scene(at=5)
+    scene.bound.effective_brokers[NodeId(2)] = AfterEffective(0, Seq(1), 10)
+    request = scene.find(effective=True).request
+    request.shows_shared_effects = is_shared
+    assert is_fresh(request, scene.bound, scene.brokers[1], scene.channels[1]) is not is_shared

@@ -5,6 +5,7 @@ import pytest
 from tests.unit.sidecar.core.routing.reads.scene import LATER, Scene
 from tests.unit.sidecar.core.routing.reads.test_stalls import sends
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.events import LoginRefused
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.routing.reads.fallback import Fallback
@@ -204,3 +205,12 @@ def test_a_read_is_prolonged_only_for_brokers_that_may_yet_answer_it(own, other,
     scene.broker(1, **own)
     scene.broker(2, **other)
     assert (prolonged(fallback_of(scene), scene.held(bound, api_key), 3000) is not None) is is_prolonged
+
+
+@pytest.mark.parametrize("level", [Level.SESSION, Level.LINEARIZABLE])
+@pytest.mark.parametrize("is_impaired", [False, True])
+def test_only_level_linearizable_withholds_reads_and_only_while_proofs_are_out_of_reach(level, is_impaired):
+    scene = Scene(brokers=1, level=level)
+    if is_impaired:
+        scene.talk(LoginRefused(1, "wrong password"))
+    assert fallback_of(scene).withholds_reads is (is_impaired and level is Level.LINEARIZABLE)

@@ -69,7 +69,7 @@ def test_a_response_leaves_the_promises_for_what_it_may_have_shown(api_key, fiel
     scene.gate.requirements.record(sent(scene, api_key, **fields), RECEIVED, leader_changed=False)
     bound = scene.session.bound
     assert (promises(bound), (bound.visible, bound.effective)) == (left, offsets)
-    assert (bound.write is not None) is ("head" in left)
+    assert (bound.write is not None, scene.session.can_prove_effect) == ("head" in left, "head_effective" in left)
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
@@ -210,3 +210,27 @@ def test_a_read_is_not_stamped_while_the_id_of_the_cluster_is_in_question(obstac
         scene.cluster.members.doubt_cluster_id()
     stamp = scene.gate.requirements.stamp(read, Bound(visible=11), scene.client.upstream)
     assert stamp == (None if obstacle else ConsistencyState(cluster_id=CLUSTER, consistency_token=11))
+
+
+def test_what_a_read_requires_without_the_writes_of_others_is_kept_apart_while_those_are_pending():
+    talk = conversation(Barrier.ON_USE)
+    requirements, reader = talk.core.gate.requirements, talk.client(2, identity=None)
+    talk.respond(sends(talk, talk.client(1), ApiKey.FIND_COORDINATOR))
+    writes(talk, talk.client(2, session="writer"))
+    talk.request(reader, ApiKey.METADATA)
+    read = talk.last[-1]
+    talk.shows(1, 10)
+    assert (bool(read.bound.head_promised), bool(read.session_bound.head_promised)) == (True, False)
+    assert requirements.capture(read).to_probe == set()
+    assert read.session_bound.to_probe == {1}, "its promise stands until it has taken the position itself"
+    read.bound, requirements.level = None, Level.EVENTUAL
+    requirements.capture(read)
+    assert read.session_bound is None
+
+
+def test_a_bound_that_was_captured_is_resolved_with_what_is_known_by_now():
+    scene = Scene()
+    read = scene.exchange()
+    assert scene.gate.requirements.capture(read).offset is None
+    scene.head(12)
+    assert scene.gate.requirements.capture(read).offset == 12

@@ -1,9 +1,11 @@
 """The tokens of sessions: what they include, and which ones a session takes from elsewhere."""
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.test_without_head import away
 from tests.unit.sidecar.core.routing.test_gate import at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import LoginRefused
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.routing.settings import GateSettings
 
 METADATA, CREATE = ApiKey.METADATA, ApiKey.CREATE_TOPICS
@@ -122,3 +124,10 @@ def test_a_sidecar_that_cannot_log_in_tells_no_token():
     talk(LoginRefused(1, "wrong password"))
     assert talk.token() == []
     assert talk.wait(TIMEOUT_MS) == ["token: UNCONFIRMED"]
+
+
+def test_while_the_controllers_are_away_a_new_session_has_the_highest_position_as_its_token():
+    talk = Conversation(brokers=1, probe_settings=ProbeSettings(timeout_ms=2500))
+    talk.up(1, at=10)
+    away(talk, 1, at=12)
+    assert talk.token() == ["token: 12"]

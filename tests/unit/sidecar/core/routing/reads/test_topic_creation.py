@@ -5,6 +5,7 @@ import pytest
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
+from tests.unit.sidecar.core.routing.writes.test_leader_waits import find_new, topic
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
@@ -204,3 +205,49 @@ def test_other_clients_of_the_session_require_what_the_dropped_responses_have_sh
     assert creator.responds(UNKNOWN) == []
     talk.shows(1, 12)
     assert talk.core.sessions.find("service").bound.visible == 12
+
+
+def test_the_wait_goes_on_ahead_of_the_responses_to_an_admin_client():
+    creator = Creator()
+    assert creator.waits()
+    assert answered(creator.talk, sends(creator.talk, creator.client, ApiKey.LIST_GROUPS)) + creator.talk.settle() == []
+
+
+def test_a_producers_response_is_not_held_ahead_of_a_write_that_keeps_its_records_unread():
+    creator = Creator()
+    answered(creator.talk, sends(creator.talk, creator.client, ApiKey.PRODUCE))
+    creator.misses()
+    assert creator.talk.request(creator.client, ApiKey.CREATE_TOPICS) == []
+    assert creator.responds(UNKNOWN) == [
+        "release Metadata: stalled (new topic)",
+        "deliver",
+        "send CreateTopics upstream",
+    ]
+
+
+def test_the_next_read_goes_on_while_a_response_that_was_given_up_waits_for_leaders():
+    creator = Creator(brokers=2, write_barrier=Barrier.EFFECTIVE)
+    talk = creator.talk
+    creator.misses()
+    talk.request(creator.client, METADATA)
+    new = find_new(talk.core.gate.leader_waits.known, topic("other"))
+    talk(ResponseReceived(creator.client.upstream_responded(), b"response", new_topics=new, topic_errors=UNKNOWN))
+    talk.wait(200)
+    lines = talk(HeadFailed(1, talk.head_probes.pop(1), refused=True))
+    assert "send Metadata upstream" in lines
+    assert talk.delivered(creator.client) == []
+
+
+def test_the_head_is_asked_for_as_long_as_the_response_is_held():
+    creator = Creator()
+    assert creator.waits()
+    purgatory = creator.talk.core.gate.purgatory
+    assert (purgatory.wanted_probes(), purgatory.wanted_heads_through()) == ((set(), True), {1})
+
+
+def test_no_topic_is_waited_for_where_describe_quorum_is_refused():
+    creator = Creator()
+    creator.talk.all_refuse_head()
+    creator.talk.request(creator.client, METADATA, may_create=True)
+    assert creator.responds(UNKNOWN, creates=True) == ["send Metadata upstream"]
+    assert not creator.talk.last[-1].may_be_resent
