@@ -34,7 +34,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--size", type=int, default=300, help="of a new sample")
     parser.add_argument("--tests", nargs="+", default=TESTS, metavar="PATH", help="only these count, in a new sample")
-    parser.add_argument("--slow", action="store_true", help="slow tests and properties count too, in a new sample")
+    parser.add_argument("--quick", action="store_true", help="no slow test or property counts, in a new sample")
     parser.add_argument("--seconds", type=float, default=30, help="a mutant survives after tests of this length")
     parser.add_argument("--jobs", type=int, default=os.cpu_count())
     parser.add_argument("--report", action="store_true", help="print what is known so far, and run nothing")
@@ -47,7 +47,7 @@ def main() -> int:
 
     folder = ROOT / "build" / "mutants" / ("named" if options.names else str(options.seed))
     if options.names or not (folder / "sample.json").exists():
-        create(ROOT, folder, choose, [*(WITH_SLOW if options.slow else QUICK), *options.tests])
+        create(ROOT, folder, choose, [*(QUICK if options.quick else WITH_SLOW), *options.tests])
     sample = Sample(folder)
     if not options.report:
         # By the path, sidecars that the tests start run the copy too.

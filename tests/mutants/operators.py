@@ -163,7 +163,9 @@ def _can_be_left_out(node: ast.AST, function: _Function) -> bool:
             parts = (part for target in targets for part in getattr(target, "elts", [target]))
             return function.name != "__init__" and all(isinstance(p, ast.Attribute | ast.Subscript) for p in parts)
         case ast.Return(value=value):
-            return value is None or (isinstance(value, ast.Constant) and value.value is None)
+            is_none = value is None or (isinstance(value, ast.Constant) and value.value is None)
+            # At its end, a function returns None anyway.
+            return is_none and node is not function.body[-1]
     return isinstance(node, ast.AugAssign | ast.Delete | ast.Raise | ast.Break | ast.Continue)
 
 

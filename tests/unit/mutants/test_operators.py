@@ -56,6 +56,12 @@ def test_texts_types_and_assertions_are_not_mutated():
     assert imported()[1].keys() == RESULTS.keys()
 
 
+def test_only_a_return_that_skips_something_is_left_out():
+    source = "def find(wanted):\n    if wanted:\n        return None\n    print()\n    return None"
+    mutants = mutants_of("m", ast.parse(source))
+    assert [mutant.original.lineno for mutant in mutants if str(mutant) == "return None  ->  pass"] == [3]
+
+
 def test_without_a_mutant_the_copy_behaves_like_the_original():
     assert results(imported()[0]) == [(False, [0, 2]), (False, [0]), (True, [])]
 
