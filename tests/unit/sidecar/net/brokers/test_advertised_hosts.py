@@ -2,10 +2,12 @@
 
 import pytest
 
+from tests.support.simulated_time import in_simulated_time
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers import advertised_hosts
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.advertised_hosts import resolve as real_resolve
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.credentials.access import Access
 
@@ -47,3 +49,27 @@ async def test_private_clusters_have_no_public_brokers() -> None:
 async def test_only_listed_hosts_are_allowed() -> None:
     with pytest.raises(BrokerUnavailable, match=r"^kafka-2.prod is not an allowed host"):
         await hosts("kafka-1", "*.staging").resolve("kafka-2.prod", 9092)
+
+
+@pytest.fixture
+def names(addresses, network, monkeypatch):
+    monkeypatch.setattr(advertised_hosts, "resolve", real_resolve)
+    network.names = {"private": ["10.0.0.1"], "public": ["8.8.8.8"], "both": ["8.8.8.8", "10.0.0.1"]}
+    network.names |= {"kafka.prod.": ["10.0.0.2"], "cloud": ["8.8.4.4", "8.8.8.8"]}
+    return network.names
+
+
+@pytest.mark.parametrize(
+    ("bootstrap", "allowed", "host", "expected"),
+    [
+        (("private", "public"), ("none",), "public", ["8.8.8.8"]),
+        (("private",), ("*.staging", "*.prod"), "kafka.prod.", ["10.0.0.2"]),
+        (("private",), (), "both", ["10.0.0.1"]),
+        (("unknown", "private", "both"), (), "public", ["8.8.8.8"]),
+    ],
+    ids=["any bootstrap server", "any pattern", "the private part", "any public address of a bootstrap server"],
+)
+@in_simulated_time
+async def test_one_reason_is_enough_to_allow_an_address(names, bootstrap, allowed, host, expected):
+    found = AdvertisedHosts(Access(ClusterSecurity()), [HostPort(each, 9092) for each in bootstrap], allowed)
+    assert await found.resolve(host, 9092) == [(each, 9092) for each in expected]

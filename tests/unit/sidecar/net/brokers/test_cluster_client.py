@@ -1,6 +1,7 @@
 """`tidegate lag` on fake clusters: positions, the head, and brokers that do not respond."""
 
 import asyncio
+import contextlib
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 from unittest.mock import patch
@@ -9,12 +10,15 @@ import pytest
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest, HangUp
+from tests.support.simulated_time import at, elapsed_s, in_simulated_time
 from tests.support.waiting import PATIENCE_S
+from tests.unit.sidecar.net.brokers.network import SILENCE, failure, ignore, settle, wait
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.probes.position_probes import PositionProbes
+from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.survey import ClusterClient, ClusterUnreachable, Head, NoHead, Survey, Timeouts, surveying
 
 TIMEOUTS = Timeouts(connect_ms=10_000, response_ms=10_000, head_ms=20_000)
@@ -344,3 +348,138 @@ async def test_an_unusable_port_is_explained(
     async with surveying(servers(cluster, 1), ClusterSecurity(), HASTE) as client:
         with pytest.raises(ClusterUnreachable, match=reason):
             await client.survey()
+
+
+# In simulated time, with the default timeouts
+
+
+def client_of(cluster):
+    return contextlib.closing(ClusterClient(servers(cluster, 1), ClusterSecurity()))
+
+
+def counts(cluster, api_key):
+    return [len(broker.asked_for(api_key)) for broker in cluster.brokers.values()]
+
+
+@in_simulated_time
+async def test_a_snapshot_waits_for_all_brokers_before_it_asks_for_the_head(network):
+    cluster = await network.cluster(2)
+    network.faults["127.0.0.1", 9002] = accepted = asyncio.get_running_loop().create_future()
+    at(1, cluster.commit)
+    at(2, accepted.set_result, None)
+    with client_of(cluster) as client:
+        survey = await client.survey()
+    assert (head_of(survey), offsets(survey), survey.listed_at) == ((101, 1), [101, 101], 100)
+    assert 2 <= elapsed_s() < 2.01
+
+
+@in_simulated_time
+async def test_a_head_that_hangs_is_given_four_seconds_and_then_no_longer_asked_for(network):
+    cluster = await network.cluster()
+    failed = {"error_code": ErrorCode.NOT_CONTROLLER}
+    cluster.brokers[1].handlers[ApiKey.DESCRIBE_QUORUM] = lambda request: asyncio.sleep(0.3, failed)
+    with client_of(cluster) as client:
+        survey = await client.survey()
+        assert (type(survey.head), elapsed_s()) == (NoHead, pytest.approx(4))
+        assert await client.conclude(survey) == survey
+        asked = counts(cluster, ApiKey.DESCRIBE_QUORUM)
+        await wait(0.5)
+        assert (counts(cluster, ApiKey.DESCRIBE_QUORUM), elapsed_s()) == (asked, pytest.approx(4.5))
+
+
+@in_simulated_time
+async def test_a_broker_that_stops_to_respond_is_given_up_after_one_and_a_half_seconds(network):
+    cluster = await network.cluster()
+    with client_of(cluster) as client:
+        await client.survey()
+        await wait(0.5 - elapsed_s())
+        ignore(cluster.brokers[1], ApiKey.API_VERSIONS)
+        position = await client.position(1)
+    assert (position.answered, position.reason, elapsed_s()) == (False, "no response in time", pytest.approx(2))
+
+
+@in_simulated_time
+async def test_a_throttled_broker_gets_the_time_of_a_connection_a_login_and_a_response(network):
+    cluster = await network.cluster()
+    with client_of(cluster) as client:
+        await client.survey()
+        await wait(0.5 - elapsed_s())
+        cluster.brokers[1].handlers[ApiKey.DESCRIBE_GROUPS] = lambda request: {"throttle_time_ms": 30_000}
+        await client.call(1, ApiKey.DESCRIBE_GROUPS, {})
+        ignore(cluster.brokers[1], ApiKey.API_VERSIONS)
+        position = await client.position(1)
+    assert (position.answered, position.reason, elapsed_s()) == (False, "no response in time", pytest.approx(12))
+
+
+@in_simulated_time
+async def test_a_connection_and_a_call_may_take_five_seconds(network):
+    cluster = await network.cluster(2)
+    network.faults["127.0.0.1", 9002] = SILENCE
+    ignore(cluster.brokers[1], ApiKey.DESCRIBE_GROUPS)
+    with client_of(cluster) as client:
+        assert (await client.survey()).brokers[1].reason == "no response within 5000 ms"
+        began_s = elapsed_s()
+        assert await failure(client.call(1, ApiKey.DESCRIBE_GROUPS, {})) == ("timeout", "no response in time")
+        assert elapsed_s() - began_s == pytest.approx(5)
+
+
+@pytest.mark.parametrize(
+    ("cluster_is", "offer", "ends_s"),
+    [
+        ("whole", ClusterSupport.HEAD, 0),
+        ("without positions", ClusterSupport.NOTHING, 0),
+        ("refusing, and moves", ClusterSupport.POSITIONS, 0.02),
+    ],
+)
+@in_simulated_time
+async def test_the_conclusion_comes_as_soon_as_it_is_known_whether_positions_are_real(
+    network, cluster_is, offer, ends_s
+):
+    cluster = await network.cluster()
+    cluster.refuses_quorum = cluster_is.startswith("refusing")
+    if cluster_is == "without positions":
+        cluster.brokers[1].position = None
+    else:
+        at(0.02, cluster.commit)
+    with client_of(cluster) as client:
+        survey = await client.conclude(await client.survey())
+        assert (survey.offer, elapsed_s()) == (offer, pytest.approx(ends_s, abs=0.015))
+        await wait(0.1)
+        asked = len(cluster.brokers[1].asked)
+        await wait(0.4)
+        assert len(cluster.brokers[1].asked) == asked, "nothing is wanted any more"
+
+
+@in_simulated_time
+async def test_a_position_that_the_head_has_not_confirmed_is_compared_with_another(network):
+    cluster = await network.cluster(2)
+    with client_of(cluster) as client:
+        survey = await client.survey()
+        cluster.brokers[2].position = 90
+        await client.position(2)
+        asked = sum(counts(cluster, ApiKey.DESCRIBE_QUORUM))
+        await wait(0.1)
+        assert sum(counts(cluster, ApiKey.DESCRIBE_QUORUM)) == asked
+        assert (await client.conclude(survey)).offer is ClusterSupport.HEAD
+        assert (sum(counts(cluster, ApiKey.DESCRIBE_QUORUM)), elapsed_s() < 0.2) == (asked + 1, True)
+
+
+@in_simulated_time
+async def test_the_conclusion_is_waited_for_three_and_a_half_seconds_at_most(network):
+    cluster = await network.cluster()
+    with client_of(cluster) as client:
+        survey = await client.survey()
+        await cluster.brokers[1].stop()
+        await wait(0.5 - elapsed_s())
+        assert ((await client.conclude(survey)).offer, elapsed_s()) == (ClusterSupport.UNKNOWN, pytest.approx(4))
+
+
+@in_simulated_time
+async def test_a_closed_client_leaves_no_connection_nor_timer_and_knows_no_broker(network):
+    cluster = await network.cluster(2)
+    with client_of(cluster) as client:
+        await client.survey()
+    await settle()
+    assert (network.open_wires, await client.position(1)) == ([], None)
+    timers = [timer for timer in asyncio.get_running_loop()._scheduled if not timer.cancelled()]
+    assert [timer for timer in timers if "ClusterClient" in repr(timer)] == []

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import socket
+import ssl
 import time
 from typing import Any
 
@@ -10,11 +11,15 @@ import pytest
 import uvloop
 
 from tests.support.fake_broker import FakeCluster
+from tests.support.fake_login import FakeSasl
+from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.systems import needs_other_host
+from tests.unit.sidecar.net.brokers.network import SILENCE, amend, failure, plain_login, wait
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.config.values import HostPort
-from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.config.values import AddressMapping, HostPort
+from tidegate.sidecar.net.brokers.connector import Connector, Priority
+from tidegate.sidecar.net.credentials.access import ClientTls
 
 
 @needs_other_host
@@ -73,3 +78,92 @@ async def test_a_throttle_counts_when_its_request_was_cancelled():
         await connection.api_versions()
         connection.close()
         assert delays == [(700, True)]
+
+
+# In simulated time
+
+BROKER = HostPort("127.0.0.1", 9001)
+UNKNOWN = "the host name does not resolve: Name not known"
+
+
+@in_simulated_time
+async def test_three_connections_to_a_broker_begin_in_any_second_and_a_probe_goes_first(network):
+    await network.cluster(2)
+    connector = Connector(ClusterSecurity())
+
+    async def opened_s(priority, server=BROKER):
+        await connector.open(server, [server], priority)
+        return round(elapsed_s(), 6)
+
+    for _ in range(3):
+        await opened_s(Priority.NORMAL)
+        await wait(0.25)
+    waiting = [opened_s(priority) for priority in (Priority.NORMAL, Priority.PROBE, Priority.CLIENT)]
+    other = opened_s(Priority.NORMAL, HostPort("127.0.0.1", 9002))
+    assert await asyncio.gather(*waiting, other) == [1.32, 1.05, 0.75, 0.75]
+
+
+@in_simulated_time
+async def test_names_of_one_address_share_the_limit_unless_tls_may_choose_the_broker(network):
+    tls = ClientTls(context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), server_hostname="kafka")
+    for has_tls, times in ((False, [0, 0, 0, 1.07]), (True, [1.07] * 4)):
+        connector = Connector(ClusterSecurity())
+        if has_tls:
+            connector.access.tls = lambda host: tls
+        network.dialled.clear()
+        for name in "abcd":
+            await failure(connector.open(HostPort(name, 9001), [BROKER]))
+        assert network.times == times
+
+
+@in_simulated_time
+async def test_the_next_address_is_tried_after_a_quarter_second_and_each_for_ten(network):
+    network.names["kafka"] = ["10.0.0.1", "10.0.0.2"]
+    network.faults = dict.fromkeys([("10.0.0.1", 9092), ("10.0.0.2", 9092)], SILENCE)
+    found = await failure(Connector(ClusterSecurity()).connect(HostPort("kafka", 9092)))
+    assert (found, network.times, elapsed_s()) == (("timeout", "no response within 10000 ms"), [0, 0.25], 10.25)
+
+
+@in_simulated_time
+async def test_a_lookup_has_the_same_timeout(network):
+    network.names["kafka"] = SILENCE
+    found = await failure(Connector(ClusterSecurity(), 2500).resolve(HostPort("kafka", 9092)))
+    assert (found, elapsed_s()) == (("timeout", "no response within 2500 ms"), 2.5)
+
+
+@in_simulated_time
+async def test_an_address_that_has_responded_gives_the_reason(network):
+    amend((await network.cluster()).brokers[1], ApiKey.API_VERSIONS, error_code=42)
+    network.names["kafka"] = ["10.0.0.1", "127.0.0.1", "10.0.0.2"]
+    found = await failure(Connector(ClusterSecurity()).connect(HostPort("kafka", 9001)))
+    assert found == ("versions", "ApiVersions v3 failed with INVALID_REQUEST")
+
+
+@pytest.mark.parametrize(
+    ("host", "expected"),
+    [
+        ("first", UNKNOWN),
+        ("mapped", f"mapped to tunnel:1: {UNKNOWN}"),
+        (
+            "other",
+            f"{UNKNOWN}; behind a tunnel or a published port, add --map-address other:9092=HOST:PORT "
+            "(in YAML, cluster.address_map)",
+        ),
+        ("any; text", UNKNOWN),
+        ("127.0.0.1", "cannot connect: Connection refused"),
+    ],
+)
+@in_simulated_time
+async def test_an_advertised_name_that_does_not_resolve_suggests_a_mapping(network, host, expected):
+    mapping = AddressMapping.parse("mapped:9092=tunnel:1")
+    connector = Connector(ClusterSecurity(), bootstrap=[HostPort("first", 9092)], address_map=[mapping])
+    assert (await failure(connector.connect(HostPort(host, 9092))))[1] == expected
+
+
+@pytest.mark.parametrize(("size", "is_open"), [(16 << 20, True), ((16 << 20) + 1, False)])
+@in_simulated_time
+async def test_a_response_may_have_sixteen_mebibytes(network, tmp_path, size, is_open):
+    broker = (await network.cluster(sasl=FakeSasl(passwords={"alice": "secret"}))).brokers[1]
+    connection = await Connector(plain_login(tmp_path)).connect(BROKER)
+    connection.data_received(size.to_bytes(4, "big"))
+    assert (connection.is_open, len(broker.asked_for(ApiKey.SASL_AUTHENTICATE))) == (is_open, 1)

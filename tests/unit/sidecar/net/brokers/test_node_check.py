@@ -1,16 +1,22 @@
 """An address that leads to another broker lowers the guarantee, until it leads to its own broker every time."""
 
 import itertools
+from types import SimpleNamespace
 
 import pytest
 
 from tests.support.fake_broker import FakeCluster
+from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.waiting import until
+from tests.unit.sidecar.net.brokers.network import settle
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.net.brokers import connector, node_check
+from tidegate.sidecar.net.brokers.broker_connection import connect
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.node_check import RETRY_S
 
 
 @pytest.fixture(autouse=True)
@@ -100,3 +106,63 @@ async def test_older_brokers_are_not_asked():
         async with running(settings(broker.address)) as sidecar:
             assert await until_reasons(sidecar) == "full"
         assert not named(broker)
+
+
+def check_of(node_id, cluster_id, doubts):
+    cluster = SimpleNamespace(members=SimpleNamespace(cluster_id=cluster_id))
+    return node_check.NodeCheck(node_id, cluster, lambda: doubts.append(elapsed_s()))
+
+
+def open_to(broker):
+    return connect(*broker.address, credentials=None, timeout_ms=1000, frame_bytes_max=1 << 16)
+
+
+@pytest.mark.parametrize(
+    ("node_id", "cluster_id", "newest", "is_asked", "is_doubted"),
+    [
+        (1, "fake", 5, True, False),
+        (2, "fake", 5, True, True),
+        (2, None, 5, False, False),
+        (-2, "fake", 5, False, False),
+        (2, "fake", 4, False, False),
+    ],
+)
+@in_simulated_time
+async def test_a_broker_is_asked_if_both_ids_are_known_and_is_doubted_once(
+    network, node_id, cluster_id, newest, is_asked, is_doubted
+):
+    cluster = await network.cluster()
+    broker = cluster.brokers[1]
+    broker.versions[ApiKey.API_VERSIONS] = (0, newest)
+    checks_ids(cluster, broker, lambda: 1)
+    check, connection = check_of(node_id, cluster_id, doubts := []), await open_to(broker)
+    check.ask(connection)
+    check.ask(connection)
+    await settle()
+    assert (len(named(broker)), check.is_misdirected, doubts) == (2 * is_asked, is_doubted, [0] * is_doubted)
+
+
+@pytest.mark.parametrize(("fault", "ends_s"), [(None, 10), ("refusal", 20), ("no connection", 20), ("silence", 22)])
+@in_simulated_time
+async def test_the_doubt_ends_with_twenty_connections_in_a_row_tried_every_ten_seconds(
+    network, monkeypatch, fault, ends_s
+):
+    monkeypatch.setattr(node_check, "RETRY_S", RETRY_S)
+    cluster = await network.cluster()
+    broker, attempts = cluster.brokers[1], []
+    checks_ids(cluster, broker, lambda: 2 if fault == "refusal" and len(attempts) == 2 else 1)
+
+    async def attempt():
+        attempts.append(elapsed_s())
+        if len(attempts) == 2 and fault == "no connection":
+            raise BrokerUnavailable("connect", "refused")
+        connection = await open_to(broker)
+        if len(attempts) == 2 and fault == "silence":
+            connection.pause_reading()
+        return connection
+
+    check = check_of(1, "fake", [])
+    check.is_misdirected = True
+    await check.until_corrected(attempt, 2000)
+    assert attempts == [10, 10] * bool(fault) + [ends_s] * 20
+    assert (check.is_misdirected, network.open_wires) == (False, [])
