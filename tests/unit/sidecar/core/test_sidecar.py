@@ -8,7 +8,7 @@ from tests.unit.sidecar.core.routing.reads.scene import request_of
 from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import at_rest
 from tests.unit.sidecar.core.routing.test_gate_states import resting, token
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, written
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, writes, written
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.events import BrokersSeen, ClusterDescribed, ProbeOpened
@@ -724,3 +724,38 @@ def test_a_read_is_rerouted_when_the_probe_of_the_broker_that_has_it_times_out()
         lines += talk.wait(1000) + talk.shows(1, 11)
     assert lines == ["reset probe of 2", "send Metadata upstream"]
     assert (read.channel.node_id, talk.core.gate.channels.established) == (1, {})
+
+
+def test_the_fast_path_forgets_its_routes_with_every_event():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    client, request = talk.client(1), request_of()
+    talk.request(client, METADATA)
+    talk.shows(1, 10)
+    talk.respond(talk.last[-1])
+    assert talk.core.fast_path.route_of_request(client, request, talk.now_ms)
+    writes(talk, talk.client(1))
+    assert not talk.core.fast_path.route_of_request(client, request, talk.now_ms)
+
+
+def test_the_head_is_not_asked_for_on_behalf_of_sessions_while_no_broker_has_a_position():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=None)
+    talk.head_response(quorum(10))
+    talk.request(talk.client(1), METADATA)
+    talk.wait(100)
+    assert not talk.head_probes
+
+
+def test_the_end_of_a_probe_connection_to_a_broker_that_has_left_changes_nothing():
+    talk = Conversation()
+    talk.described(1)
+    assert talk.down(2) == []
+
+
+def test_a_read_is_recorded_with_the_time_of_its_response():
+    talk = Conversation()
+    routed_reads(talk)
+    talk.wait(7)
+    talk.respond(talk.last[-1])
+    assert talk.core.gate.recent.latest()[0].answered_ms == talk.now_ms

@@ -62,6 +62,7 @@ def test_a_rejection_is_found_in_the_error_codes(api_key: ApiKey, api_version: i
         (STALE_METADATA, Rejection.STALE),
         (INCONSISTENT, Rejection.FOREIGN),
         (int(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION), None),
+        (int(ErrorCode.OFFSET_OUT_OF_RANGE), None),
         (0, None),
     ):
         response = payload(api_key, api_version, with_error(body, code), STATE)

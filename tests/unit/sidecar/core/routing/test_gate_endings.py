@@ -128,6 +128,17 @@ def test_a_token_above_the_head_waits_for_the_upstream_connection_only_if_that_h
     assert (SENT in talk.open_upstream(client) + talk.settle()) is waits
 
 
+def test_a_read_that_is_prolonged_is_looked_at_again_after_a_quarter_of_a_second():
+    talk = Conversation(brokers=1, settings=GateSettings(wait_timeout_ms=500, busy_timeout_ms=20_000))
+    at_rest(talk, 1)
+    client = talk.client(1)
+    writes(talk, client)
+    talk.head(quorum(11))
+    talk.request(client, METADATA)
+    assert talk.wait(500) + talk.settle() == []
+    assert talk.core.gate.wakeup_ms() == talk.now_ms + 250
+
+
 # Refreshes
 
 
@@ -155,7 +166,9 @@ def test_a_refresh_goes_to_its_own_broker_at_the_stall_limit_as_the_client_sent_
 
 def test_a_refresh_that_no_broker_can_take_waits_as_long_as_other_reads():
     talk, _ = refreshing(connected=False)
-    assert talk.wait(100) + talk.settle() + talk.wait(2899) == []
+    assert talk.wait(100) + talk.settle() == []
+    assert talk.core.gate.wakeup_ms() == talk.now_ms + 2900
+    assert talk.wait(2899) == []
     assert talk.wait(1)[0].startswith("release Metadata: error")
 
 
@@ -165,7 +178,33 @@ def test_a_refresh_with_a_token_above_the_head_is_refused_at_once():
     assert lines[0] == "release Metadata: error (client state)"
 
 
+def test_a_refresh_that_its_own_broker_rejects_is_not_sent_there_again_at_once():
+    talk, _ = refreshing()
+    talk.wait(100)
+    assert talk.reject(talk.last[-1], Rejection.STALE) + talk.settle() == []
+
+
 # Stalls
+
+
+@pytest.mark.parametrize(("api_key", "waits_ms"), [(ApiKey.PRODUCE, 100), (ApiKey.LIST_GROUPS, 3000)])
+def test_a_held_write_delays_only_the_responses_of_admin_clients_beyond_the_limit(api_key, waits_ms):
+    talk = conversation()
+    client = talk.client(1)
+    writes(talk, client)
+    assert answered(talk, sends(talk, client, api_key)) + talk.wait(waits_ms - 1) == []
+    assert talk.wait(1)[-1] == "deliver"
+
+
+def test_a_tick_is_due_at_once_when_a_response_waits_behind_a_read_that_lacks_only_an_effect():
+    talk = Conversation(brokers=1)
+    at_rest(talk, 1)
+    consumer = talk.client(1)
+    answered(talk, sends(talk, consumer, ApiKey.FETCH))
+    talk.shows(1, 10)
+    assert talk.request(consumer, ApiKey.DESCRIBE_ACLS) == []
+    talk.respond(sends(talk, consumer, ApiKey.FIND_COORDINATOR))
+    assert talk.settle() == ["release DescribeAcls: stalled (not effective)", "send DescribeAcls upstream"]
 
 
 def test_a_held_read_of_a_producer_is_no_stall_while_nothing_waits_behind_it():
