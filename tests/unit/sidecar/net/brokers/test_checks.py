@@ -14,6 +14,7 @@ from tests.support.waiting import until
 from tests.support.workload.spread import login_settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar.core.cluster import offset_validator
 from tidegate.sidecar.core.routing.writes import write_searches
 from tidegate.sidecar.core.routing.writes.broker_checks import CHECKS_MAX
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -27,6 +28,8 @@ REFUSAL = {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
 @pytest.fixture(params=["no head", "no positions"])
 async def cluster(request, monkeypatch):
     monkeypatch.setattr(write_searches, "BLIND_WAIT_MS_MAX", 10)
+    # The positions of these brokers stand still, which would be noticed in the middle of a test on a busy machine.
+    monkeypatch.setattr(offset_validator, "TRIAL_MS", 600_000)
     async with FakeCluster(2, sasl=FakeSasl(passwords={"alice": "alice-secret", "bob": "bob-secret"})) as fake:
         fake.refuses_quorum = True
         for broker in fake.brokers.values():
