@@ -220,3 +220,9 @@ def test_each_minute_has_room_for_as_many_changes_of_state_as_the_first(caplog):
             throttled.log_throttle.log_change(log, logging.WARNING, state, state)
         throttled.minute_passes()
     assert caplog.messages.count("down") == caplog.messages.count("up") == CHANGES_MAX
+
+
+def test_the_repeats_of_the_last_minute_are_those_of_sixty_seconds():
+    throttled = ThrottledLog()
+    throttled.log("away")
+    assert [timer.delay_s for timer in throttled.timers] == [60]

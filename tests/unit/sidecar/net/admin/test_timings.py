@@ -40,3 +40,11 @@ def test_time_that_a_request_was_held_is_not_time_in_line():
     Timings(Counters()).released(Released(exchange, "new session", Outcome.PROVEN, 300, 0))
     note_queued(exchange, 1320)
     assert exchange.queued_ms == 20
+
+
+@pytest.mark.parametrize(("queued_ms", "count"), [(1e-9, 0), (0.1, 1)])
+def test_a_fraction_of_a_millisecond_in_line_counts_and_a_rounding_error_does_not(queued_ms, count):
+    counters, exchange = Counters(), Exchange(None, plain_request(KEY, 0), 0, 1, 1000)
+    note_queued(exchange, 1000 + queued_ms)
+    Timings(counters).delivered(exchange, 1001)
+    assert sum(counters.head_of_line_seconds[KEY].counts) == count

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec.api_keys import ApiKey
@@ -271,3 +272,15 @@ async def test_an_unexpected_error_of_the_file_is_not_hidden(log, file):
     log.connection_refused("192.0.2.1:5", "default", "why")
     await log.close()
     assert [type(error) for error in unexpected] == [ValueError]
+
+
+@in_simulated_time
+async def test_the_end_waits_five_seconds_for_a_file_that_hangs():
+    counters, file = Counters(), MemoryFile()
+    file.close = lambda: file.free.wait(PATIENCE_S)
+    file.free.clear()
+    log = AuditLog(counters, LogThrottle(asyncio.get_running_loop().call_later))
+    log.use(file)
+    await log.close()
+    file.free.set()
+    assert (elapsed_s(), counters.audit_events_lost) == (5, 1)

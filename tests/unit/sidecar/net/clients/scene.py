@@ -6,13 +6,16 @@ from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
 from tests.support.simulated_time import elapsed_s
+from tests.unit.sidecar.core.conversation import response_of
 from tests.unit.sidecar.net import fakes
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.string_socket import Socket, whole
 from tests.unit.sidecar.net.test_fast_path import strings
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.frames import frame
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.sessions.session import Scope
+from tidegate.sidecar.core_settings import core_of
 from tidegate.sidecar.net.clients.connection import Client
 
 PEER = fakes.ADDRESS
@@ -103,6 +106,13 @@ class Scene(fakes.Harness):
         await self.sends(data)
         await self.responds()
 
+    async def creates(self, topic):
+        """The client asks for a new topic, and the broker acknowledges it; no broker shows it yet."""
+        await self.sends(request(ApiKey.CREATE_TOPICS, 7, 0, {"topics": [{"name": topic}]}))
+        self.commits()
+        self._responses[-1] = frame(response_of(ApiKey.CREATE_TOPICS, 7, {"topics": [{"name": topic}]}))
+        await self.responds()
+
     def another(self, node_id=1, **extra):
         """Returns a further client, with this extra information in its transport."""
         transport = Transport(self.stack, **extra)
@@ -112,11 +122,21 @@ class Scene(fakes.Harness):
 
 
 @contextmanager
-def connected(*, needs_login=False, has_tls=False, opens=True, limits=None, **settings):
-    """Yields a `Scene`; ``opens``: its upstream connection is open."""
+def connected(*, needs_login=False, has_tls=False, opens=True, limits=None, consistency=None, **settings):
+    """Yields a `Scene`.
+
+    Args:
+        opens: its upstream connection is open.
+        consistency: keys of that section in the place of those of the `Harness`.
+    """
+
+    def core_with_keys(config):
+        return core_of(config.model_copy(update={"consistency": config.consistency.model_copy(update=consistency)}))
+
     settings = {"carries_state": False, "expose_state": False, "scope": Scope.SERVICE} | settings
     with ExitStack() as stack:
         stack.enter_context(strings())
+        stack.enter_context(patch.object(fakes, "core_of", core_with_keys))
         if needs_login:
             stack.enter_context(patch.object(fakes.Listener, "identity", None))
         with patch.object(fakes, "Socket", lambda _: Transport(stack, **{"ssl_object": True} if has_tls else {})):

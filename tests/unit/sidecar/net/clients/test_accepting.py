@@ -222,3 +222,11 @@ async def test_a_failed_handshake_is_counted_and_explained(port, handshakes, cap
     assert (port.counters.opened, port.counters.closed) == ({"client": 1}, {("client", cause): 1})
     assert [why in line for line in caplog.messages] == [True] * (why is not None)
     assert [(peer, why in text) for peer, text in port.audited] == [(PEER, True)] * (cause == "tls")
+
+
+@in_simulated_time
+async def test_a_closed_acceptor_leaves_clients_in_the_queue(port):
+    port.acceptor().close()
+    port.queues(HOST)
+    await sleep_until(1)
+    assert port.clients == []

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.simulated_time import in_simulated_time, sleep_until
+from tests.support.simulated_time import at, in_simulated_time, skip_to, sleep_until
 from tests.unit.sidecar.net.clients.scene import HEARTBEAT, LOGIN, PEER, VERSIONS, connected, produce
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.net.clients.connection import Client
@@ -117,7 +117,7 @@ async def test_a_client_that_need_not_log_in_may_be_silent():
         assert scene.client.is_open
 
 
-@pytest.mark.parametrize("life", ["failed handshake", "setup", "paused", "no acks"])
+@pytest.mark.parametrize("life", ["failed handshake", "setup", "paused", "no acks", "half-close"])
 @in_simulated_time
 async def test_a_closed_client_is_freed_without_the_garbage_collector(life):
     """A run of that would block the event loop."""
@@ -129,11 +129,12 @@ async def test_a_closed_client_is_freed_without_the_garbage_collector(life):
                 client.handshake_failed()
             else:
                 client = scene.another()
-                client.data_received(produce(0) if life == "no acks" else HEARTBEAT)
+                client.data_received(produce(0) if life in ("no acks", "half-close") else HEARTBEAT)
                 if life == "paused":
                     client.pause_writing()
-                client.close("broker_unreachable")
-                await sleep_until(1)
+                client.close("shutdown" if life == "half-close" else "broker_unreachable")
+                at(0.01, skip_to, 1)
+                await sleep_until(2)
                 client.upstream.give_up("shutdown")
                 client.transport.protocol = None
             freed = weakref.ref(client)

@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.simulated_time import at, in_simulated_time, skip_to, sleep_until
 from tests.unit.sidecar.net.clients.scene import HEARTBEAT, LOGIN, READ, VERSIONS, WRITE, connected, produce
+from tests.unit.sidecar.net.test_piecewise_tasks import catch_up
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.exchanges.lifecycle import Event
 
@@ -193,7 +194,12 @@ async def test_a_producer_without_acks_that_we_close_is_forwarded_until_it_notic
         await scene.sends(produce(0) + HEARTBEAT)
         scene.client_slow(True)
         scene.client.close("shutdown")
-        assert (scene.client.gets_no_responses, scene.client.is_delivering) == (True, True)
+        await scene.settle()
+        assert (scene.client.gets_no_responses, scene.client.is_delivering, scene.transport.paused) == (
+            True,
+            True,
+            False,
+        )
         await scene.responds()
         await scene.sends(READ + produce(0))
         await sleep_until(0.5)
@@ -222,7 +228,7 @@ async def test_requests_of_a_client_that_has_gone_wait_a_minute_and_longer_for_a
         scene.broker_slow(False)
         await scene.responds()
         await sleep_until(61)
-        assert (len(scene.requests), scene.causes) == (requests, {"client_closed": 1})
+        assert (len(scene.requests), scene.responses, scene.causes) == (requests, [], {"client_closed": 1})
         assert scene.driver.counters.dropped_bytes == ({"client_closed": len(produce(0))} if dropped else {})
 
 
@@ -236,3 +242,69 @@ async def test_a_write_that_waits_behind_a_read_keeps_its_client_until_the_proce
         scene.client.report(Event.ABORT, "shutdown")
         await sleep_until(2)
         assert scene.causes == {"shutdown": 1}
+
+
+@pytest.mark.parametrize("fails_a_read", [False, True])
+@in_simulated_time
+async def test_the_held_response_to_a_write_is_delivered_before_the_close(fails_a_read):
+    with connected(consistency={"write_barrier": "visible"}) as scene:
+        await catch_up(scene)
+        await scene.creates("orders")
+        await scene.sends(READ)
+        assert scene.responses == []
+        scene.client.close("wait_timeout", scene.client.connection.exchanges[1] if fails_a_read else None)
+        assert (len(scene.responses), scene.transport.endings) == (1, [(0, "close")])
+
+
+@in_simulated_time
+async def test_the_event_loop_is_told_who_takes_the_input_after_a_half_close():
+    """uvloop looks `data_received` up only when it is given the protocol."""
+    with connected() as scene:
+        receivers = []
+        scene.transport.set_protocol = lambda protocol: receivers.append(protocol.data_received)
+        await scene.sends(produce(0))
+        scene.client.close("shutdown")
+        assert receivers == [scene.client.data_received]
+
+
+@in_simulated_time
+async def test_a_half_closed_client_whose_last_response_is_released_by_a_shutdown_is_closed_once():
+    with connected(consistency={"write_barrier": "visible"}) as scene:
+        await catch_up(scene)
+        await scene.creates("orders")
+        scene.client_ends()
+        await scene.settle()
+        scene.client.close("shutdown")
+        await sleep_until(1)
+        assert (len(scene.responses), scene.transport.endings) == (1, [(0, "close")])
+        assert scene.causes == {"client_closed": 1}
+
+
+@in_simulated_time
+async def test_nothing_is_relayed_in_either_direction_while_the_close_waits():
+    with connected() as scene:
+        await scene.asks(VERSIONS)
+        await scene.sends(HEARTBEAT)
+        scene.transport.unsent_bytes = 1
+        scene.client.close("shutdown")
+        await scene.asks(HEARTBEAT)
+        assert (len(scene.requests), len(scene.responses)) == (2, 1)
+
+
+@in_simulated_time
+async def test_a_read_behind_a_request_that_will_never_be_complete_is_not_waited_for():
+    with connected() as scene:
+        await scene.sends(READ + produce(1, 2000)[:1000])
+        await catch_up(scene)
+        scene.client_ends()
+        await scene.settle()
+        assert (scene.requests, scene.transport.endings) == ([], [(0, "close")])
+
+
+@in_simulated_time
+async def test_a_producer_without_acks_is_not_kept_half_closed_once_its_broker_is_given_up():
+    with connected() as scene:
+        await scene.asks(produce(0) + VERSIONS)
+        scene.client.upstream.give_up("shutdown")
+        scene.client.close("shutdown")
+        assert scene.transport.endings == [(0, "close")]

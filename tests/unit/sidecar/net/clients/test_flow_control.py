@@ -5,6 +5,8 @@ import pytest
 from tests.support.simulated_time import at, in_simulated_time, sleep_until
 from tests.unit.sidecar.net.clients.scene import HEARTBEAT, READ, VERSIONS, WRITE, connected, produce
 from tests.unit.sidecar.net.messages import payloads_of
+from tests.unit.sidecar.net.test_piecewise_tasks import catch_up
+from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 
 ONE_AT_A_TIME = Limits(in_flight_per_connection=1)
@@ -148,3 +150,60 @@ async def test_an_expired_session_is_renewed_for_the_next_request_which_waits_fo
         client.relay.send_held()
         client.update_reading()
         assert (scene.requests, scene.transport.paused, client.has_waiting_input) == (payloads_of(sent), False, False)
+
+
+@in_simulated_time
+async def test_a_client_that_is_slow_from_the_start_is_not_read():
+    with connected(opens=False) as scene:
+        scene.client_slow(True)
+        assert scene.transport.paused
+
+
+@in_simulated_time
+async def test_a_single_byte_that_waits_for_room_is_waiting_input():
+    with connected(limits=ONE_AT_A_TIME) as scene:
+        await scene.sends(HEARTBEAT + HEARTBEAT[:1])
+        assert scene.client.has_waiting_input
+
+
+@in_simulated_time
+async def test_what_is_in_the_socket_of_a_client_that_is_not_read_is_undelivered():
+    with connected(limits=ONE_AT_A_TIME) as scene:
+        await scene.sends(HEARTBEAT)
+        scene.transport.peer.send(b"unread")
+        assert scene.client.undelivered_bytes == len(b"unread")
+
+
+@in_simulated_time
+async def test_a_drained_client_is_not_read_from_that_moment_on():
+    with connected() as scene:
+        await scene.sends(HEARTBEAT)
+        scene.client.drain("drained")
+        assert scene.transport.paused
+
+
+@in_simulated_time
+async def test_a_client_that_is_being_closed_is_read_on_and_gets_no_more_responses():
+    """Otherwise nobody would notice that it has left."""
+    with connected() as scene:
+        await scene.asks(VERSIONS)
+        await scene.sends(READ + HEARTBEAT)
+        await scene.responds()
+        scene.transport.unsent_bytes = 1
+        scene.client.close("shutdown")
+        scene.client_slow(True)
+        scene.client.upstream.resume_reading()
+        await catch_up(scene)
+        await scene.responds()
+        assert not scene.transport.paused
+        assert ApiKey.METADATA not in scene.driver.counters.request_seconds
+
+
+@in_simulated_time
+async def test_a_request_in_the_backlog_that_is_invalid_closes_its_client_when_its_turn_comes():
+    with connected(limits=ONE_AT_A_TIME) as scene:
+        scene.client.data_received(HEARTBEAT + b"\xff" * 12 + HEARTBEAT)
+        await scene.settle()
+        await scene.responds()
+        await sleep_until(1)
+        assert (scene.causes, len(scene.requests), len(scene.responses)) == ({"malformed": 1}, 1, 1)

@@ -111,3 +111,13 @@ async def test_nothing_is_given_up_once_the_client_has_closed_too(client):
     at(0.01, client.half_close().cancel)
     await sleep_until(10)
     assert client.timed_out_s == []
+
+
+@pytest.mark.parametrize(("is_half_read", "limit_s"), [(False, 1), (True, 5)])
+@in_simulated_time
+async def test_a_client_that_sends_nothing_more_is_given_up_at_its_limit(client, is_half_read, limit_s):
+    client.half_read = is_half_read
+    client.half_close()
+    at(0.01, skip_to, limit_s)
+    await sleep_until(10)
+    assert client.timed_out_s == [limit_s]

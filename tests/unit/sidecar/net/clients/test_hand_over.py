@@ -86,8 +86,9 @@ async def test_a_produce_older_than_three_seconds_postpones_it(driver, caplog, a
 @in_simulated_time
 async def test_a_produce_is_waited_for_only_until_its_client_would_send_it_again(driver):
     Client(driver).sends(ApiKey.PRODUCE, ago_ms=1000)
-    at(5, skip_to, 29)
-    assert await upgrade(driver) == about((30, "checked"), (34, "paused"), (35, "client shutdown"), (35, "done"))
+    at(5, skip_to, 29.75)
+    at(29.9, skip_to, 30)
+    assert await upgrade(driver) == [(30, "checked"), *about((34, "paused"), (35, "client shutdown"), (35, "done"))]
 
 
 @pytest.mark.parametrize("has_client", [True, False])

@@ -274,6 +274,7 @@ async def test_a_port_that_was_taken_while_it_refused_is_no_longer_advertised(si
         listener.follow_brokers()
         listener.retry()
         assert list(bound(listener).values()) == [sidecar.bootstrap, sidecar.first]
+        assert sidecar.advertised == {1: sidecar.first}
     assert caplog.messages == [
         f"listener default: {whose} cannot be served: {why}" for whose in ("the bootstrap port", "broker 1")
     ]

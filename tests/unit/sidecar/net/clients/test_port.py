@@ -155,3 +155,12 @@ def test_on_other_systems_a_port_never_drops_and_refuses_by_giving_its_address_u
     port.enter(ACCEPTS)
     assert observed(port, acceptor) is ACCEPTS
     port.close()
+
+
+def test_a_port_that_stays_in_its_state_does_not_end_a_pause_of_its_acceptor(address):
+    acceptor = Mock()
+    port = Port(acceptor, address, None)
+    with port.socket:
+        port.enter(ACCEPTS)
+        port.enter(ACCEPTS)
+    assert acceptor.listen.call_count == 1

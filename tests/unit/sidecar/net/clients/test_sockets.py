@@ -88,6 +88,7 @@ def test_a_socket_is_taken_once_and_named_after_its_new_purpose(inherit, name, r
 )
 def test_a_socket_on_all_addresses_of_both_families_stands_for_one_on_all_of_ipv4(bound_to, configured, is_taken):
     sockets = Sockets([NamedSocket("tidegate.socket", SimpleNamespace(getsockname=lambda: (bound_to, 9092, 0, 0)))])
+    sockets.keep_only([(bound_to, range(9092, 9093))])
     assert (sockets.take(HostPort(configured, 9092), "admin") is not None) is is_taken
 
 
