@@ -160,6 +160,7 @@ def test_an_upstream_connection_without_client_is_ignored() -> None:
     client = talk.client(1, connected=False)
     talk.close(client)
     assert talk(UpstreamOpened(client, 7)) == []
+    assert client.upstream is None
     assert talk.core.cluster.loads[client.node_id].in_flight == 0
 
 
@@ -465,9 +466,12 @@ def test_a_reload_applies_the_level_and_the_limit_on_sessions_at_once():
     talk = Conversation(brokers=1)
     at_rest(talk, 1)
     talk.token("other")
+    talk.head(quorum(10))
     client = talk.client(1)
     talk.shows(1, 10)
     talk.token()
+    talk.head(quorum(10))
+    assert talk.core.wakeup_ms() > talk.now_ms
     talk.core.reconfigure(GateSettings(level=Level.LINEARIZABLE), sessions_max=1, session_idle_ms=1000)
     assert talk.core.wakeup_ms() <= talk.now_ms
     assert [session.name for session in talk.core.sessions] == ["service"]
@@ -759,3 +763,32 @@ def test_a_read_is_recorded_with_the_time_of_its_response():
     talk.wait(7)
     talk.respond(talk.last[-1])
     assert talk.core.gate.recent.latest()[0].answered_ms == talk.now_ms
+
+
+def test_a_broker_that_is_listed_again_wakes_the_reads_of_the_clients_that_stayed_with_it():
+    talk = Conversation(level=Level.EVENTUAL)
+    talk.up(1, 2, at=10)
+    client = talk.client(1, identity=None)
+    talk.down(1)
+    talk.described(2)
+    assert talk.request(client, METADATA) == []
+    assert talk.described(1, 2)[-1] == "send Metadata upstream"
+
+
+def test_a_token_is_ignored_if_its_broker_is_not_known_to_implement_the_proposal():
+    talk = Conversation(brokers=1, level=Level.EVENTUAL)
+    talk.up(1, at=10)
+    client = talk.client(1)
+    talk.request(client, METADATA)
+    talk.respond(talk.last[-1], token=99)
+    assert (client.upstream.position, client.session.bound.visible) == (-1, -1)
+
+
+def test_a_read_is_rerouted_if_a_broker_rejects_it_after_it_has_left_the_cluster():
+    talk = Conversation(level=Level.EVENTUAL)
+    talk.up(1, 2, at=10)
+    talk.channel(1)
+    assert talk.request(talk.client(2), METADATA) == ["send Metadata upstream"]
+    talk.down(2)
+    talk.described(1)
+    assert talk.reject(talk.last[-1], Rejection.STALE) == ["send Metadata to broker 1"]

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from tidegate.backend.net.broker import state_check
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState, encode_state
@@ -106,3 +107,8 @@ def test_only_the_header_of_a_flexible_response_can_have_a_state() -> None:
     # That of ApiVersions never has tagged fields, so that any client can read it.
     versions = [(ApiKey.METADATA, 8), (ApiKey.METADATA, 9), (ApiKey.API_VERSIONS, 3)]
     assert [can_carry(*each) for each in versions] == [False, True, False]
+
+
+def test_the_sidecar_knows_the_code_with_which_the_backend_refuses_a_stale_read() -> None:
+    response = payload(ApiKey.METADATA, 13, {"error_code": state_check.STALE_METADATA})
+    assert rejection_in(response, ApiKey.METADATA, 13) is Rejection.STALE
