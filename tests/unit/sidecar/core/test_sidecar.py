@@ -792,3 +792,10 @@ def test_a_read_is_rerouted_if_a_broker_rejects_it_after_it_has_left_the_cluster
     talk.down(2)
     talk.described(1)
     assert talk.reject(talk.last[-1], Rejection.STALE) == ["send Metadata to broker 1"]
+
+
+def test_a_produce_response_without_a_new_leader_binds_no_session():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=10)
+    assert talk.respond(sends(talk, talk.client(1), ApiKey.PRODUCE)) == ["deliver"]
+    assert len(talk.core.sessions) == 0

@@ -3,8 +3,14 @@
 import pytest
 
 from tests.unit.sidecar.core.exchanges.test_connection import Line, channel
+from tidegate.codec import encode_request
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.headers import RequestHeader, encode_request_header
+from tidegate.codec.pausing import finish
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.exchange import process_behind
+from tidegate.sidecar.core.messages.disposition import plain_request
+from tidegate.sidecar.core.messages.requests import read_request
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.bounds import GONE
 
@@ -29,3 +35,14 @@ def test_the_process_behind_a_connection_is_certain_only_after_a_later_probe(pro
     opened.incarnation = 4
     broker = probe_sent and Broker(node_id=1, incarnation=5, probe_sent=probe_sent)
     assert process_behind(opened, broker) == expected
+
+
+def test_a_gated_read_of_no_topic_creates_none_lists_none_and_has_its_response_read():
+    header = RequestHeader(api_key=ApiKey.DESCRIBE_CLUSTER, api_version=0, correlation_id=1, client_id="")
+    request = finish(read_request(encode_request_header(header) + encode_request(ApiKey.DESCRIBE_CLUSTER, 0, {})))
+    assert not any((request.topics_end, request.lists_all_topics, request.response_is_opaque, request.is_data))
+
+
+def test_a_plain_request_has_none_of_the_traits_of_a_gated_read():
+    request = plain_request(ApiKey.PRODUCE, 9)
+    assert not any((request.pinned, request.effective, request.shows_shared_effects, request.topics_end))
