@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
 from tests.unit.sidecar.core.routing.test_gate import ACLS, METADATA
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import grants, patient, wait_until
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import grants, patient, reload, wait_until, writes
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.access_writes import ACCESS_WRITES_MAX, AccessWrite
@@ -79,12 +79,21 @@ def test_nothing_is_checked_without_a_barrier_or_a_change(barrier, error):
     assert SENT in talk.shows(1, 12)
 
 
-def test_an_acl_that_was_refused_does_not_keep_later_ones_from_being_proven():
-    talk = patient(Barrier.ON_USE, brokers=1)
+@pytest.mark.parametrize("barrier", [Barrier.NONE, Barrier.ON_USE])
+def test_an_acl_that_was_not_checked_does_not_keep_later_ones_from_being_proven(barrier):
+    talk = patient(barrier, brokers=1)
     talk.write(talk.client(1), ACLS, ACL, {"results": [{"error_code": ErrorCode.INVALID_REQUEST}]})
+    reload(talk, write_barrier=Barrier.ON_USE)
     talk.head(quorum(10))
     talk.shows(1, 11)
     grants(talk, talk.client(1))
     talk.head(quorum(12))
     assert reads(talk) + talk.shows(1, 12) == ASKED
     assert SENT in talk.answers(1, ENFORCED)
+
+
+def test_other_writes_are_not_checked_for_reads():
+    talk = granted(brokers=1)
+    writes(talk, talk.client(1))
+    talk.head(quorum(12))
+    assert talk.shows(1, 12) == ASKED

@@ -194,8 +194,16 @@ def test_a_coordinator_that_cannot_be_waited_for_is_named(cause):
     assert event.get(cause, talk.settle)() == released()
 
 
-def test_a_coordinator_that_the_sidecar_does_not_know_is_named():
-    assert Finder().finds(broker(9)) == released()
+def test_a_coordinator_that_is_unknown_or_down_is_named_without_a_question():
+    finder = Finder()
+    finder.talk.down(2)
+    assert finder.finds(broker(2), broker(9)) == released()
+
+
+def test_nothing_is_probed_while_the_coordinator_can_be_asked():
+    finder = Finder()
+    assert finder.finds_after_nobody() == ASKED
+    assert finder.talk.core.gate.purgatory.wanted_probes() == (set(), False)
 
 
 def test_after_the_timeout_only_a_coordinator_that_has_denied_it_is_left_out():

@@ -84,3 +84,10 @@ def test_nobody_is_given_up_by_the_heads_of_another_log():
     given_up.reset()
     given_up.add_overdue([broker(2, 5)])
     assert not given_up.node_ids
+
+
+def test_the_others_are_still_awaited():
+    waits = Waits()
+    waits.cluster.with_position = [broker(1, 10), broker(2, 10)]
+    waits.given_up.add(1)
+    assert waits.given_up.still_awaited == [broker(2, 10)]

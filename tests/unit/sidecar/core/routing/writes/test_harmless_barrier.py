@@ -220,3 +220,24 @@ def test_a_wait_that_is_cut_short_gives_up_only_a_broker_that_was_found_behind_s
         talk.shows(1, 10)
     talk.close(client)
     assert (1 in talk.core.gate.given_up) is found_behind
+
+
+@pytest.mark.parametrize("found_behind", [True, False])
+def test_a_wait_that_is_cut_short_counts_as_late_if_a_broker_was_found_behind(found_behind):
+    talk = conversation(brokers=1)
+    released, client = recorded(talk, Released), written(talk)
+    if found_behind:
+        talk.shows(1, 10)
+    talk.wait(400)
+    talk.close(client)
+    assert [each.late_ms for each in released] == [released[0].held_ms * found_behind]
+
+
+def test_uses_wait_in_the_place_of_a_writer_if_any_broker_lacks_its_write():
+    talk = conversation(Barrier.AUTO)
+    creates(talk, talk.client(1), timeout_ms=2000)
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    talk.shows(1, 12)
+    assert "CreateTopics gives up 2: timeout" in talk.wait(1800)
+    assert talk.core.gate.barrier.pending.is_waiting

@@ -277,7 +277,8 @@ def test_a_leader_without_a_position_is_asked_at_once_and_waited_for_only_if_it_
     reader = Reader()
     reader.talk.shows(2, None)
     reader.reads(MISSING)
-    assert reader.reads(topic()) == ASKED
+    assert reader.reads(topic()) + reader.talk.shows(1, 11) == ASKED
+    assert reader.talk.core.gate.wanted_probes() == (set(), False)
     assert reader.leader_says(verdict) == released()
 
 

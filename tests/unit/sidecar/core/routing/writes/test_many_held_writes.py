@@ -1,5 +1,7 @@
 """Thousands of held writes: an event costs the same, and memory and requests to leaders are limited."""
 
+import gc
+import weakref
 from collections.abc import Callable
 
 import pytest
@@ -7,17 +9,23 @@ import pytest
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, at_rest
+from tests.unit.sidecar.core.routing.writes.test_leader_waits import Reader, topic
 from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     GIVEN_UP,
     PROVEN,
     conversation,
+    grants,
     serves_topic,
     shows_topic,
     writes,
     written,
 )
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
-from tidegate.sidecar.core.routing.writes.write_barrier import ASKING_MAX
+from tidegate.sidecar.core.routing.writes.access_writes import AccessWrite
+from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait
+from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite
+from tidegate.sidecar.core.routing.writes.write_barrier import ASKING_MAX, HeldWrite
 
 
 def holding(count: int, *, connections: int) -> Conversation:
@@ -100,3 +108,32 @@ def steps_for_a_write(brokers: int) -> int:
 
 def test_a_write_costs_no_more_for_each_broker_if_there_are_many() -> None:
     assert steps_for_a_write(160) <= 8 * steps_for_a_write(20)
+
+
+@pytest.fixture
+def without_collector():
+    was_enabled = gc.isenabled()
+    gc.disable()
+    yield
+    if was_enabled:
+        gc.enable()
+
+
+@pytest.mark.usefixtures("without_collector")
+@pytest.mark.parametrize("kind", [HeldWrite, AccessWrite, PendingWrite, LeaderWait])
+def test_a_wait_that_has_asked_brokers_is_freed_without_the_garbage_collector(kind):
+    if kind is LeaderWait:
+        reader = Reader()
+        reader.reads(topic(leaders=(1,)))
+        talk = reader.talk
+    else:
+        talk = conversation(Barrier.EFFECTIVE if kind is HeldWrite else Barrier.ON_USE, brokers=1)
+        grants(talk, talk.client(1))
+        talk.uses(talk.client(1), ApiKey.PRODUCE)
+        talk.head(quorum(11))
+        talk.shows(1, 11)
+    (wait,) = map(weakref.ref, talk.core.gate.purgatory.of_kind(kind).values())
+    while talk.questions:
+        talk.answers(1, {"resources": [{}]})
+    talk.wait(3000)
+    assert wait() is None

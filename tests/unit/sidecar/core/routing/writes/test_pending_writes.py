@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import quorum, topics
+from tests.unit.sidecar.core.conversation import quorum, response_of, topics
+from tests.unit.sidecar.core.messages.test_named import payload_of
 from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA
 from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import recorded
 from tests.unit.sidecar.core.routing.writes.test_many_held_writes import heads
@@ -20,7 +21,7 @@ from tidegate.sidecar.core.exchanges.names import Resource, any_of
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes import pending_writes
 from tidegate.sidecar.core.routing.writes.broker_checks import PAUSE_MS_MAX
-from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
+from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS, PendingWrite
 
 SENT = "send Metadata upstream"
 
@@ -60,7 +61,9 @@ def test_a_deletion_only_has_to_be_shown():
 
 @pytest.mark.parametrize(("kind", "is_delayed"), [(Resource.TOPIC, True), (Resource.GROUP, False)])
 def test_a_use_that_may_concern_any_of_a_kind_waits_for_the_writes_of_that_kind(kind, is_delayed):
-    assert waits(after(writes), any_of(kind)) is is_delayed
+    acls = [{"resource_type": each, "resource_name": "a", "resource_pattern_type": 3} for each in (2, 5)]
+    talk = after(lambda talk, client: talk.write(client, ACLS, {"creations": acls}, {}))
+    assert waits(talk, any_of(kind)) is is_delayed
 
 
 @pytest.mark.parametrize(("pattern", "limit"), [(3, "NAMES_MAX"), (4, "PREFIXES_MAX")], ids=["literal", "prefixed"])
@@ -72,10 +75,16 @@ def test_a_write_with_too_many_names_delays_every_use(monkeypatch, pattern, limi
     assert (waits(talk, topics("a")), waits(talk, OLD)) == (True, names_everything)
 
 
-@pytest.mark.parametrize(("length", "asked"), [(30_000, ["ask 2: Metadata"]), (32_767, [])])
-def test_a_long_write_is_read_in_pieces_and_a_longer_one_waits_for_the_next_record(length, asked):
-    created = {"topics": [{"name": "orders", "error_message": "x" * length}]}
-    talk = after(lambda talk, client: talk.write(client, CREATE, created, created))
+@pytest.mark.parametrize(("size", "asked"), [(32_768, ["ask 2: Metadata"]), (32_769, [])])
+def test_a_long_write_is_read_in_pieces_and_a_longer_one_waits_for_the_next_record(size, asked):
+    created = {"topics": [{"name": "orders", "error_message": "x" * 10_000}]}
+
+    def creates(talk, client):
+        request = payload_of(CREATE, 7, created)
+        talk.request(client, CREATE, payload=request, api_version=7, names=ORDERS)
+        talk.respond(talk.last[-1], payload=response_of(CREATE, 7, created).ljust(size - len(request)))
+
+    talk = after(creates)
     assert talk.uses(talk.client(2), PRODUCE, ORDERS) + talk.shows(2, 11) == []
     assert talk.settle() == asked
     assert talk.shows(2, 12) == resumed()
@@ -161,12 +170,22 @@ def test_the_first_head_after_a_write_counts_and_no_later_one():
 
 
 def test_writes_that_all_brokers_act_upon_are_dropped_while_more_keep_coming():
-    talk = after(writes, brokers=1)
+    talk = after(writes)
     configures(talk, talk.client(1))
-    talk.head(quorum(20))
-    acts_upon(talk, 1, 11)
+    heads(talk, 20)
+    acts_upon(talk, 1, 20)
+    acts_upon(talk, 2, 11)
     configures(talk, talk.client(1), "old")
     assert [write.names for write in talk.core.gate.barrier.pending.writes] == [ORDERS, OLD]
+
+
+def test_a_broker_that_acts_upon_some_of_them_is_waited_for():
+    talk = after(writes, brokers=1)
+    configures(talk, talk.client(1))
+    heads(talk, 20)
+    acts_upon(talk, 1, 11)
+    talk.wait(QUIET_MS)
+    assert is_pending(talk)
 
 
 @pytest.mark.parametrize("has_producer", [True, False])
@@ -256,3 +275,28 @@ def test_the_read_of_a_running_client_waits_only_if_it_names_them(is_running, na
     talk.shows(1, 10)
     assert (SENT not in talk.request(reader, METADATA, names=names)) is is_held
     assert (SENT in talk.shows(1, 11)) is is_held, "a topic only has to be shown"
+
+
+def test_a_produce_that_is_looked_at_waits_for_no_write_after_the_first_of_its_connection():
+    talk = patient(Barrier.ON_USE)
+    talk.uses(producer := talk.client(2), PRODUCE, OLD)
+    writes(talk, talk.client(1))
+    assert talk.core.gate.uses.look_at(producer, PRODUCE, ORDERS) is None
+
+
+def test_a_broker_is_no_longer_asked_a_timeout_after_the_last_use_there():
+    talk = after(writes)
+    talk.uses(client := talk.client(2), PRODUCE, ORDERS)
+    talk.close(client)
+    talk.wait(50_000)
+    configures_other(talk, talk.client(1))
+    talk.wait(10_000)
+    assert not talk.core.gate.purgatory.of_kind(PendingWrite)
+    assert talk.uses(talk.client(1), PRODUCE, ORDERS) + talk.shows(2, 11) == []
+
+
+def test_a_topic_is_created_again_at_once_when_all_brokers_show_the_first_head_after_its_deletion():
+    talk = after(deletes, brokers=1)
+    talk.shows(1, 11)
+    created = {"topics": [{"name": "old"}]}
+    assert "deliver" in talk.write(talk.client(1), CREATE, created, created)

@@ -8,6 +8,7 @@ from tests.unit.sidecar.core.conversation import quorum, topics
 from tests.unit.sidecar.core.routing.test_gate import METADATA
 from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import creates, recorded
 from tests.unit.sidecar.core.routing.writes.test_leader_waits import find_new, topic
+from tests.unit.sidecar.core.routing.writes.test_many_held_writes import heads
 from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     CONFIGS,
     conversation,
@@ -332,6 +333,8 @@ def test_the_samples_are_renewed_with_the_first_write_after_a_pause():
     job.pauses(SAMPLE_MS)
     job.held(1)
     for _ in range(SAMPLES_PER_CONNECTION):
+        talk.uses(producer, COMMIT, OLD)
+        assert uses.watches(producer, PRODUCE), "other requests are no samples"
         talk.uses(producer, PRODUCE, OLD)
     renewals = recorded(talk, WatchUses)
     for pause_ms, is_renewed in ((SAMPLE_MS - 1, False), (1, True)):
@@ -466,8 +469,8 @@ def test_a_topic_that_was_asked_for_before_is_a_first_use_only_if_it_was_made_an
 class Lookup:
     """A producer has sent records to broker 2, which lacks a config of orders. Its own broker 1 acts upon that."""
 
-    def __init__(self, *, has_records=True):
-        talk = self.talk = patient(Barrier.ON_USE)
+    def __init__(self, *, has_records=True, **settings):
+        talk = self.talk = patient(Barrier.ON_USE, **settings)
         self.client = talk.client(1)
         talk.uses(talk.client(2), PRODUCE if has_records else COMMIT, OLD)
         configures(talk, talk.client(1))
@@ -513,9 +516,13 @@ def test_a_list_of_very_many_new_topics_is_no_use_of_them(monkeypatch, limit, wa
 
 
 def test_metadata_is_not_proven_if_a_broker_with_producers_leaves():
-    lookup = Lookup()
-    lookup.gets(ORDERS)
-    assert lookup.talk.described(1) + lookup.talk.down(2) == ["release Metadata: given_up (first use)", "deliver"]
+    lookup = Lookup(brokers=3)
+    talk = lookup.talk
+    talk.uses(talk.client(3), PRODUCE, OLD)
+    talk.down(3)
+    talk.described(1, 2)
+    assert lookup.gets(ORDERS) + talk.shows(2, 11) == []
+    assert talk.shows(2, 12) == ["release Metadata: given_up (first use)", "deliver"]
 
 
 def test_a_held_use_tells_its_offset_and_whether_only_the_effect_is_missing():
@@ -560,3 +567,51 @@ def test_a_use_does_not_wait_once_the_head_is_refused():
     talk.uses(talk.client(2), PRODUCE)
     talk.all_refuse_head()
     assert not talk.core.gate.purgatory.held
+
+
+@pytest.mark.parametrize("has_older_write", [True, False])
+def test_only_a_connection_whose_records_are_older_than_all_its_writes_has_the_stall_limit(has_older_write):
+    talk = conversation(Barrier.ON_USE)
+    if has_older_write:
+        configures(talk, talk.client(1))
+    talk.uses(consumer := talk.client(2), ApiKey.FETCH, OLD)
+    talk.wait(1)
+    configures(talk, talk.client(1))
+    heads(talk, 11)
+    lines = talk.uses(consumer, ApiKey.LIST_OFFSETS, ORDERS) + talk.wait(100)
+    assert lines == ([] if has_older_write else resumed("stalled", "ListOffsets"))
+    assert not talk.core.gate.given_up.node_ids
+
+
+@pytest.mark.parametrize("api_key", [PRODUCE, METADATA])
+def test_a_use_that_outlasts_its_pending_writes_waits_for_no_offset_of_another_log(api_key):
+    lookup = Lookup(wait_timeout_ms=60_000)
+    talk = lookup.talk
+    for offset in (5000, 5001):
+        configures(talk, talk.client(1))
+        heads(talk, offset)
+    for node_id, offset in ((1, 5001), (1, 5002), (2, 5001)):
+        talk.shows(node_id, offset)
+    talk.wait(40_000)
+    assert (talk.uses(talk.client(2), PRODUCE, ORDERS) if api_key == PRODUCE else lookup.gets(ORDERS)) == []
+    talk.wait(20_000)
+    assert not talk.core.gate.barrier.pending.is_waiting
+    talk.shows(1, 20)
+    talk.shows(2, 20)
+    for _ in range(2):
+        talk.head(quorum(20, epoch=6))
+    assert talk.shows(2, 21)[0].endswith("proven (first use)")
+
+
+def test_a_topic_that_was_only_validated_is_not_made_anew():
+    talk = pending(lambda talk, client: configures(talk, client, "other"))
+    knows(talk, "orders")
+    asks(talk, running(talk), ORDERS)
+    creates(talk, talk.client(1), validate_only=True, names=ORDERS)
+    assert asks(talk, running(talk), ORDERS) == (False, True)
+
+
+def test_requests_are_looked_at_once_held_writes_may_become_a_bulk_job():
+    job = Job()
+    watches = recorded(job.talk, WatchUses)
+    assert (job.held(1), len(watches)) == (1, 1)

@@ -430,13 +430,25 @@ def test_after_a_held_write_a_read_requires_the_head_that_the_barrier_has_found(
     assert talk.core.sessions.find("service").bound.offset == 11
 
 
-def test_a_read_behind_an_acl_goes_on_when_the_barrier_has_proven_that():
+def test_a_read_behind_an_acl_and_those_after_it_go_on_when_the_barrier_has_proven_that():
     talk = conversation(Barrier.EFFECTIVE, brokers=1)
     grants(talk, client := talk.client(1))
     talk.request(client, METADATA)
+    talk.request(talk.client(1), METADATA)
     talk.head(quorum(11))
     assert talk.shows(1, 11) == ["ask 1: DescribeAcls"]
-    assert "send Metadata upstream" in talk.answers(1, {"resources": [{}]})
+    assert talk.answers(1, {"resources": [{}]}).count("send Metadata upstream") == 2
+
+
+def test_a_read_goes_on_when_one_acl_is_proven_by_a_record_and_a_later_one_by_a_check():
+    talk = conversation(Barrier.EFFECTIVE, brokers=1)
+    for offset in (11, 12):
+        grants(talk, client := talk.client(1))
+        talk.request(client, METADATA)
+        talk.head(quorum(offset))
+    talk.shows(1, 11)
+    assert talk.shows(1, 12).count("send Metadata upstream") == 1
+    assert "send Metadata upstream" in talk.answers(1, NoAnswer.UNSUPPORTED) + talk.answers(1, {"resources": [{}]})
 
 
 def test_an_acl_that_is_only_shown_is_not_in_effect_for_the_next_read():
@@ -492,8 +504,8 @@ def test_the_answers_of_brokers_do_not_count_for_another_log():
     written(talk)
     talk.shows(1, 11)
     shows_topic(talk, 1)
-    assert talk.head(quorum(10, epoch=6)) == ["ask 2: Metadata"]
-    assert talk.core.gate.barrier.writes
+    talk.wait(1000)
+    assert talk.head_response(quorum(10, epoch=6)) + talk.head(quorum(11, epoch=6)) == ["ask 1: Metadata"]
 
 
 def test_a_long_response_is_read_in_pieces_before_brokers_are_asked():

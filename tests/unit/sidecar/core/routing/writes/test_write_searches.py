@@ -2,13 +2,14 @@
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import Conversation
+from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import recorded
 from tests.unit.sidecar.core.routing.writes.test_leader_waits import METADATA, MISSING, find_new, topic
 from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     CONFIGS,
     GIVEN_UP,
     PROVEN,
+    conversation,
     grants,
     reload,
     shows_topic,
@@ -267,3 +268,27 @@ def test_a_bulk_job_that_has_to_be_held_is_told_of_the_head():
     (hint,) = (each.message for each in messages if "Bulk" in each.message)
     assert "have waited 10 s" in hint
     assert "can find the head of the metadata log" in hint
+
+
+def test_a_held_write_has_the_head_asked_for_although_it_was_refused():
+    talk = cluster_at(10, 10)
+    writes(talk, talk.client(1))
+    assert talk.core.gate.purgatory.wanted_probes()[1]
+
+
+def one_without_a_position():
+    """There is a head, and broker 2 has shown the topic."""
+    talk = conversation()
+    talk.shows(2, None)
+    assert writes(talk, talk.client(1)) + talk.head(quorum(11)) + found(talk, 2) == ["ask 2: Metadata"]
+    return talk
+
+
+def test_with_a_head_the_search_ends_when_the_brokers_without_a_position_have_shown_the_object():
+    talk = one_without_a_position()
+    assert not talk.core.gate.purgatory.of_kind(WriteSearch)
+    assert talk.shows(2, None) + talk.shows(1, 11) == PROVEN
+
+
+def test_in_another_log_the_search_begins_anew():
+    assert one_without_a_position().head(quorum(10, epoch=6)) == ["ask 2: Metadata"]
