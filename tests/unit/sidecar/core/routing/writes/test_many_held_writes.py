@@ -110,6 +110,20 @@ def test_a_write_costs_no_more_for_each_broker_if_there_are_many() -> None:
     assert steps_for_a_write(160) <= 8 * steps_for_a_write(20)
 
 
+def test_the_brokers_that_have_a_write_are_not_looked_at_again():
+    def steps_while_two_lack_it(brokers):
+        talk = conversation(brokers=brokers)
+        written(talk)
+        talk.wait(500)
+        for node_id in range(3, brokers + 1):
+            talk.probed(node_id, 11)
+        talk.settle()
+        (write,) = talk.core.gate.barrier.writes.values()
+        return steps_of(lambda: write.try_complete(talk.core.cluster.view))
+
+    assert steps_while_two_lack_it(12) == steps_while_two_lack_it(4)
+
+
 @pytest.fixture
 def without_collector():
     was_enabled = gc.isenabled()

@@ -179,13 +179,13 @@ def test_writes_that_all_brokers_act_upon_are_dropped_while_more_keep_coming():
     assert [write.names for write in talk.core.gate.barrier.pending.writes] == [ORDERS, OLD]
 
 
-def test_a_broker_that_acts_upon_some_of_them_is_waited_for():
+def test_a_broker_that_acts_upon_only_some_of_them_is_given_up_in_the_end():
     talk = after(writes, brokers=1)
     configures(talk, talk.client(1))
     heads(talk, 20)
     acts_upon(talk, 1, 11)
-    talk.wait(QUIET_MS)
-    assert is_pending(talk)
+    talk.wait(60_000)
+    assert talk.core.gate.given_up.node_ids == {1}
 
 
 @pytest.mark.parametrize("has_producer", [True, False])

@@ -604,9 +604,10 @@ def test_a_use_that_outlasts_its_pending_writes_waits_for_no_offset_of_another_l
 
 
 def test_a_topic_that_was_only_validated_is_not_made_anew():
-    talk = pending(lambda talk, client: configures(talk, client, "other"))
+    talk = conversation(Barrier.ON_USE)
     knows(talk, "orders")
     asks(talk, running(talk), ORDERS)
+    configures(talk, talk.client(1))
     creates(talk, talk.client(1), validate_only=True, names=ORDERS)
     assert asks(talk, running(talk), ORDERS) == (False, True)
 

@@ -179,7 +179,7 @@ def test_without_positions_a_config_that_is_shown_is_not_known_to_be_in_effect(b
 
 @pytest.mark.parametrize(("position", "then"), [(None, ["ask 2: ListOffsets"]), (10, [])])
 def test_only_a_leader_without_a_position_has_to_serve_the_topic_to_be_found(position, then):
-    talk = cluster_at(position, position, barrier=Barrier.EFFECTIVE)
+    talk = cluster_at(10, position, barrier=Barrier.EFFECTIVE)
     writes(talk, talk.client(1))
     for node_id in (1, 2) if position else ():
         talk.shows(node_id, position)
@@ -292,3 +292,16 @@ def test_with_a_head_the_search_ends_when_the_brokers_without_a_position_have_sh
 
 def test_in_another_log_the_search_begins_anew():
     assert one_without_a_position().head(quorum(10, epoch=6)) == ["ask 2: Metadata"]
+
+
+def test_a_broker_is_asked_again_while_another_has_not_answered():
+    talk = cluster_at(None, None)
+    writes(talk, talk.client(1))
+    assert talk.answers(2, {"topics": [MISSING]}) + talk.wait(100) == ["ask 2: Metadata"]
+
+
+def test_a_broker_that_was_behind_is_asked_once_those_ahead_of_it_have_died():
+    talk = cluster_at(10, 10)
+    writes(talk, talk.client(2))
+    assert talk.shows(1, 11) + talk.shows(2, 10) == ["ask 1: Metadata"]
+    assert talk.down(1) == ["ask 2: Metadata"]

@@ -197,9 +197,10 @@ def test_the_clients_that_wrote_last_are_remembered():
 
 
 @pytest.mark.parametrize("written", [ORDERS, prefixes("ord")], ids=["name", "prefix"])
-def test_the_first_use_of_what_a_job_has_written_starts_its_ten_seconds_again(written):
+@pytest.mark.parametrize("used_ms", [10_000, 60_000])
+def test_the_first_use_of_what_a_job_has_written_starts_its_ten_seconds_again(written, used_ms):
     clients = bulk_job(written)
-    clients.write_until(60_000)
+    clients.write_until(used_ms)
     clients.use(topics("payments"))
     assert clients.is_bulk()
     clients.use(ORDERS)
