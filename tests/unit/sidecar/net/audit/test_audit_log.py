@@ -276,11 +276,13 @@ async def test_an_unexpected_error_of_the_file_is_not_hidden(log, file):
 
 @in_simulated_time
 async def test_the_end_waits_five_seconds_for_a_file_that_hangs():
-    counters, file = Counters(), MemoryFile()
+    counters, file, others = Counters(), MemoryFile(), set(threading.enumerate())
     file.close = lambda: file.free.wait(PATIENCE_S)
     file.free.clear()
     log = AuditLog(counters, LogThrottle(asyncio.get_running_loop().call_later))
     log.use(file)
     await log.close()
     file.free.set()
+    for thread in set(threading.enumerate()) - others:
+        thread.join(PATIENCE_S)
     assert (elapsed_s(), counters.audit_events_lost) == (5, 1)

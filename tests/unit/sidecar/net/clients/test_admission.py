@@ -129,9 +129,11 @@ async def test_a_closed_client_is_freed_without_the_garbage_collector(life):
                 client.handshake_failed()
             else:
                 client = scene.another()
-                client.data_received(produce(0) if life in ("no acks", "half-close") else HEARTBEAT)
+                client.data_received(produce(0) if life == "no acks" else HEARTBEAT)
                 if life == "paused":
                     client.pause_writing()
+                if life == "half-close":
+                    client.transport.peer.close()
                 client.close("shutdown" if life == "half-close" else "broker_unreachable")
                 at(0.01, skip_to, 1)
                 await sleep_until(2)

@@ -443,11 +443,9 @@ async def test_a_client_may_log_in_with_raw_tokens_a_second_time():
 async def test_a_response_whose_version_has_no_state_does_not_end_the_removal_of_states(size):
     with connected(carries_state=True) as scene:
         old, new = (request(ApiKey.FETCH, version, 1, {}, about=str(size)) for version in (4, 12))
-        await scene.sends(old + new + request(ApiKey.API_VERSIONS, 99, 2, None))
-        await scene.responds(2)
-        assert scene.transport.written.startswith(
-            b"".join(response_to(each[4:], offset=0, state=None) for each in (old, new))
-        )
+        await scene.asks(old + request(ApiKey.API_VERSIONS, 99, 2, None))
+        await scene.asks(new)
+        assert scene.transport.written.endswith(response_to(new[4:], offset=0, state=None))
 
 
 @pytest.mark.parametrize(("arrived", "causes"), [(65_536, {}), (65_537, {"broker_malformed": 1})])
