@@ -207,6 +207,8 @@ class HeldCoordinators(HeldResponse):
         if denying := {node_id for node_id, check in self._asking.items() if check.was_late}:
             start = response_body_offset(payload, request.api_key, request.api_version)
             payload = finish(replace_coordinators(payload, request.api_version, start, partial(_without, denying)))
+        # The checks refer back to this wait.
+        self._asking.clear()
         self._purgatory.respond(self.exchange, payload)
 
 

@@ -396,7 +396,7 @@ class HeldWrite(HeldResponse):
 
     def _end_search(self) -> None:
         if self._search is not None and self._search.is_waiting:
-            self._purgatory.remove(self._search)
+            self._search.end()
         self._search = None
 
     def _measure_delay(self, woken_by: View) -> None:

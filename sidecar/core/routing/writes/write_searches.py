@@ -75,13 +75,18 @@ class WriteSearch(DelayedOperation):
         if self._missing() or (self.offset is None and not self._cluster.has_no_offsets):
             self._purgatory.watch(self, Awaited(next_probe=frozenset(self._cluster.view.brokers)), retry_ms)
         else:
-            self._purgatory.remove(self)
+            self.end()
 
     def on_expiration(self) -> None:
         """Gives up the brokers that lack what others have shown. What no broker shows was overwritten."""
-        self._purgatory.remove(self)
+        self.end()
         for node_id in self._missing() if self.found else ():
             self._given_up.add_for(node_id, self._write.request.api_key)
+
+    def end(self) -> None:
+        """Stops asking. The checks refer back to the search, and would keep the write until a garbage collection."""
+        self._purgatory.remove(self)
+        self._asking.clear()
 
     def to_ask(self) -> list[NodeId]:
         """Returns the brokers to ask now. One below the highest position may show an older object that matches."""

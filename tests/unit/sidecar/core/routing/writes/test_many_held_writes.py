@@ -20,6 +20,7 @@ from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     writes,
     written,
 )
+from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_at, found
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.writes.access_writes import AccessWrite
@@ -151,3 +152,13 @@ def test_a_wait_that_has_asked_brokers_is_freed_without_the_garbage_collector(ki
         talk.answers(1, {"resources": [{}]})
     talk.wait(3000)
     assert wait() is None
+
+
+@pytest.mark.usefixtures("without_collector")
+def test_a_write_that_was_searched_for_is_freed_without_the_garbage_collector():
+    talk = cluster_at(None, None)
+    writes(talk, talk.client(1))
+    (write,) = map(weakref.ref, talk.core.gate.barrier.writes.values())
+    assert found(talk, 1) + found(talk, 2) == PROVEN
+    talk.wait(3000)
+    assert write() is None
