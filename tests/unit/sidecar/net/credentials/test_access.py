@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+import sys
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
@@ -172,3 +173,9 @@ def test_a_failure_of_tls_is_explained(kind, said, explanation):
     error = kind()
     error.reason = error.verify_message = said
     assert explain_tls(error, "host").startswith(explanation)
+
+
+def test_gssapi_without_its_extra_says_what_to_install(monkeypatch):
+    monkeypatch.setitem(sys.modules, "tidegate.sidecar.net.credentials.kerberos", None)
+    with pytest.raises(ConfigError, match=r"pip install 'tidegate\[kerberos\]'"):
+        Access(sasl(mechanism="GSSAPI"))

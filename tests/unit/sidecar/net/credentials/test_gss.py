@@ -1,5 +1,6 @@
 """What the sidecar makes of rare results of the Kerberos library, which is replaced here; no KDC is asked."""
 
+import ctypes
 import subprocess
 from pathlib import Path
 from types import SimpleNamespace
@@ -36,7 +37,9 @@ def gss(library, monkeypatch):
 def error_of(code):
     error = gssapi().exceptions.GSSError(GSS_S_FAILURE, 0)
     error.min_code = 0 if code is None else (KRB5_ERROR_BASE + code) % 2**32
-    error.get_all_statuses = lambda _code, is_maj: ["in general" if is_maj else "in detail"]
+    error.get_all_statuses = lambda asked, is_maj: [
+        {(GSS_S_FAILURE, True): "in general", (error.min_code, False): "in detail"}[asked, is_maj]
+    ]
     return error
 
 
@@ -135,3 +138,21 @@ def test_an_expired_ticket_comes_with_the_reason_why_it_was_not_renewed(
     assert (
         str(caught.value) == f"named has no valid ticket of app{clause}; run kinit, or name a keytab (Ticket expired)"
     )
+
+
+@pytest.mark.parametrize(("is_literal", "name"), [(False, "kafka@host"), (True, "kafka/host@")])
+def test_a_login_names_its_broker_and_requires_it_to_prove_itself(gss, library, is_literal, name):
+    gss.Context(None, "app", "kafka", "host", is_literal=is_literal)
+    flags = gssapi().RequirementFlag
+    required = flags.mutual_authentication | flags.out_of_sequence_detection | flags.integrity
+    assert [each.args[0] for each in library.Name.mock_calls] == [name, "app"]
+    assert library.SecurityContext.call_args.kwargs["flags"] == required
+
+
+def test_a_keytab_empties_a_cache_before_it_fills_it_and_frees_what_that_takes(gss, library, monkeypatch):
+    monkeypatch.setattr(ctypes, "CDLL", lambda _file: library)
+    library.krb5_init_context.return_value = library.krb5_cc_resolve.return_value = 0
+    cache, _ = gss.Keytab(Path("keytab"), "app").renew(None)
+    steps = ["krb5_init_context", "krb5_cc_resolve", "krb5_cc_destroy", "krb5_free_context", "Name", "Credentials"]
+    assert [name for name, _, _ in library.mock_calls] == steps
+    assert library.Credentials.call_args.kwargs["store"] == {"ccache": cache, "client_keytab": "FILE:keytab"}

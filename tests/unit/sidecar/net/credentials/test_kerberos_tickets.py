@@ -28,7 +28,7 @@ class Kdc:
         from tidegate.sidecar.net.credentials import gss, kerberos
 
         self.gss, self.module, self.asked, self.faults, self.renewed_s = gss, kerberos, [], {}, []
-        self.responds_in_s, self.on_request = 0, lambda: None
+        self.responds_in_s, self.on_request, self.works = 0, lambda: None, []
         monkeypatch.setattr(gss, "Context", self._context)
         monkeypatch.setattr(gss, "TicketCache", lambda *_: Mock(renew=self._renew))
         monkeypatch.setattr(kerberos, "time", SimpleNamespace(monotonic=elapsed_s))
@@ -38,6 +38,7 @@ class Kdc:
         self.tickets = kerberos.Kerberos(Sasl(mechanism="GSSAPI"), Retries())
 
     async def _in_thread(self, work):
+        self.works.append(work)
         await asyncio.sleep(self.responds_in_s)
         return work()
 
@@ -142,3 +143,28 @@ def test_a_library_that_cannot_be_told_a_file_takes_only_the_default_cache(kdc, 
     for keys in ({"kerberos_ticket_cache": "named"}, {"kerberos_keytab_file": tmp_path, "kerberos_principal": "app"}):
         with pytest.raises(ConfigError, match="takes only the default ticket cache"):
             kdc.module.Kerberos(Sasl(mechanism="GSSAPI", **keys), Retries())
+
+
+@in_simulated_time
+async def test_a_renewal_that_hangs_gets_no_second_thread_beside_it(kdc):
+    failures = []
+
+    def next_renewal_is_due():
+        try:
+            kdc.works[0]()
+        except NoToken as error:
+            failures.append(str(error).partition(";")[0])
+
+    await kdc.login("a")
+    kdc.on_request = next_renewal_is_due
+    await sleep_until(60)
+    assert (failures, kdc.renewed_s) == (["the KDC does not respond"], [0, 50])
+
+
+@in_simulated_time
+async def test_a_later_login_tries_again_while_the_failure_of_an_earlier_one_is_still_kept(kdc):
+    kdc.faults["a", False] = NoToken("away")
+    with pytest.raises(LoginFailed) as kept:
+        await kdc.tickets.begin("a")
+    kdc.faults.clear()
+    assert (await kdc.login("a"), str(kept.value)) == ("cache 1", "no Kerberos ticket for kafka/a: away")

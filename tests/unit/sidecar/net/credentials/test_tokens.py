@@ -204,7 +204,7 @@ def test_the_secret_goes_only_to_a_trusted_endpoint(tmp_path):
     [
         ("echo t; exit 3", PATIENCE_S, "exit code 3"),
         ("yes", PATIENCE_S, "neither a bearer"),
-        ("sleep 900; :", 0.05, "did not end within"),
+        ("sleep 900; :", 0.05, "^sh did not end within"),
     ],
 )
 def test_failures_of_a_command(monkeypatch, script, limit_s, reason):
@@ -270,7 +270,10 @@ def test_a_token_has_64_kib_at_most_and_is_not_shown():
 
 @pytest.mark.parametrize(
     ("script", "reason"),
-    [("printf %065536d 0; exit 3", "exit code 3"), ("printf %065537d 0; exit 3", "neither a bearer token")],
+    [
+        ("printf %065536d 0; exit 3", "^sh ended with exit code 3"),
+        ("printf %065537d 0; exit 3", "neither a bearer token"),
+    ],
 )
 def test_too_much_output_of_a_command_is_named_before_its_exit_code(monkeypatch, script, reason):
     monkeypatch.setattr(threading, "Timer", timer := Mock())
