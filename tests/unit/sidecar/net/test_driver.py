@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.simulated_time import STARTS_S, at, elapsed_s, in_simulated_time, sleep_until
 from tests.unit.sidecar.net.fakes import Harness, Listener
-from tests.unit.sidecar.net.messages import request
+from tests.unit.sidecar.net.messages import request, response_to
 from tests.unit.sidecar.net.string_socket import whole
 from tests.unit.sidecar.net.test_fast_path import strings
 from tidegate.codec import decode_response
@@ -26,6 +26,7 @@ from tidegate.sidecar.core.cluster.ids import OWN, NodeId, Seq
 from tidegate.sidecar.core.exchanges import actions, lifecycle
 from tidegate.sidecar.core.exchanges.events import ClientClosed, ClientClosing, StateRequested, Tick
 from tidegate.sidecar.core.messages.requests import read_request
+from tidegate.sidecar.core.sessions.session import Scope
 from tidegate.sidecar.core_settings import core_of
 from tidegate.sidecar.net.driver import Driver
 
@@ -388,3 +389,33 @@ async def test_a_client_is_closed_if_its_broker_is_another_and_stays_if_that_is_
     lists(*after)
     scripted.executes(Watch(Address(node_id, "broker", after[1])) if after[1] else Unwatch(node_id))
     assert (client.mock_calls, other.mock_calls) == (expected, [])
+
+
+@in_simulated_time
+async def test_an_event_that_an_action_causes_waits_until_that_and_all_behind_it_are_done():
+    scripted, seen = Scripted(), []
+    client = scripted.client()
+    client.deliver.side_effect = lambda: scripted.driver.handle(Tick()) or seen.append(len(scripted.events))
+    scripted.executes(actions.Deliver(client.connection), actions.Deliver(client.connection))
+    assert (seen, len(scripted.events)) == ([1, 1], 3)
+
+
+@in_simulated_time
+async def test_with_the_scope_connection_each_client_has_a_session_of_its_own():
+    scripted = Scripted()
+    scripted.driver.scope = Scope.CONNECTION
+    assert [scripted.client(name).connection.session_name for name in "ab"] == ["connection:1", "connection:2"]
+
+
+@in_simulated_time
+async def test_a_login_that_is_sent_gives_an_identity_whose_channels_close_with_the_client():
+    scripted = Scripted()
+    driver, client = scripted.driver, scripted.client()
+    client.connection.upstream = upstream = Mock()
+    for api_key, body in ((ApiKey.SASL_HANDSHAKE, {"mechanism": "PLAIN"}), (ApiKey.SASL_AUTHENTICATE, {})):
+        exchange = exchange_of(client, api_key, 1, body)
+        scripted.executes(actions.Send(exchange, upstream))
+        response = response_to(request(api_key, 1, 7, body)[4:], offset=0, state=None)[4:]
+        driver.identities.response_received(client.connection, exchange.request, response)
+    driver.client_closed(client)
+    scripted.calls.pool.close_channels.assert_called_once_with(1)

@@ -123,6 +123,8 @@ async def test_clients_may_leave_while_their_reads_queue() -> None:
 async def test_sixteen_pieces_of_work_are_done_in_each_iteration_and_in_their_order():
     limit = IterationLimit()
     for _ in range(2):
+        assert limit.admits()
+        await asyncio.sleep(0)
         done, counts = [], []
         for number in range(40):
             limit.handle(partial(done.append, number))

@@ -10,6 +10,7 @@ import pytest
 
 from tests.unit.sidecar.net.lone_relay import FETCH, OPAQUE, READ, SILENT, UNKNOWN, LoneRelay, Notes, answering, asking
 from tests.unit.sidecar.net.test_relay import response
+from tidegate.codec import CodecError
 from tidegate.codec.frames import frame
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.net import relay
@@ -24,7 +25,11 @@ def names(notes):
 
 
 def refusal(data, size, bytes_max):
-    return "malformed_response", data, str(relay.wrong_size(size, bytes_max))
+    return (
+        "malformed_response",
+        data,
+        str(CodecError(0, "frame.size", f"{size} bytes; the limit is {bytes_max} (limits.frame_bytes)")),
+    )
 
 
 # Requests
@@ -82,7 +87,7 @@ def test_a_request_is_streamed_from_64_kib_on(missing):
     lone, short, long = LoneRelay(), asking(OPAQUE, 1, bytes(65_535 - 8)), asking(OPAQUE, 2, bytes(65_536 - 8))
     assert lone.client_sends(A + short[:-missing]) == [("broker", A)]
     assert lone.client_sends(short[-missing:]) == [("broker", short)]
-    assert lone.client_sends(long[:-missing]) == [("broker", long[:-missing])]
+    assert lone.client_sends(A + long[:-missing]) == [("broker", A + long[:-missing])]
     assert lone.client_sends(long[-missing:] + B) == [("broker", long[-missing:] + B)]
 
 
@@ -337,3 +342,18 @@ def test_the_tail_of_a_streamed_response_is_held_back_up_to_256_kib(length, endi
     (note,) = lone.broker_sends(data[-5:])
     assert note[0] == ending
     assert ending != "response_streamed" or note[1:] == (b"", b"t" * length, frozenset())
+
+
+def test_a_streamed_response_that_ends_within_its_partitions_is_malformed():
+    lone, data = LoneRelay().warmed(), FETCHED
+    lone.client_sends(asking(FETCH))
+    lone.relay.stream(Known(plain_request(*FETCH)), (2000).to_bytes(4) + data[4:1000])
+    lone.taken()
+    (note,) = lone.broker_sends(data[1000:2004])
+    assert (note[0], "the response ends within them" in note[2]) == ("malformed_response", True)
+
+
+def test_only_the_last_response_of_a_read_from_the_socket_leaves_early():
+    lone = LoneRelay().warmed()
+    lone.then["response"] = lambda *_: lone.relay.respond_early(b"built") or lone.notes.append(("returns",))
+    assert names(lone.broker_sends(answering() * 2)) == ["response", "returns", "response", "client", "returns"]

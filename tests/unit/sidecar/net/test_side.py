@@ -326,3 +326,9 @@ def test_64_kib_or_more_are_spliced_if_nothing_is_buffered_ahead(sockets, monkey
     transport.buffered = buffered
     assert lone.client_sends(b"") == [("out", b"refused")] * bool(spliced)
     assert (lone.relay.request_left, lone.relay.broker.written_bytes) == (left - spliced, len(data) - left + spliced)
+
+
+def test_a_side_that_ends_within_a_read_still_sends_what_that_has_led_to():
+    lone = LoneRelay()
+    lone.then["request"] = lambda data, _position: lone.relay.broker.end() or len(data)
+    assert lone.client_sends(asking(OPAQUE) + b"?")[1:] == [("broker", asking(OPAQUE))]

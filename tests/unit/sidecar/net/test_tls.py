@@ -94,8 +94,8 @@ class Pair:
         await until(lambda: self.wire.protocol)
         return opening
 
-    async def open(self, first=b""):
-        """The peer sends ``first`` along with the end of its handshake."""
+    async def open(self, first=b"", *, closes=False):
+        """The peer sends ``first``, and its close if it ``closes``, along with the end of its handshake."""
         opening = await self.begin()
         while True:
             try:
@@ -106,6 +106,8 @@ class Pair:
                 await asyncio.sleep(0)
         if first:
             self.peer.write(first)
+            if closes:
+                self.peer_closes()
             self.arrives()
         elif self.ours.transport is None:
             self.arrives()
@@ -698,3 +700,22 @@ async def test_replies_to_key_updates_do_not_pile_up(usual, files, tmp_path, mon
         pair.wire.protocol.data_received(first_record(secret, b"\x18\0\0\1\1", 22))
         secret = expanded(secret, b"traffic upd", 48)
     assert list(map(len, written)) == [3 * reply_bytes]
+
+
+async def test_what_follows_the_close_of_the_peer_is_ignored(usual):
+    pair = await Pair(usual).open()
+    pair.peer.write(b"last")
+    pair.peer_closes()
+    pair.from_peer.write(DAMAGED)
+    pair.arrives()
+    await asyncio.sleep(0)
+    assert (pair.ours.received, pair.ours.ends) == (b"last", ["eof", None])
+
+
+async def test_a_close_discards_early_input_and_does_not_wait_for_a_peer_that_has_closed_behind_it(usual):
+    pair = Pair(usual)
+    pair.ours.pauses = True
+    transport = (await pair.open(b"early", closes=True)).ours.transport
+    assert (transport.get_read_buffer_size(), pair.wire.closed) == (5, False)
+    transport.close()
+    assert (transport.get_read_buffer_size(), pair.wire.closed) == (0, True)

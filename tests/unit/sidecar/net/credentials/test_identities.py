@@ -322,3 +322,8 @@ def test_the_number_of_remembered_refusals_is_bounded_and_old_ones_make_room(mon
         remembered.append(driver.login(client := driver.client(), message) is None)
         driver.identities.client_closed(client)
     assert remembered == [True, False, True]
+
+
+def test_a_thousand_logins_are_kept_at_most():
+    driver = FakeDriver()
+    assert [driver.login(driver.client(), b"%d" % number) for number in range(1001)][-2:] == [1000, None]
