@@ -16,7 +16,7 @@ cdef bytes _part(bytes data, Py_ssize_t start, Py_ssize_t end)
 
 
 @cython.final
-cdef class Known:
+cdef class RequestTemplate:
     cdef readonly object request
     cdef readonly bint response_may_pass
     cdef Count count
@@ -28,7 +28,7 @@ cdef class Known:
 
 @cython.final
 cdef class _Slot:
-    cdef Known known
+    cdef RequestTemplate template
     cdef Py_ssize_t correlation_id
     cdef double sent_s
     cdef _Slot following
@@ -41,7 +41,7 @@ cdef class InFlight:
     cdef Load _load
 
     @cython.locals(slot=_Slot)
-    cdef add(self, Known known, Py_ssize_t correlation_id, double sent_s)
+    cdef add(self, RequestTemplate template, Py_ssize_t correlation_id, double sent_s)
     @cython.locals(slot=_Slot)
     cdef release(self)
     @cython.locals(slot=_Slot)
@@ -65,9 +65,9 @@ cdef class Relay:
     cdef public object clock_s
     cdef object _connection, _dispatcher
     cdef list _exchanges
-    cdef dict _known
+    cdef dict _templates
     cdef Skipper _skipper
-    cdef Known _latest, _streamed
+    cdef RequestTemplate _latest, _streamed
     cdef Py_ssize_t _latest_api, _in_flight_max, _response_left, _collected_bytes
 
     cdef double _now_s(self) except? -1
@@ -76,35 +76,36 @@ cdef class Relay:
     cpdef from_client(self, bytes data)
     cpdef send(self, bytes request)
     cdef _flush_early(self, Side side)
-    cpdef remember(self, api, Known known)
-    cpdef forward(self, Known known, Py_ssize_t correlation_id, Py_ssize_t size, double arrived_s)
+    cpdef remember(self, api, RequestTemplate template)
+    cpdef forward(self, RequestTemplate template, Py_ssize_t correlation_id, Py_ssize_t size, double arrived_s)
     @cython.locals(
-        broker=Side, known=Known, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t, is_sent=bint,
+        broker=Side, template=RequestTemplate, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t,
         size=Py_ssize_t, step=Py_ssize_t, room=Py_ssize_t, api=Py_ssize_t, correlation_id=Py_ssize_t, arrived_s=double,
+        is_sent=bint,
     )
     cdef Py_ssize_t _requests(self, bytes data) except? -1
     cdef Py_ssize_t _room(self) except? -1
-    @cython.locals(known=Known, compared=Py_ssize_t, fits=bint)
-    cdef Known _find(self, Py_ssize_t api, bytes data, Py_ssize_t position, Py_ssize_t size)
+    @cython.locals(template=RequestTemplate, compared=Py_ssize_t, fits=bint)
+    cdef RequestTemplate _find(self, Py_ssize_t api, bytes data, Py_ssize_t position, Py_ssize_t size)
 
     @cython.locals(in_flight=Py_ssize_t)
     cpdef from_broker(self, bytes data)
     @cython.locals(client=Side, corked=bint)
     cpdef respond(self, bytes payload)
-    cpdef stream(self, Known known, bytes begun)
+    cpdef stream(self, RequestTemplate template, bytes begun)
     @cython.locals(
-        client=Side, broker=Side, known=Known, length=Py_ssize_t, unwritten=Py_ssize_t, position=Py_ssize_t,
-        size=Py_ssize_t, start=Py_ssize_t, end=Py_ssize_t, correlation_id=Py_ssize_t, arrived_s=double,
-        bytes_max=Py_ssize_t,
+        client=Side, broker=Side, template=RequestTemplate, length=Py_ssize_t, unwritten=Py_ssize_t,
+        position=Py_ssize_t, size=Py_ssize_t, start=Py_ssize_t, end=Py_ssize_t, correlation_id=Py_ssize_t,
+        arrived_s=double, bytes_max=Py_ssize_t,
     )
     cdef _responses(self, bytes data)
-    @cython.locals(slot=_Slot, known=Known)
-    cdef Known _passing(self, Py_ssize_t correlation_id)
+    @cython.locals(slot=_Slot, template=RequestTemplate)
+    cdef RequestTemplate _passing(self, Py_ssize_t correlation_id)
     @cython.locals(skipper=Skipper, tail_start=Py_ssize_t)
-    cdef bint _is_unchanged(self, Known known, bytes data, Py_ssize_t start, Py_ssize_t end) except -1
-    @cython.locals(slot=_Slot, known=Known)
+    cdef bint _is_unchanged(self, RequestTemplate template, bytes data, Py_ssize_t start, Py_ssize_t end) except -1
+    @cython.locals(slot=_Slot, template=RequestTemplate)
     cdef _complete(self, double arrived_s)
-    @cython.locals(known=Known, passed=Py_ssize_t, end=Py_ssize_t, tail_start=Py_ssize_t, tail=bytes)
+    @cython.locals(template=RequestTemplate, passed=Py_ssize_t, end=Py_ssize_t, tail_start=Py_ssize_t, tail=bytes)
     cdef Py_ssize_t _stream(self, bytes data, Py_ssize_t start) except -1
     @cython.locals(taken=Py_ssize_t)
     cdef _splice_records(self)

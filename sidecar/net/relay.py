@@ -35,8 +35,8 @@ UNAUTHENTICATED_BYTES_MAX: Final = 524_288
 """The limit of requests before the login, the same as the default of a broker's ``sasl.server.max.receive.size``."""
 TAIL_BYTES_MAX: Final = 262_144
 """The longest end of a streamed response after its partitions: some thousand brokers, each listed once."""
-KNOWN_MAX: Final = 64
-"""The number of requests that are known for one connection: more than any client uses APIs."""
+TEMPLATES_MAX: Final = 64
+"""The number of templates for one connection: more than any client uses APIs."""
 DECISIVE_BYTES_MAX: Final = 512
 """A request is not remembered if more of its bytes would have to be compared."""
 
@@ -82,7 +82,7 @@ class _Dispatcher(Protocol):
     def malformed_response(self, data: bytes, error: CodecError) -> None: ...
 
 
-class Known:
+class RequestTemplate:
     """What holds for all requests of one API and version that have the same decisive bytes.
 
     Args:
@@ -109,7 +109,7 @@ class _Slot:
     """A place in the ring of `InFlight`."""
 
     def __init__(self, following: "_Slot | None") -> None:
-        self.known: Known
+        self.template: RequestTemplate
         self.following: _Slot = following or self
         self.correlation_id, self.sent_s = 0, 0.0
 
@@ -122,12 +122,12 @@ class InFlight:
         self.oldest = self._newest = _Slot(None)
         self._load = load
 
-    def add(self, known: Known, correlation_id: int, sent_s: float) -> None:
+    def add(self, template: RequestTemplate, correlation_id: int, sent_s: float) -> None:
         """Adds the newest request."""
         slot = self._newest.following
         if self.count and slot is self.oldest:
             slot = self._newest.following = _Slot(self.oldest)
-        slot.known, slot.correlation_id, slot.sent_s = known, correlation_id, sent_s
+        slot.template, slot.correlation_id, slot.sent_s = template, correlation_id, sent_s
         self._newest = slot
         self.count += 1
         self._load.in_flight += 1
@@ -152,7 +152,7 @@ class InFlight:
     def pop(self) -> tuple[Request, int, float]:
         """Hands the oldest request over to the core."""
         slot = self.remove()
-        return slot.known.request, slot.correlation_id, slot.sent_s * 1000.0
+        return slot.template.request, slot.correlation_id, slot.sent_s * 1000.0
 
 
 class Relay:
@@ -183,8 +183,8 @@ class Relay:
         self._response_left = self._collected_bytes = 0
         self._counters = counters
         self.clock_s = clock_s
-        self._known: dict[int, Known] = {}
-        self._latest: Known | None = None
+        self._templates: dict[int, RequestTemplate] = {}
+        self._latest: RequestTemplate | None = None
         self._latest_api = 0
         self._is_at_last_frame = False
         self._skipper: Skipper = None  # type: ignore[assignment]  # made for the first streamed response
@@ -227,24 +227,26 @@ class Relay:
             self._requests(self.client.take(b""))
         return self.client.kept_bytes != kept_bytes
 
-    def remember(self, api: int, known: Known) -> None:
-        """Replaces the known request of an API and version, given as one 32-bit number."""
-        if len(known.decisive) <= DECISIVE_BYTES_MAX and (api in self._known or len(self._known) < KNOWN_MAX):
-            self._known[api], self._latest = known, None
+    def remember(self, api: int, template: RequestTemplate) -> None:
+        """Replaces the template of an API and version, given as one 32-bit number."""
+        if len(template.decisive) <= DECISIVE_BYTES_MAX and (
+            api in self._templates or len(self._templates) < TEMPLATES_MAX
+        ):
+            self._templates[api], self._latest = template, None
 
     def forget(self) -> None:
-        """Forgets the known requests, so that the dispatcher sees all that the client sends next."""
-        self._known, self._latest = {}, None
+        """Forgets the templates, so that the dispatcher sees all that the client sends next."""
+        self._templates, self._latest = {}, None
 
-    def forward(self, known: Known, correlation_id: int, size: int, arrived_s: float) -> None:
+    def forward(self, template: RequestTemplate, correlation_id: int, size: int, arrived_s: float) -> None:
         """Forwards the plain request at the present position, as its bytes arrive."""
         self.request_left = 4 + size
-        if known.count is None:
-            decision = "silent" if known.is_silent else "plain"
-            known.count = self._counters.relayed_requests[known.request.api_key, decision]
-        known.count.value += 1
-        if not known.is_silent:
-            self._relayed.add(known, correlation_id, arrived_s)
+        if template.count is None:
+            decision = "silent" if template.is_silent else "plain"
+            template.count = self._counters.relayed_requests[template.request.api_key, decision]
+        template.count.value += 1
+        if not template.is_silent:
+            self._relayed.add(template, correlation_id, arrived_s)
 
     def send(self, request: bytes) -> None:
         """Sends the frame of a request to the broker, after the one that is being streamed if there is one."""
@@ -291,31 +293,31 @@ class Relay:
             if room <= 0:
                 self.client.keep(data[position:], 0)
                 break
-            known = None
+            template = None
             if length - position >= 12:
                 if _COMPILED:
                     size, api = _int32(data, position), _int32(data, position + 4)
                     correlation_id = _int32(data, position + 8)
                 else:
                     size, api, correlation_id = _request_start(data, position)
-                known = self._find(api, data, position, size)
-            if known is not None:
-                if size > length - position - 4 and (size < STREAM_BYTES_MIN or not known.is_plain):
+                template = self._find(api, data, position, size)
+            if template is not None:
+                if size > length - position - 4 and (size < STREAM_BYTES_MIN or not template.is_plain):
                     self.client.keep(data[position:], 4 + size)
                     break
-                if known.is_plain:
-                    self.forward(known, correlation_id, size, arrived_s)
-                    room -= not known.is_silent
+                if template.is_plain:
+                    self.forward(template, correlation_id, size, arrived_s)
+                    room -= not template.is_silent
                     continue
             if unwritten < position:
                 broker.write(data[unwritten:position])
             self._is_at_last_frame = position + 4 + size == length
-            if known is None:
+            if template is None:
                 position = self._dispatcher.request(data, position)
                 room = self._room()
             else:
                 received = _part(data, position, position + 4 + size)
-                is_sent = self._dispatcher.gated(known.request, correlation_id, received, arrived_s * 1000.0)
+                is_sent = self._dispatcher.gated(template.request, correlation_id, received, arrived_s * 1000.0)
                 position += 4 + size
                 room = room - 1 if is_sent and not (self.suspended or self.held) else self._room()
             unwritten = position
@@ -331,19 +333,19 @@ class Relay:
             return self._connection.room()
         return self._in_flight_max - self._relayed.count
 
-    def _find(self, api: int, data: bytes, position: int, size: int) -> Known | None:
-        """Returns the known request that the frame at ``position`` repeats, if its size is allowed."""
-        known = self._latest
-        if known is None or api != self._latest_api:
-            known = self._known.get(api)
-            self._latest, self._latest_api = known, api
-        if known is None or size > self.frame_bytes_max:
+    def _find(self, api: int, data: bytes, position: int, size: int) -> RequestTemplate | None:
+        """Returns the template that the frame at ``position`` repeats, if its size is allowed."""
+        template = self._latest
+        if template is None or api != self._latest_api:
+            template = self._templates.get(api)
+            self._latest, self._latest_api = template, api
+        if template is None or size > self.frame_bytes_max:
             return None
         if size > _UNAUTHENTICATED_BYTES_MAX and self._connection.awaits_login:
             return None
-        compared = 8 + len(known.decisive)
-        fits = size >= compared if known.is_plain else size == compared
-        return known if fits and (compared == 8 or data.startswith(known.decisive, position + 12)) else None
+        compared = 8 + len(template.decisive)
+        fits = size >= compared if template.is_plain else size == compared
+        return template if fits and (compared == 8 or data.startswith(template.decisive, position + 12)) else None
 
     # Responses
 
@@ -386,12 +388,12 @@ class Relay:
         self._collected_bytes = _int32(begun, 0)
         self.broker.keep(begun[4:], self._collected_bytes)
 
-    def stream(self, known: Known, begun: bytes) -> None:
+    def stream(self, template: RequestTemplate, begun: bytes) -> None:
         """Streams the response whose frame has ``begun``."""
-        self._streamed, self._response_left = known, _int32(begun, 0)
-        if known.program is not None:
+        self._streamed, self._response_left = template, _int32(begun, 0)
+        if template.program is not None:
             self._skipper = self._skipper or Skipper()
-            self._skipper.start(known.program)
+            self._skipper.start(template.program)
         self._stream(begun, 4)
 
     def _responses(self, data: bytes) -> None:
@@ -427,8 +429,8 @@ class Relay:
                 if not 4 <= size <= self.streamed_bytes_max:
                     raise wrong_size(size, self.streamed_bytes_max)
                 start, end = position, position + 4 + size
-                known = self._passing(correlation_id)
-                if known is not None and end <= length and self._is_unchanged(known, data, start + 4, end):
+                template = self._passing(correlation_id)
+                if template is not None and end <= length and self._is_unchanged(template, data, start + 4, end):
                     self._complete(arrived_s)
                     position = end
                     continue
@@ -438,57 +440,57 @@ class Relay:
                 if end <= length:
                     self._is_at_last_frame = end == length
                     self._dispatcher.response(correlation_id, data[start + 4 : end], arrived_s * 1000.0)
-                elif known is None:
+                elif template is None:
                     self._dispatcher.response_begun(correlation_id, data[start:], size)
                 elif size < STREAM_BYTES_MIN:
                     broker.keep(data[start:], 4 + size)
                 else:
-                    self.stream(known, data[start:])
+                    self.stream(template, data[start:])
         finally:
             client.flush(_part(data, unwritten, position))
 
-    def _passing(self, correlation_id: int) -> Known | None:
+    def _passing(self, correlation_id: int) -> RequestTemplate | None:
         """Returns the request of the next response, if only its partitions could make that need a decision."""
         if self._exchanges or not self._relayed.count:
             return None
         slot = self._relayed.oldest
-        known = slot.known
-        if correlation_id != slot.correlation_id or (self.looks_for_state and known.can_carry_state):
+        template = slot.template
+        if correlation_id != slot.correlation_id or (self.looks_for_state and template.can_carry_state):
             return None
-        return known if known.response_may_pass else None
+        return template if template.response_may_pass else None
 
-    def _is_unchanged(self, known: Known, data: bytes, start: int, end: int) -> bool:
+    def _is_unchanged(self, template: RequestTemplate, data: bytes, start: int, end: int) -> bool:
         """Returns whether a response has no partition with an error, and nothing in its tail, like nearly all."""
-        if known.program is None:
+        if template.program is None:
             return True
         skipper = self._counters.skipper
-        skipper.start(known.program)
+        skipper.start(template.program)
         tail_start = skipper.feed(data, start, end)
         return (
-            tail_start == end - len(known.empty_tail)
+            tail_start == end - len(template.empty_tail)
             and not skipper.error_codes
-            and data.startswith(known.empty_tail, tail_start)
+            and data.startswith(template.empty_tail, tail_start)
         )
 
     def _complete(self, arrived_s: float) -> None:
         """Removes the oldest relayed request: its response is forwarded."""
         slot = self._relayed.remove()
-        known = slot.known
-        if known.seconds is None:
-            known.seconds = self._counters.forwarded_seconds[known.request.api_key]
-        known.seconds.observe(arrived_s - slot.sent_s)
+        template = slot.template
+        if template.seconds is None:
+            template.seconds = self._counters.forwarded_seconds[template.request.api_key]
+        template.seconds.observe(arrived_s - slot.sent_s)
 
     def _stream(self, data: bytes, start: int) -> int:
         """Forwards the part of a large response whose payload goes on at ``start``; returns where that part ends.
 
         The tail after the partitions is held back, because it has the addresses of new leaders.
         """
-        known = self._streamed
+        template = self._streamed
         passed = end = min(len(data), start + self._response_left)
         self._response_left -= end - start
         if self.tail is not None:
             passed, self.tail = 0, self.tail + data[:end]
-        elif known.program is not None and (tail_start := self._skipper.feed(data, start, end)) >= 0:
+        elif template.program is not None and (tail_start := self._skipper.feed(data, start, end)) >= 0:
             passed, self.tail = tail_start, data[tail_start:end]
         tail = self.tail or b""
         if tail and len(tail) > TAIL_BYTES_MAX:
@@ -496,11 +498,11 @@ class Relay:
         if self._response_left:
             self.client.flush(_part(data, 0, passed))
             return end
-        if known.program is not None and self.tail is None:
+        if template.program is not None and self.tail is None:
             raise Truncated(end, "partitions", "the response ends within them")
         self.tail = None
-        error_codes = () if known.program is None else self._skipper.error_codes
-        if self._exchanges or error_codes or tail != known.empty_tail:
+        error_codes = () if template.program is None else self._skipper.error_codes
+        if self._exchanges or error_codes or tail != template.empty_tail:
             self._dispatcher.response_streamed(data[:passed], tail, frozenset(error_codes))
         else:
             self.client.write(data[:end] if passed else tail)

@@ -85,7 +85,7 @@ class ClientConnection:
         end_cause: why it is closing: its broker is gone, and responses that wait are still delivered; empty before.
         waiting_bytes: total size of the responses that wait for an earlier one.
         waiting_request_bytes: total size of the gated requests that wait, or were sent to other brokers.
-        left_with_broker: the latest exchange whose response is not read further, because it waits for an earlier one.
+        unread_response: the latest exchange whose response is not read further, because it waits for an earlier one.
         exchanges: all whose responses have not been delivered, in the client's order.
         upstream_in_flight: those that the client's own broker responds to next, in this order.
         relayed: set by the relay.
@@ -111,7 +111,7 @@ class ClientConnection:
     named_since: dict[int, Seq] = field(default_factory=dict)
     waiting_bytes: int = 0
     waiting_request_bytes: int = 0
-    left_with_broker: Exchange | None = None
+    unread_response: Exchange | None = None
     relayed: Relayed = field(default_factory=_NoRelay)
     writes_queued: int = 0
     _writes_sent: int = 0
@@ -365,7 +365,7 @@ class ClientConnection:
         if self.upstream is not None:
             self.upstream.load.in_flight -= len(self.upstream_in_flight)
         self.upstream_in_flight = [exchange for exchange in self.upstream_in_flight if exchange.kind is not Kind.READ]
-        self.upstream = self.left_with_broker = None
+        self.upstream = self.unread_response = None
         self.end_cause = cause
 
     def upstream_reported(self, offset: Offset) -> None:

@@ -74,7 +74,7 @@ def _anything_waits(connection: ClientConnection) -> bool:
 
 def _responses_wait(connection: ClientConnection) -> bool:
     """Returns whether any response may wait; without a look at the exchanges, of which there may be a thousand."""
-    return connection.waiting_bytes > 0 or connection.left_with_broker is not None
+    return connection.waiting_bytes > 0 or connection.unread_response is not None
 
 
 def _delays_others(exchange: Exchange | None) -> bool:
@@ -91,4 +91,4 @@ def _has_responses_behind(exchange: Exchange | None) -> bool:
 
 def _has_arrived(exchange: Exchange) -> bool:
     """Returns whether a response has arrived, at least in part."""
-    return exchange.state is READY or exchange is exchange.connection.left_with_broker
+    return exchange.state is READY or exchange is exchange.connection.unread_response

@@ -40,7 +40,7 @@ from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 from tidegate.sidecar.net.driver import Driver
-from tidegate.sidecar.net.relay import STREAM_BYTES_MIN, UNAUTHENTICATED_BYTES_MAX, Known, wrong_size
+from tidegate.sidecar.net.relay import STREAM_BYTES_MIN, UNAUTHENTICATED_BYTES_MAX, RequestTemplate, wrong_size
 
 if TYPE_CHECKING:
     from tidegate.sidecar.net.clients.connection import Client
@@ -94,7 +94,7 @@ class Dispatcher:
     # Requests
 
     def request(self, data: bytes, position: int) -> int:
-        """Takes a frame that repeats no known request, or its beginning; returns where the relay goes on."""
+        """Takes a frame that repeats no template, or its beginning; returns where the relay goes on."""
         if self._expects_tokens:
             return self._client_tokens(data, position)
         arrived = len(data) - position
@@ -125,15 +125,15 @@ class Dispatcher:
         if (wanted_bytes := self._look_at_use(api_key, data, start, end)) is not None:
             return self._wait(data, position, wanted_bytes)
         if disposition in (Disposition.PLAIN, Disposition.SILENT):
-            known = self._learn(api, data, start, end, is_silent=disposition is Disposition.SILENT)
+            template = self._learn(api, data, start, end, is_silent=disposition is Disposition.SILENT)
         elif disposition is Disposition.GATED and self._is_exempt(api_key, data, start, end):
-            known = Known(plain_request(api_key, api_version))
+            template = RequestTemplate(plain_request(api_key, api_version))
         elif end > len(data):
             return self._wait(data, position, end - position)
         else:
             self._whole(api, disposition, data[start:end])
             return end
-        self._relay.forward(known, correlation_id, size, self._driver.clock_s())
+        self._relay.forward(template, correlation_id, size, self._driver.clock_s())
         return position
 
     def gated(self, request: Request, correlation_id: int, received: bytes | None, now_ms: float) -> bool:
@@ -236,7 +236,7 @@ class Dispatcher:
             self._client.reject("unsupported_version", f"{api_name(api_key)} v{api_version} {reason}")
         return None
 
-    def _learn(self, api: int, data: bytes, start: int, end: int, *, is_silent: bool) -> Known:
+    def _learn(self, api: int, data: bytes, start: int, end: int, *, is_silent: bool) -> RequestTemplate:
         """Makes the first plain request of its kind known to the relay."""
         connection, request = self._connection, plain_request(*key_and_version(api))
         if request.api_key == ApiKey.API_VERSIONS:
@@ -252,10 +252,10 @@ class Dispatcher:
         if request.api_key == ApiKey.FIND_COORDINATOR and end - start <= PAUSE_BYTES:
             # Its response does not say what was looked for.
             request, decisive = replace(request, payload=data[start:end]), data[start + _HEADER_BYTES_MIN : end]
-        known = Known(request, decisive or b"", is_silent)
+        template = RequestTemplate(request, decisive or b"", is_silent)
         if decisive is not None and not self._driver.core.gate.uses.watches(connection, request.api_key):
-            self._relay.remember(api, known)
-        return known
+            self._relay.remember(api, template)
+        return template
 
     def _is_exempt(self, api_key: int, data: bytes, start: int, end: int) -> bool:
         """Returns whether a request of a gated API is forwarded unread: before the login, or if it is very long."""
@@ -294,7 +294,7 @@ class Dispatcher:
             self._client.reject("malformed", f"malformed request: {error}")
             return
         if request.kind is _READ and request.state is None:
-            self._relay.remember(api, Known(request, payload[_HEADER_BYTES_MIN:]))
+            self._relay.remember(api, RequestTemplate(request, payload[_HEADER_BYTES_MIN:]))
         if not self._client.closing():
             self.gated(request, correlation_id, None, self._driver.now_ms())
 
@@ -361,18 +361,18 @@ class Dispatcher:
     def response_begun(self, correlation_id: int, begun: bytes, size: int) -> None:
         """Takes the beginning of a frame. A large response to a plain request is not buffered if that can be helped."""
         relay, connection, exchange = self._relay, self._connection, self._exchange_of(correlation_id)
-        known = Known(exchange.request)
-        can_stream = size >= STREAM_BYTES_MIN and known.response_may_pass
+        template = RequestTemplate(exchange.request)
+        can_stream = size >= STREAM_BYTES_MIN and template.response_may_pass
         if can_stream and connection.is_next(exchange):
             if (stripped := self._without_state(exchange.request, begun, size)) is None:
                 relay.broker.keep(begun, 0)
             else:
-                relay.stream(known, stripped)
+                relay.stream(template, stripped)
         elif can_stream and waits_for_another_broker(connection):
             # Resumed when it is this response's turn, or when the request ahead of it is sent upstream after all.
             relay.broker.keep(begun, 0)
             self._client.upstream.leave_response()
-            connection.left_with_broker = exchange
+            connection.unread_response = exchange
             self._driver.handle(ResponseBlocked(connection))
         elif size > relay.frame_bytes_max:
             raise wrong_size(size, relay.frame_bytes_max)

@@ -9,7 +9,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
-from tidegate.sidecar.net.relay import Known, Relay
+from tidegate.sidecar.net.relay import Relay, RequestTemplate
 from tidegate.sidecar.net.traffic import Traffic
 
 OPAQUE, SILENT, FETCH = (ApiKey.HEARTBEAT, 4), (ApiKey.PRODUCE, 9), (ApiKey.FETCH, 17)
@@ -58,13 +58,13 @@ class LoneRelay:
         if has_broker:
             self.relay.broker.open(Notes(self.notes, "broker"))
         self.read = Request(api_key=READ[0], api_version=READ[1], kind=Kind.READ, session_effect=SessionEffect.NONE)
-        self.knows(READ, Known(self.read, b"body"))
-        self.knows(SILENT, Known(plain_request(*SILENT), b"", True))
+        self.knows(READ, RequestTemplate(self.read, b"body"))
+        self.knows(SILENT, RequestTemplate(plain_request(*SILENT), b"", True))
         self.knows(OPAQUE)
         self.knows(FETCH)
 
     def knows(self, api, known=None):
-        self.relay.remember(api[0] << 16 | api[1], known or Known(plain_request(*api)))
+        self.relay.remember(api[0] << 16 | api[1], known or RequestTemplate(plain_request(*api)))
 
     def warmed(self):
         """Has the broker respond once, and show that it sends no ConsistencyState."""

@@ -27,7 +27,7 @@ from tidegate.codec.walk import WALKED
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.exchanges.events import LeaderChanged
 from tidegate.sidecar.net.clients.dispatcher import HEADER_BYTES_MAX, Dispatcher
-from tidegate.sidecar.net.relay import DECISIVE_BYTES_MAX, KNOWN_MAX, TAIL_BYTES_MAX
+from tidegate.sidecar.net.relay import DECISIVE_BYTES_MAX, TAIL_BYTES_MAX, TEMPLATES_MAX
 
 STATE = ConsistencyState(cluster_id=CLUSTER, consistency_token=10)
 FETCH, OPAQUE = (ApiKey.FETCH, 17), (ApiKey.HEARTBEAT, 4)
@@ -127,7 +127,7 @@ async def test_a_read_is_known_only_if_all_bytes_repeat(wire):
 async def test_what_is_known_is_bounded(wire):
     for long in (produce(9, 1, client_id="c" * 600), frame(metadata("o" * DECISIVE_BYTES_MAX))):
         assert [wire.is_new(long), wire.is_new(long)] == [True, True]
-    requests = [request(999, version, 1, None) for version in range(KNOWN_MAX)]
+    requests = [request(999, version, 1, None) for version in range(TEMPLATES_MAX)]
     wire.is_new(b"".join(requests))
     assert [wire.is_new(each) for each in requests[-2:]] == [False, True]
 

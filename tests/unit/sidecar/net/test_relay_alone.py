@@ -14,7 +14,7 @@ from tidegate.codec import CodecError
 from tidegate.codec.frames import frame
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.net import relay
-from tidegate.sidecar.net.relay import Known
+from tidegate.sidecar.net.relay import RequestTemplate
 
 A, B, C = (asking(OPAQUE, correlation_id) for correlation_id in (1, 2, 3))
 FETCHED = response(FETCH)
@@ -115,7 +115,7 @@ def test_fewer_than_twelve_bytes_go_to_the_dispatcher():
 @pytest.mark.parametrize(("length", "goes_to"), [(1, "broker"), (512, "broker"), (513, "request")])
 def test_a_request_is_known_by_512_bytes_at_most(length, goes_to):
     lone = LoneRelay()
-    lone.knows(UNKNOWN, Known(plain_request(*UNKNOWN), bytes(length)))
+    lone.knows(UNKNOWN, RequestTemplate(plain_request(*UNKNOWN), bytes(length)))
     assert names(lone.client_sends(asking(UNKNOWN, body=bytes(length)))) == [goes_to]
     assert names(lone.client_sends(asking(UNKNOWN, body=bytes(length - 1) + b"x"))) == ["request"]
 
@@ -126,7 +126,7 @@ def test_64_requests_are_known_and_each_can_still_be_replaced_or_forgotten():
     for version in range(65):
         lone.knows((999, version))
     assert [names(lone.client_sends(asking((999, version)))) for version in (64, 63)] == [["request"], ["broker"]]
-    lone.knows((999, 63), Known(plain_request(999, 63), b"other"))
+    lone.knows((999, 63), RequestTemplate(plain_request(999, 63), b"other"))
     assert names(lone.client_sends(asking((999, 63)))) == ["request"]
     assert names(lone.client_sends(asking((999, 0)))) == ["broker"]
     lone.relay.forget()
@@ -202,7 +202,7 @@ def test_the_input_of_a_client_that_has_ended_is_only_counted():
 
 
 def test_a_released_relay_is_freed_without_the_garbage_collector_and_is_no_load():
-    lone, known = LoneRelay(), Known(plain_request(*UNKNOWN))
+    lone, known = LoneRelay(), RequestTemplate(plain_request(*UNKNOWN))
     references, dispatcher = sys.getrefcount(known), Notes([], "")
     lone.relay.open(lone.connection, lone.load, dispatcher)
     gc.disable()
@@ -235,7 +235,7 @@ def test_a_response_goes_to_the_dispatcher_because_of(cause):
     if cause == "an exchange ahead":
         lone.connection.forward(plain_request(*OPAQUE), 7, 0.0)
     if cause == "its kind":
-        lone.knows(OPAQUE, Known(replace(plain_request(*OPAQUE), response_is_opaque=False)))
+        lone.knows(OPAQUE, RequestTemplate(replace(plain_request(*OPAQUE), response_is_opaque=False)))
     if cause != "no request":
         lone.client_sends(asking(OPAQUE, 8 if cause == "another id" else 7))
     assert lone.broker_sends(answering()) == [("response", 7, answering()[4:], 2000)]
@@ -347,7 +347,7 @@ def test_the_tail_of_a_streamed_response_is_held_back_up_to_256_kib(length, endi
 def test_a_streamed_response_that_ends_within_its_partitions_is_malformed():
     lone, data = LoneRelay().warmed(), FETCHED
     lone.client_sends(asking(FETCH))
-    lone.relay.stream(Known(plain_request(*FETCH)), (2000).to_bytes(4) + data[4:1000])
+    lone.relay.stream(RequestTemplate(plain_request(*FETCH)), (2000).to_bytes(4) + data[4:1000])
     lone.taken()
     (note,) = lone.broker_sends(data[1000:2004])
     assert (note[0], "the response ends within them" in note[2]) == ("malformed_response", True)

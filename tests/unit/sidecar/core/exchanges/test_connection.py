@@ -588,10 +588,10 @@ def test_a_lost_broker_has_no_load_and_owes_no_read():
     plain, read, routed = line.plain(), line.queue(Kind.READ), line.queue(Kind.READ)
     line.goes(read, line.upstream)
     line.goes(routed, line.other)
-    connection.left_with_broker = plain
+    connection.unread_response = plain
     assert connection.upstream_reads == [read]
     connection.upstream_lost("broker_closed")
-    assert (connection.upstream, connection.left_with_broker, connection.end_cause) == (None, None, "broker_closed")
+    assert (connection.upstream, connection.unread_response, connection.end_cause) == (None, None, "broker_closed")
     assert (connection.upstream_in_flight, line.upstream.load.in_flight) == ([plain], 0)
 
 

@@ -27,7 +27,7 @@ def connection_of(requests):
         else:
             plain = connection.forward(plain_request(ApiKey.FETCH if "fetch" in name else ApiKey.PRODUCE, 9), 0, 1.0)
             if name == "fetching":
-                connection.left_with_broker = plain
+                connection.unread_response = plain
             elif name != "produce":
                 connection.upstream_in_flight.remove(plain)
                 connection.add_response(plain, b"x")

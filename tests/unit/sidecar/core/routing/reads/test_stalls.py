@@ -213,7 +213,7 @@ def routed_reads(talk: Conversation) -> ClientConnection:
 def test_the_limit_holds_after_a_channel_broke() -> None:
     talk = Conversation()
     client = routed_reads(talk)
-    client.left_with_broker = sends(talk, client, ApiKey.FETCH)
+    client.unread_response = sends(talk, client, ApiKey.FETCH)
     assert talk(ResponseBlocked(client)) == []
     talk.wait(50)
     talk.close_channel(2)

@@ -263,7 +263,7 @@ def test_admin_clients_keep_the_whole_barrier() -> None:
 def test_long_response_waits_no_longer() -> None:
     talk = conversation()
     client = written(talk)
-    client.left_with_broker = sends(talk, client, ApiKey.FETCH)
+    client.unread_response = sends(talk, client, ApiKey.FETCH)
     assert talk(ResponseBlocked(client)) == []
     assert talk.wait(100)[-2:] == GIVEN_UP
 
