@@ -72,6 +72,7 @@ async def test_running_backend_responds_as_the_pure_functions() -> None:
     assert over_the_wire == in_memory
 
 
+@pytest.mark.ci
 async def test_running_backend_authorizes_as_the_pure_functions() -> None:
     """The same for authenticated clients; a super user replaces the anonymous client."""
     names = {case.name for part in (tokens.tokens, authorization.authorization) for case in part()}

@@ -244,6 +244,7 @@ def kafka_python_acls(admin: Any, route: Route, topic: str) -> list[list[str]]:
     return [granted, read()]
 
 
+@pytest.mark.ci
 def test_kafka_python(routes: tuple[Route, Route], topic: str) -> None:
     seen = both(routes, with_kafka_python, topic)
     assert seen["described"] == REPLICAS

@@ -181,6 +181,7 @@ def test_clients_reauthenticate_before_the_session_expires(
         assert (said, caplog.text) == ([], "")
 
 
+@pytest.mark.ci
 def test_authenticated_client_reads_its_writes_through_the_sidecar(tmp_path: Path) -> None:
     """The sidecar uses its own credentials for its requests, and forwards the client's authentication."""
     (tmp_path / "password").write_text("root-secret\n")

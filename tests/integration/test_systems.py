@@ -51,6 +51,7 @@ def test_peers_that_left_and_syncs_on_macos(as_macos, tmp_path):
     subprocess.run([sys.executable, "-c", RARE_CALLS, tmp_path], timeout=PATIENCE_S, check=True)
 
 
+@pytest.mark.ci
 def test_the_demo_on_macos(as_macos):
     command = [sys.executable, "-m", "tidegate", "demo", "--seconds", "1", "--lag-ms", "0", "--json"]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)

@@ -49,6 +49,7 @@ def test_no_seed_violates_an_invariant(chunk: int) -> None:
     assert [fault for fault in Fault if not counts[f"fault {fault.value}"]] == []
 
 
+@pytest.mark.ci
 def test_same_seed_has_the_same_history() -> None:
     first, second = run_seed(4711), run_seed(4711)
     assert str(first.story) == str(second.story)

@@ -30,6 +30,7 @@ def file_in(folder: Path, port: int, rest: str = "", controller: int = 9) -> Pat
 
 
 @pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.ci
 def test_prints_ready_line_and_exits_0(tmp_path: Path, signum: signal.Signals) -> None:
     port, controller = free_ports(2)
     config = file_in(tmp_path, port, controller=controller)

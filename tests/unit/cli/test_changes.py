@@ -70,6 +70,7 @@ def reach_when_asked(broker: FakeBroker, position: int, request_count: int) -> N
     broker.handlers[ApiKey.API_VERSIONS] = later
 
 
+@pytest.mark.ci
 async def test_text_output_until_interrupted() -> None:
     async with FakeControllers() as controllers:
         controllers.append(LEVEL)
@@ -78,6 +79,7 @@ async def test_text_output_until_interrupted() -> None:
             assert line == b"0  2001-09-09T01:46:40.000Z  feature group.version set to level 1\n"
 
 
+@pytest.mark.ci
 async def test_json_output_with_tls_and_sasl(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     own = authority.sign("controller")
@@ -100,6 +102,7 @@ async def test_json_output_with_tls_and_sasl(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("as_json", [False, True])
+@pytest.mark.ci
 async def test_new_changes_say_when_brokers_had_them(as_json: bool) -> None:
     async with FakeControllers() as controllers, FakeCluster(2) as cluster:
         late = cluster.brokers[2]

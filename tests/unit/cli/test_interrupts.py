@@ -4,12 +4,15 @@ import asyncio
 import signal
 import sys
 
+import pytest
+
 from tests.support.fake_broker import FakeCluster
 from tests.support.waiting import until
 
 TIMEOUT_S = 60
 
 
+@pytest.mark.ci
 async def test_ctrl_c_ends_a_command_like_other_tools() -> None:
     async with FakeCluster() as cluster:
         broker = cluster.brokers[1]

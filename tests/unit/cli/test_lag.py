@@ -232,6 +232,7 @@ async def watching(cluster: FakeCluster, *options: str) -> asyncio.subprocess.Pr
     )
 
 
+@pytest.mark.ci
 async def test_watch_refreshes_until_interrupted(cluster: FakeCluster) -> None:
     process = await watching(cluster)
     assert process.stdout is not None
@@ -251,6 +252,7 @@ async def test_watch_refreshes_until_interrupted(cluster: FakeCluster) -> None:
         assert await process.stderr.read() == b""
 
 
+@pytest.mark.ci
 async def test_watch_prints_a_json_object_a_line(cluster: FakeCluster) -> None:
     process = await watching(cluster, "--json")
     assert process.stdout is not None

@@ -52,6 +52,7 @@ async def test_brokers_and_bootstrap_servers_are_mapped(command):
     assert "reason" not in result.stdout
 
 
+@pytest.mark.ci
 async def test_changes_maps_controllers_and_brokers():
     async with FakeControllers() as controllers, FakeCluster() as cluster:
         controllers.append(LEVEL)

@@ -126,6 +126,7 @@ async def test_prints_ready_line_and_exits_0(signum: int) -> None:
         assert await process.end(signum) == (0, "", "")
 
 
+@pytest.mark.ci
 async def test_a_cluster_id_stays_on_its_line() -> None:
     port, admin, node = free_ports(3)
     async with FakeCluster(1, cluster_id="a\nb") as cluster:
@@ -137,6 +138,7 @@ async def test_a_cluster_id_stays_on_its_line() -> None:
         assert (await process.end(signal.SIGTERM))[0] == 0
 
 
+@pytest.mark.ci
 async def test_every_line_is_json_if_configured(tmp_path: Path) -> None:
     port, admin, first, last = sorted(free_ports(4))
     async with FakeCluster(1) as cluster:
@@ -154,6 +156,7 @@ async def test_every_line_is_json_if_configured(tmp_path: Path) -> None:
         assert await process.end(signal.SIGTERM) == (0, "", "")
 
 
+@pytest.mark.ci
 async def test_signal_while_waiting_for_a_cluster() -> None:
     port, admin, node, unused = free_ports(4)
     process = await Process.start(
@@ -164,6 +167,7 @@ async def test_signal_while_waiting_for_a_cluster() -> None:
     assert await process.end(signal.SIGTERM) == (0, "", "")
 
 
+@pytest.mark.ci
 async def test_port_in_use_exits_2() -> None:
     admin, node = free_ports(2)
     with socket.create_server(("127.0.0.1", 0)) as held:
@@ -179,6 +183,7 @@ async def test_port_in_use_exits_2() -> None:
     )
 
 
+@pytest.mark.ci
 async def test_missing_password_file_exits_2(tmp_path: Path) -> None:
     gone, path = tmp_path / "password", tmp_path / "sidecar.yaml"
     sasl = f"{{mechanism: PLAIN, username: u, password_file: {gone}}}"

@@ -76,6 +76,7 @@ async def test_commands_name_the_reason_on_a_full_disk() -> None:
     assert found == dict.fromkeys(found, (USAGE, NO_SPACE))
 
 
+@pytest.mark.ci
 async def test_arrivals_that_nobody_reads_end_the_command() -> None:
     """They are printed by a task of their own."""
     async with FakeControllers() as controllers, FakeCluster() as cluster:

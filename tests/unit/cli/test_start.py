@@ -67,6 +67,7 @@ def test_import_trap(trapped: Path) -> None:
     assert "somebody else's config was imported" in result.stderr
 
 
+@pytest.mark.ci
 def test_deleted_working_directory(tmp_path: Path) -> None:
     gone = tmp_path / "gone"
     gone.mkdir()

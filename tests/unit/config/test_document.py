@@ -129,6 +129,7 @@ def test_duplicate_key_keeps_the_first_line() -> None:
     assert document.line(("a", "b")) == 2
 
 
+@pytest.mark.ci
 def test_limits_of_size_depth_and_number() -> None:
     assert faults("a: " + "x" * DOCUMENT_BYTES_MAX) == [f"f.yaml:1: must be at most {DOCUMENT_BYTES_MAX} bytes"]
     assert faults("a: " + "x" * (SCALAR_LENGTH_MAX + 1)) == [
@@ -157,6 +158,7 @@ def test_arbitrary_text_raises_nothing(text: str) -> None:
     assert all(fault.line and 1 <= fault.line <= text.count("\n") + 1 for fault in document.faults)
 
 
+@pytest.mark.ci
 def test_truncated_file_raises_nothing() -> None:
     text = (Path(__file__).parents[3] / "config/examples/sidecar.yaml").read_text()
     outcomes = {bool(read(text[:end]).faults) for end in range(0, len(text), 37)}

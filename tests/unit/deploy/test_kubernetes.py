@@ -12,6 +12,8 @@ from tests.support.recipes import blocks
 from tidegate.config.load import parse_sidecar
 from tidegate.config.sidecar import SidecarConfig
 
+pytestmark = pytest.mark.ci
+
 FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
 PAGE: Final = FOLDER.parents[1] / "docs/deploy.md"
 POD_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)

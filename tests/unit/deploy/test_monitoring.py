@@ -4,6 +4,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from tests.support.programs import program
@@ -16,6 +17,7 @@ def read(name: str) -> Any:
     return yaml.safe_load((MONITORING / name).read_text())
 
 
+@pytest.mark.ci
 def test_each_alert_fires_in_time_and_not_before() -> None:
     command = [program("promtool", PACKAGE), "test", "rules", str(MONITORING / "rules.test.yaml")]
     result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)

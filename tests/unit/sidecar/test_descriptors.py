@@ -4,6 +4,8 @@ import resource
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.waiting import PATIENCE_S
 from tidegate.sidecar import descriptors
 
@@ -23,6 +25,7 @@ assert soft == hard or (hard == resource.RLIM_INFINITY and soft == 10_240)
 """
 
 
+@pytest.mark.ci
 def test_a_sidecar_may_open_all_files_that_the_system_allows() -> None:
     subprocess.run([sys.executable, "-c", PROGRAM], timeout=PATIENCE_S, check=True)
 

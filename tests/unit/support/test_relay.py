@@ -14,6 +14,8 @@ import pytest
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.kafka.relay import TO_TARGET, Link, Relay
 
+pytestmark = pytest.mark.ci
+
 CONTROLLER = 3001
 FOR_EVER_MS = 3_600_000
 ANSWER_TIMEOUT_S = 20

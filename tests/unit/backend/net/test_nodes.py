@@ -138,6 +138,7 @@ async def test_slow_write_is_not_repeated(tcp_cluster: TcpCluster, monkeypatch: 
     assert await create(tcp_cluster.address(1), "orders") == 0
 
 
+@pytest.mark.ci
 async def test_inactive_controllers_reject_writes_and_name_the_active_one(tcp_cluster: TcpCluster) -> None:
     leader = await tcp_cluster.leader()
     for voter, address in tcp_cluster.settings.controllers.items():

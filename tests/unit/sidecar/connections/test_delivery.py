@@ -23,6 +23,8 @@ from tests.unit.sidecar.security.test_tls import secured, to_cluster, trusting
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.backoff import has_left
 
+pytestmark = pytest.mark.ci
+
 NET = "tidegate.sidecar.net"
 
 

@@ -14,6 +14,8 @@ from tests.unit.sidecar.connections.test_endings import ACKNOWLEDGED, connected,
 from tests.unit.sidecar.running import running, settings
 from tidegate.sidecar import upgrade
 
+pytestmark = pytest.mark.ci
+
 HAND_OVER = "tidegate.sidecar.net.clients.hand_over"
 POSTPONED = "upgrade postponed for up to"
 RECORDS = 40

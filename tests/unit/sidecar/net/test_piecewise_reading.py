@@ -6,6 +6,8 @@ from random import Random
 from typing import Any, Final
 from unittest.mock import patch
 
+import pytest
+
 from tests.unit.sidecar.net.messages import REQUESTS
 from tests.unit.sidecar.net.string_socket import whole
 from tests.unit.sidecar.net.test_fast_path import Script, check_results, finish, harness_for, strings
@@ -65,6 +67,7 @@ async def plays(seed: int) -> None:
             await asyncio.sleep(0)
 
 
+@pytest.mark.ci
 def test_events_while_reading_in_pieces_lose_no_response() -> None:
     faults: list[dict[str, Any]] = []
 

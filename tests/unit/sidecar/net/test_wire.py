@@ -32,6 +32,8 @@ from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.credentials.access import Access
 
+pytestmark = pytest.mark.ci
+
 ALL_TOPICS = MetadataRequest(topics=None, allow_auto_topic_creation=False, include_topic_authorized_operations=False)
 
 

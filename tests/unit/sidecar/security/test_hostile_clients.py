@@ -28,6 +28,8 @@ from tests.unit.sidecar.security.hostile import (
 )
 from tidegate.codec.api_keys import ApiKey
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.mark.row("3.4")
 async def test_requests_and_responses_may_be_split_anywhere(cluster: FakeCluster) -> None:

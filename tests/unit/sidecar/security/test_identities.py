@@ -257,6 +257,7 @@ async def test_a_login_on_a_lending_listener_is_refused(
 
 
 @pytest.mark.parametrize("seed", range(20 if os.environ.get("TIDEGATE_NIGHTLY") else 2))
+@pytest.mark.ci
 async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Clients connect, read, authenticate again and disconnect, while logins fail and channels break at random."""
     monkeypatch.setattr(identities, "RETRY_REFUSED_AFTER_MS", 0.0)

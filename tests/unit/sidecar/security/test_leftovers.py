@@ -23,6 +23,8 @@ from tests.unit.sidecar.security.test_tls import secured, to_cluster, trusting
 from tidegate.sidecar.net.clients.acceptor import FIRST_RESPONSES_MAX
 from tidegate.sidecar.net.tls import TlsTransport
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.fixture
 async def scene(tmp_path, monkeypatch):

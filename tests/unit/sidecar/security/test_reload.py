@@ -35,7 +35,7 @@ from tidegate.sidecar.process import serve
 
 METADATA = (ApiKey.METADATA, 12, {"topics": [], "allow_auto_topic_creation": False})
 
-pytestmark = pytest.mark.row("6.2")
+pytestmark = [pytest.mark.ci, pytest.mark.row("6.2")]
 
 
 class Scene:

@@ -57,6 +57,7 @@ async def log_in(client: StateClient, mechanism: str, message: bytes) -> None:
 
 
 @pytest.mark.row("5.8")
+@pytest.mark.ci
 async def test_no_secret_is_ever_shown(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -32,7 +32,7 @@ from tidegate.sidecar.survey import surveying
 METADATA = (ApiKey.METADATA, 12, {"topics": [], "allow_auto_topic_creation": False})
 TIMEOUT_MS = 10_000
 
-pytestmark = pytest.mark.row("5.1")
+pytestmark = [pytest.mark.ci, pytest.mark.row("5.1")]
 
 
 @pytest.fixture

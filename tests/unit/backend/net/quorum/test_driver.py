@@ -178,6 +178,7 @@ async def test_snapshot_position_out_of_range_is_rejected(position: int, tmp_pat
     storage.close()
 
 
+@pytest.mark.ci
 async def test_fetches_of_observers_read_few_batches_at_once() -> None:
     voter = Voter()
     driver = await voter.lead()

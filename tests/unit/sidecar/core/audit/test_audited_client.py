@@ -143,6 +143,7 @@ def test_bytes_after_a_request_hide_nothing() -> None:
     assert at.events(at.client.request(asked[:-9], 7, b"", 7)) == [about]
 
 
+@pytest.mark.ci
 def test_long_requests_are_read_in_pieces() -> None:
     at, names = Conversation(), [{"name": f"topic-{number}"} for number in range(10_005)]
     asked, answered = (make(ApiKey.CREATE_TOPICS, 7, {"topics": names}) for make in (request, response))

@@ -124,6 +124,7 @@ async def test_a_slow_disk_delays_nothing(
     assert reasons(path) == ["0", "1", "2", "last"]
 
 
+@pytest.mark.ci
 def test_a_hung_disk_does_not_keep_the_process(tmp_path: Path) -> None:
     command = [sys.executable, "-c", WITH_A_HUNG_DISK, str(tmp_path / "audit.log")]
     ended = subprocess.run(command, check=True, capture_output=True, text=True, timeout=PATIENCE_S)

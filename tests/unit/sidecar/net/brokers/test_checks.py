@@ -21,6 +21,8 @@ from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
 from tidegate.sidecar.net.credentials.sasl import LoginFailed
 
+pytestmark = pytest.mark.ci
+
 CREDENTIAL = {"name": "carol", "mechanism": 1, "iterations": 4096, "salt": b"new"}
 REFUSAL = {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
 

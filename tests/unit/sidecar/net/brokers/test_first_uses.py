@@ -17,6 +17,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing.writes import coordinator_waits
 
+pytestmark = pytest.mark.ci
+
 ORDERS = {"topics": [{"name": "orders"}]}
 
 

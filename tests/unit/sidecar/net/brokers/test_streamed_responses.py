@@ -204,6 +204,7 @@ async def test_responses_after_a_large_one_are_read(cluster: FakeCluster) -> Non
 
 
 @pytest.mark.row("3.7")
+@pytest.mark.ci
 async def test_a_large_response_behind_a_held_read_stays_unread(cluster: FakeCluster) -> None:
     sent = asyncio.Event()
     flood = streamed(20_000_000)

@@ -29,6 +29,8 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import SidecarLogging
 from tidegate.sidecar.net.backoff import reset
 
+pytestmark = pytest.mark.ci
+
 CREATE = CreateTopicsRequest(
     topics=(
         CreatableTopic(

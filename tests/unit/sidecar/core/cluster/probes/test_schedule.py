@@ -268,6 +268,7 @@ def test_a_look_does_not_wait_long_for_a_broker_that_hangs():
     assert not core.core.probes.is_catching_up
 
 
+@pytest.mark.ci
 def test_most_idle_sidecars_alert_on_a_broker_that_is_fifteen_seconds_late():
     """TidegateBrokerBehind needs a scrape with more than ten seconds in every three minutes, for four minutes."""
     fired = 0
