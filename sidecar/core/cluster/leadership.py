@@ -32,6 +32,7 @@ class Leadership:
         self._confirmed_ms = float("-inf")
         self._learned: Seq = NEVER
         self._awake_ms: int | None = None
+        self._awake_epoch = -1
         self._other_log_ms: float | None = None
         self._responded_ms = float("-inf")
         self._has_followers = True
@@ -89,6 +90,7 @@ class Leadership:
 
     def _is_followed(self, response: QuorumDescription) -> bool:
         """Returns whether a majority has fetched since the first response after the silence."""
-        if self._awake_ms is None:
-            self._awake_ms = heads.leader_time_ms(response) + WAKING_MS
+        # Another leader has another clock.
+        if self._awake_ms is None or self._awake_epoch != response.leader_epoch:
+            self._awake_ms, self._awake_epoch = heads.leader_time_ms(response) + WAKING_MS, response.leader_epoch
         return heads.is_followed(response, self._awake_ms)

@@ -159,3 +159,18 @@ def test_a_head_is_tentative_only_after_that_of_a_leader(epoch, verdict):
 )
 def test_a_first_head_is_suspect_if_it_takes_more_than_200_ms(offset, took_ms, verdict):
     assert judge(Leadership(), quorum(offset, fetched_ms_ago=0), at_ms=5000, took_ms=took_ms, known=None) is verdict
+
+
+@pytest.mark.parametrize("skew_ms", [-60_000, 60_000])
+@pytest.mark.parametrize(("known", "in_doubt"), [(None, Verdict.NO_LEASE), (KNOWN, Verdict.TENTATIVE)])
+def test_the_fetches_of_a_later_leader_are_not_compared_with_the_clock_of_an_earlier_one(known, in_doubt, skew_ms):
+    def later_leader(after_ms):
+        response, now_ms = quorum(51, epoch=6), 1_000_000 + skew_ms + after_ms
+        voters = tuple(replace(voter, last_fetch_ms=now_ms, last_caught_up_ms=now_ms) for voter in response.voters)
+        return judge(leadership, replace(response, voters=voters), at_ms=5100 + after_ms, known=known, pauses=True)
+
+    leadership = Leadership()
+    assert (
+        judge(leadership, quorum(50, fetched_ms_ago=0), at_ms=5000, took_ms=300, known=known, pauses=True) is in_doubt
+    )
+    assert [later_leader(after_ms) for after_ms in (0, 99, 100)] == [in_doubt, in_doubt, Verdict.CONFIRMED]
