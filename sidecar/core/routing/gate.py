@@ -429,6 +429,9 @@ class Gate:
         """Handles the deadlines of connections: of stalls, and of channels without a response."""
         now_ms = self._turn.now_ms
         since_ms = now_ms - self.settings.wait_timeout_ms
+        if self.channels.silent_since_ms + self.settings.wait_timeout_ms <= now_ms:
+            # `wakeup_ms` adds the timeout, and the difference above may have been rounded the other way.
+            since_ms = max(since_ms, self.channels.silent_since_ms)
         for channel in self.channels.silent(since_ms):
             for exchange in self.channels.reads_on(channel):
                 exchange.pinned = exchange.sent_ms <= since_ms

@@ -402,6 +402,19 @@ def test_a_routed_read_sets_the_time_at_which_its_channel_counts_as_silent():
     assert talk.core.wakeup_ms() == talk.core.gate.wakeup_ms() == talk.now_ms + 20
 
 
+def test_the_tick_at_that_time_drops_the_channel_however_the_time_is_rounded():
+    talk = Conversation(settings=GateSettings(wait_timeout_ms=150))
+    at_rest(talk, 1, 2)
+    talk.wait(4014.016400198467 - talk.now_ms)
+    assert talk.now_ms + 150 - 150 < talk.now_ms
+    talk.head(quorum(10))
+    talk.channel(2, position=10)
+    assert talk.request(talk.client(1, connected=False), METADATA) == ["send Metadata to broker 2"]
+    talk.now_ms = talk.core.gate.wakeup_ms()
+    talk.wait(0)
+    assert talk.core.gate.wakeup_ms() > talk.now_ms
+
+
 # Sessions, clients, brokers and logs that end
 
 
