@@ -13,8 +13,9 @@ from tidegate.sidecar.net.admin.counters import CAUSES, DECISIONS, OUTCOMES
 pytestmark = pytest.mark.timeout(900)
 """A machine may be slow."""
 
-CHUNK: Final = 320
-CHUNKS: Final = 500 if os.environ.get("TIDEGATE_NIGHTLY") else 2
+COUNTED_SEEDS: Final = 320
+CHUNK, CHUNKS = (10 * COUNTED_SEEDS, 50) if os.environ.get("TIDEGATE_NIGHTLY") else (COUNTED_SEEDS, 2)
+"""Among hundreds of small chunks, some would have too few of a rare thing by chance."""
 COUNTS_MIN: Final = {
     "responses": 3000,
     "sent again": 1,
@@ -40,9 +41,7 @@ COUNTS_MIN: Final = {
     "checks passed": 20,
     "checks too early": 20,
     "checks unsupported": 5,
-    # Only one seed in sixteen has any: about 50 in a chunk, give or take 14. A higher minimum would fail by chance
-    # in one of the 500 chunks of a night.
-    "uses checked": 10,
+    "uses checked": 30,
     "held for first use": 30,
     "held for broker position": 20,
     "recreations checked": 3,
@@ -63,7 +62,7 @@ COUNTS_MIN: Final = {
     "steps": 20_000,
     "throttled": 5,
 }
-"""How often each thing must happen at least in every chunk, so that the simulation proves something."""
+"""How often each thing must happen at least for every `COUNTED_SEEDS`, so that the simulation proves something."""
 
 
 # Coverage would take three times as long, so the short tests measure it.
@@ -82,7 +81,8 @@ def test_no_seed_breaks_an_invariant(chunk: int) -> None:
             error.add_note(f"replay: python -m tests.simulation {seed}")
             raise
         counts += world.counts
-    assert {name: counts[name] for name, least in COUNTS_MIN.items() if counts[name] < least} == {}
+    times = CHUNK // COUNTED_SEEDS
+    assert {name: counts[name] for name, least in COUNTS_MIN.items() if counts[name] < times * least} == {}
     for verb, labels in (("closed ", CAUSES), ("decided ", DECISIONS), ("released ", OUTCOMES)):
         assert {name.removeprefix(verb) for name in counts if name.startswith(verb)} <= labels, "metrics say 'other'"
 
