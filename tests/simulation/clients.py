@@ -142,7 +142,7 @@ class Client:
         """The broker left the cluster, which closes the upstream connection."""
         if not self.closed:
             self._upstream.close()
-            self.driver.handle(UpstreamClosed(self.connection))
+            self._ended(self._upstream)
 
     def _opened(self, link: Link) -> None:
         self._is_open = True
