@@ -68,7 +68,22 @@ class ReloadingWorld(World):
 
 def run(seeds, keys):
     for seed in range(seeds):
-        ReloadingWorld(seed, keys).run()
+        try:
+            ReloadingWorld(seed, keys).run()
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(431, id="a rejected read is held when the timeout is shortened"),
+        pytest.param(526, id="at the limit of held requests, a producer's read cannot follow the one ahead"),
+    ],
+)
+def test_a_rare_seed_breaks_no_invariant(seed):
+    ReloadingWorld(seed, tuple(VALUES)).run()
 
 
 @pytest.mark.slow

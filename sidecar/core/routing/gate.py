@@ -276,7 +276,9 @@ class Gate:
                 return True
             self._hold(exchange, bound, follows, candidates, decision)
             return False
-        if exchange.rejection and self._turn.now_ms >= self._deadline_ms(exchange):
+        # A held read keeps its deadline if a reload shortens the timeout.
+        has_time = held is not None and self._turn.now_ms < held.deadline_ms
+        if exchange.rejection and not has_time and self._turn.now_ms >= self._deadline_ms(exchange):
             # A broker that keeps refusing the read, although it has caught up, must not delay it forever.
             self._hold(exchange, bound, follows)
             return False
@@ -595,14 +597,15 @@ class Gate:
                 self._send(exchange, channel, "unproven", bound)
                 return None
         if not has_room:
+            # That is once its connection has opened, or the read ahead of it has its response.
+            is_tried_again = connection.upstream is None or follows is not None
             if connection.end_cause:
                 # Responses wait behind this read, and their broker cannot send them again.
                 connection.drop_front(exchange)
                 turn.add(Refuse(exchange, "limits.held_requests or limits.held_bytes is reached"))
-            elif connection.upstream is not None or not self._fallback.has_produce_or_fetch_in_flight(exchange):
+            elif not (is_tried_again and self._fallback.has_produce_or_fetch_in_flight(exchange)):
                 self.release_responses(connection)
                 turn.add(CloseClient(connection, "too_many_held"))
-            # Else the read is sent once that connection is open; if it fails to open, the client's is closed.
             return None
         why = reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id))
         # A producer that has one request in flight sends nothing behind its refresh, so no stall would begin.
