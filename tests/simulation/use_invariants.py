@@ -81,7 +81,9 @@ def no_broker_has_the_former_topic(driver, note):
 def a_repeated_read_shows_its_topics(driver, exchange, response):
     """A Metadata request that was repeated after it had created topics shows them, if it is proven."""
     note, world = note_of(exchange), driver.world
-    if exchange.is_repeated and note.decision in ("forward", "route") and note.generation == world.generation:
+    # Only a reload can bring a repeated read to this level.
+    is_promised = note.decision in ("forward", "route") and world.scenario.level is not Level.EVENTUAL
+    if exchange.is_repeated and is_promised and note.generation == world.generation:
         world.counts["repeated reads"] += 1
         if note.created is None or response.visible < note.created:
             raise Violation("a_repeated_read_shows_its_topics", f"{note} shows {response.visible}, not {note.created}")
