@@ -49,6 +49,8 @@ class ReloadingWorld(World):
 
     def _reload(self):
         in_flight = {exchange for connection in self.driver.clients for exchange in connection.exchanges}
+        # A first use is held before it becomes an exchange.
+        in_flight |= self.driver.core.gate.purgatory.held.keys()
         self._former = [each for each in (*self._former, (self._loaded, in_flight)) if each[1] & in_flight]
         key = self._reload_random.choice(self._keys)
         self._loaded = loaded = self._loaded | {key: self._reload_random.choice(VALUES[key])}
