@@ -210,7 +210,7 @@ class FakeBroker:
         return encode_response_header(response_header, key, version) + encode(version, body)
 
     def _encode_api_versions(self, version: int, body: Mapping[str, Any]) -> bytes:
-        """Each probe asks for it, and to encode it anew would take a sixth of the time of most tests."""
+        """Each probe asks for it, and it is long and seldom changes."""
         if self._encoded_api_versions[:2] != (version, body):
             self._encoded_api_versions = version, body, encode_response(ApiKey.API_VERSIONS, version, body)
         return self._encoded_api_versions[2]
