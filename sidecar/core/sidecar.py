@@ -401,8 +401,8 @@ class Sidecar:
         """Tells the schedule what sessions and requests need."""
         cluster, gate, probes = self.cluster, self.gate, self.probes
         if probes.can_idle:
-            if gate.channels.silent_since_ms <= (since_ms := self.turn.now_ms - SUSPECT_MS):
-                probes.check(channel.node_id for channel in gate.channels.silent(since_ms))
+            if gate.channels.silent_since_ms + SUSPECT_MS <= self.turn.now_ms:
+                probes.check(channel.node_id for channel in gate.channels.silent_for(SUSPECT_MS, self.turn.now_ms))
             probes.select_pace(self.sessions.promised, gate.given_up.node_ids)
             self.sessions.promised.clear()
         node_ids, head = self._wanted_probes = gate.wanted_probes()

@@ -6,7 +6,7 @@ functions only look at a `ClientConnection`; how long a delay may last is decide
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.exchange import READY, Exchange
+from tidegate.sidecar.core.exchanges.exchange import READY, SETTLED, Exchange
 from tidegate.sidecar.core.sessions.apis import Kind
 
 
@@ -54,9 +54,19 @@ def has_delayed_responses(connection: ClientConnection) -> bool:
 
 
 def has_delayed_acknowledgements(connection: ClientConnection) -> bool:
-    """Returns whether a Produce response has arrived that is not delivered yet."""
-    exchanges = connection.exchanges
-    return any(each.state is READY and each.request.api_key == ApiKey.PRODUCE for each in exchanges)
+    """Returns whether closing for a read would hide from the client what a broker has done for it.
+
+    That is so if a Produce response has arrived that is not delivered yet, or a write was sent behind a read that has
+    no response yet.
+    """
+    is_behind_read = False
+    for each in connection.exchanges:
+        if each.state is READY and each.request.api_key == ApiKey.PRODUCE:
+            return True
+        if is_behind_read and each.kind is Kind.WRITE and each.channel is not None:
+            return True
+        is_behind_read |= each.kind is Kind.READ and each.state not in (SETTLED, READY)
+    return False
 
 
 def has_only_reads(connection: ClientConnection) -> bool:

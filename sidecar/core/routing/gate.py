@@ -429,14 +429,10 @@ class Gate:
 
     def _expire(self) -> None:
         """Handles the deadlines of connections: of stalls, and of channels without a response."""
-        now_ms = self._turn.now_ms
-        since_ms = now_ms - self.settings.wait_timeout_ms
-        if self.channels.silent_since_ms + self.settings.wait_timeout_ms <= now_ms:
-            # `wakeup_ms` adds the timeout, and the difference above may have been rounded the other way.
-            since_ms = max(since_ms, self.channels.silent_since_ms)
-        for channel in self.channels.silent(since_ms):
+        now_ms, timeout_ms = self._turn.now_ms, self.settings.wait_timeout_ms
+        for channel in self.channels.silent_for(timeout_ms, now_ms):
             for exchange in self.channels.reads_on(channel):
-                exchange.pinned = exchange.sent_ms <= since_ms
+                exchange.pinned = exchange.sent_ms + timeout_ms <= now_ms
             self.drop_channel(channel)
         for connection in self.stalls.due(now_ms):
             self._end_stall(connection)
@@ -499,8 +495,7 @@ class Gate:
         if self._fallback.prolongs(held, self._turn.now_ms):
             self.purgatory.wake(held)
             return
-        has_to_deliver = connection.end_cause or head_of_line.has_delayed_acknowledgements(connection)
-        closes = self.settings.on_timeout is OnTimeout.CLOSE and not has_to_deliver
+        closes = self.settings.on_timeout is OnTimeout.CLOSE and _may_close_for_read(connection)
         outcome = Outcome.CLOSE if closes else Outcome.ERROR
         held_why = self._release(exchange, outcome)
         brokers, now_ms = self._cluster.view.brokers, self._turn.now_ms
@@ -597,15 +592,7 @@ class Gate:
                 self._send(exchange, channel, "unproven", bound)
                 return None
         if not has_room:
-            # That is once its connection has opened, or the read ahead of it has its response.
-            is_tried_again = connection.upstream is None or follows is not None
-            if connection.end_cause:
-                # Responses wait behind this read, and their broker cannot send them again.
-                connection.drop_front(exchange)
-                turn.add(Refuse(exchange, "limits.held_requests or limits.held_bytes is reached"))
-            elif not (is_tried_again and self._fallback.has_produce_or_fetch_in_flight(exchange)):
-                self.release_responses(connection)
-                turn.add(CloseClient(connection, "too_many_held"))
+            self._end_without_room(exchange, follows)
             return None
         why = reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id))
         # A producer that has one request in flight sends nothing behind its refresh, so no stall would begin.
@@ -614,6 +601,20 @@ class Gate:
         self.purgatory.add(held, NOTHING)
         turn.add(Decided(exchange, "hold"))
         return held
+
+    def _end_without_room(self, exchange: Exchange, follows: Channel | None) -> None:
+        """Ends a read that cannot be sent, when the limits allow no further one to be held."""
+        connection = exchange.connection
+        # That is once its connection has opened, or the read ahead of it has its response.
+        is_tried_again = not connection.end_cause and (connection.upstream is None or follows is not None)
+        if is_tried_again and self._fallback.has_produce_or_fetch_in_flight(exchange):
+            return
+        if _may_close_for_read(connection):
+            self.release_responses(connection)
+            self._turn.add(CloseClient(connection, "too_many_held"))
+        else:
+            connection.drop_front(exchange)
+            self._turn.add(Refuse(exchange, "limits.held_requests or limits.held_bytes is reached"))
 
     def _check_stall(self, held: HeldRead) -> None:
         """Ends a hold now if it has delayed produce or fetch up to the limit, or may not delay them at all."""
@@ -683,3 +684,11 @@ class Gate:
         # If it is held again, it captures a new bound.
         exchange.bound = None
         return WaitReason.NOT_EFFECTIVE if held.is_visible else held.why
+
+
+def _may_close_for_read(connection: ClientConnection) -> bool:
+    """Returns False if the read has to get an error response, because the client needs the responses behind it.
+
+    The client of a broker that has closed its connection cannot ask for any of them again.
+    """
+    return not (connection.end_cause or head_of_line.has_delayed_acknowledgements(connection))

@@ -179,9 +179,9 @@ class Channels:
         """Returns the reads in flight on a channel, the oldest first."""
         return list(self._in_flight[channel].reads) if channel in self._in_flight else []
 
-    def silent(self, since_ms: float) -> list[Channel]:
-        """Returns the channels with reads in flight but no response since ``since_ms``."""
-        return [channel for channel, in_flight in self._in_flight.items() if in_flight.silent_since_ms <= since_ms]
+    def silent_for(self, timeout_ms: float, now_ms: float) -> list[Channel]:
+        """Returns the channels with reads in flight but no response for so long."""
+        return [channel for channel, each in self._in_flight.items() if each.silent_since_ms + timeout_ms <= now_ms]
 
     @property
     def silent_since_ms(self) -> float:

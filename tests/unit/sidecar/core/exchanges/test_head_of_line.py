@@ -73,6 +73,14 @@ def test_only_a_produce_response_that_has_arrived_is_a_delayed_acknowledgement()
     assert found == [True, False, False]
 
 
+def test_a_write_is_a_delayed_acknowledgement_once_it_was_sent_behind_a_read_without_a_response():
+    found = [
+        head_of_line.has_delayed_acknowledgements(connection_of(requests))
+        for requests in ("upstream written", "upstream write", "written held", "answered written")
+    ]
+    assert found == [True, False, False, False]
+
+
 def test_any_other_request_than_a_gated_read_may_be_delayed_by_a_held_response():
     found = [head_of_line.has_only_reads(connection_of(f"routed {last}")) for last in ("held", "write", "produce")]
     assert found == [True, False, False]

@@ -72,6 +72,24 @@ def test_a_timeout_does_not_close_a_connection_on_which_an_acknowledgement_waits
     assert talk.wait(3000)[0] == "release Metadata: error (broker behind)"
 
 
+@pytest.mark.parametrize("limit", [1, 2], ids=["too_many_held", "wait_timeout"])
+def test_a_read_that_is_sent_again_does_not_close_the_connection_of_a_write_behind_it(limit):
+    talk = Conversation(settings=GateSettings(on_timeout=OnTimeout.CLOSE, held_requests_max=limit))
+    at_rest(talk, 1, 2)
+    client = talk.client(1, identity=None)
+    talk.request(client, METADATA)
+    assert SENT in talk.head(quorum(10)) + talk.shows(1, 10)
+    read = talk.last[-1]
+    assert talk.request(client, CREATE) == ["send CreateTopics upstream"]
+    talk.request(talk.client(2, connected=False, identity=None), METADATA)
+    lines = talk.reject(read, Rejection.NO_BROKERS) + talk.wait(3000)
+    assert any(line.startswith("refuse Metadata") for line in lines)
+    talk.refuse(read)
+    assert [each.request.api_key for each in client.exchanges] == [CREATE]
+    assert lines.count("close client: wait_timeout") == 1, "only the other client"
+    assert "close client: too_many_held" not in lines
+
+
 @pytest.mark.parametrize("cause", ["wait_timeout", "too_many_held"])
 def test_a_held_write_gets_its_response_before_a_read_closes_the_connection(cause):
     limit = 1 if cause == "too_many_held" else 2

@@ -241,7 +241,7 @@ def test_a_channel_is_silent_from_its_first_read_or_its_last_response():
     channels, turn, reads = scene.gate.channels, scene.core.turn, []
     for turn.now_ms, node_id in ((2000, 2), (2010, 3), (2020, 2)):
         reads.append(routed(scene, node_id))
-    assert (channels.silent_since_ms, channels.silent(2000)) == (2000, [scene.channels[2]])
+    assert (channels.silent_since_ms, channels.silent_for(20, 2020)) == (2000, [scene.channels[2]])
     assert channels.reads_on(scene.channels[2]) == [reads[0], reads[2]]
     channels.response_received(scene.channels[2])
     channels.remove_read(reads[0])
