@@ -44,8 +44,8 @@ class DriverWithTopics(Driver):
         # A broker that restarts may have less than it has shown.
         if cluster.has_no_offsets or not all(each.up and each.positions and not each.incarnation for each in brokers):
             return
-        # One that the cluster no longer lists has been fenced, and so leads nothing.
-        for node_id in exchange.new_topics.leaders.keys() & cluster.view.brokers.keys():
+        # A fenced broker leads nothing.
+        for node_id in exchange.new_topics.leaders.keys() - self.world.fenced:
             process = self.process_of.get((node_id, 0))
             if process is not None and process.alive and node_id not in self.core.gate.barrier.given_up:
                 self.world.counts["leaders checked"] += 1

@@ -80,7 +80,7 @@ class LeaderWait(DelayedOperation):
     """New topics, and their leaders that are not known to be ready. It goes on when its responses have left.
 
     Attributes:
-        leaders: what each leads.
+        leaders: what each leads. One that is down or was given up is left out, until it is back.
     """
 
     def __init__(self, waits: LeaderWaits, exchange: Exchange, new: NewTopics) -> None:
@@ -88,6 +88,7 @@ class LeaderWait(DelayedOperation):
         purgatory = self._purgatory = waits.questions.purgatory
         super().__init__(purgatory.turn.now_ms, purgatory.turn.now_ms + purgatory.settings.wait_timeout_ms)
         self.leaders = dict(new.leaders)
+        self._not_ready = dict(new.leaders)
         self._waits = waits
         self._new = new
         self._cluster = purgatory.cluster
@@ -106,11 +107,16 @@ class LeaderWait(DelayedOperation):
                 self._offset = self._cluster.highest_position
             elif source.probe_sent > self._received:
                 self._offset = source.visible
-        for node_id, led in list(self.leaders.items()):
-            broker, is_given_up = brokers.get(node_id), self._waits.given_up.includes(node_id)
-            if broker is None or not broker.responds or is_given_up or self._is_ready(broker, led):
-                del self.leaders[node_id]
-            elif led.partitions and broker.has_logs and (not led.appeared or self._shows(broker)):
+        self.leaders = {}
+        for node_id, led in list(self._not_ready.items()):
+            broker = brokers.get(node_id)
+            if broker is None or not broker.responds or self._waits.given_up.includes(node_id):
+                continue
+            if self._is_ready(broker, led):
+                del self._not_ready[node_id]
+                continue
+            self.leaders[node_id] = led
+            if led.partitions and broker.has_logs and (not led.appeared or self._shows(broker)):
                 if node_id not in self._asking:
                     self._asking[node_id] = BrokerCheck(self._waits.questions, self, broker, [led.check()])
                 retry_ms = min(retry_ms, self._asking[node_id].ask())

@@ -110,6 +110,16 @@ def test_a_dead_leader_is_not_waited_for():
     assert "deliver" in reader.talk.down(2)
 
 
+def test_a_leader_that_is_back_before_the_others_are_ready_is_waited_for():
+    reader = Reader()
+    reader.reads(topic(leaders=(1, 2)))
+    reader.talk.down(2)
+    reader.leader_says(False)
+    reader.talk.up(2, at=10)
+    assert "deliver" not in reader.leader_says(True, 1) + reader.talk.wait(100)
+    assert reader.leader_says(True) == released()
+
+
 def test_a_leader_that_throttles_the_sidecar_is_not_waited_for():
     reader = Reader()
     reader.reads(topic())
