@@ -107,6 +107,9 @@ def bounds_never_rise(driver: "Driver", event: Event) -> None:
     renewing = isinstance(event, (ChannelClosed, IdentityGone, ClusterDescribed, BrokersSeen, HeadReceived))
     # Where DescribeQuorum is refused, a probe may deliver the response ahead of it, or reveal another log.
     renewing = renewing or not driver.world.scenario.fresh
+    # All sessions start again when the last position is lost, and when the first one returns.
+    had_no_offsets, driver.before.has_no_offsets = driver.before.has_no_offsets, driver.core.cluster.has_no_offsets
+    renewing = renewing or had_no_offsets != driver.before.has_no_offsets
     for exchange, held in driver.core.gate.held.items():
         if exchange.bound is None and (driver.world.log_replaced or renewing or exchange not in before):
             # It captures the bound of the new log in its own slice, which may be a turn later.

@@ -47,6 +47,7 @@ class Before:
     epoch: int = -1
     head: Head | None = None
     stand_in: Seq = NEVER
+    has_no_offsets: bool = False
     bounds: dict[Exchange, tuple[Bound, int, Channel | None]] = field(default_factory=dict)
     waiting: dict[ClientConnection, Stalled] = field(default_factory=dict)
     best_effort: dict[Bound, float] = field(default_factory=dict)
