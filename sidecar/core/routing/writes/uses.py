@@ -172,7 +172,8 @@ class Uses:
         for topic in names.exact:
             key = hash((request.client_id, topic))
             is_known = key in asked and (topic[1] in self._known or not knows_topics)
-            is_refresh &= is_known
+            # The producers of a topic that was only extended go on with it, so their refresh must not wait.
+            is_refresh &= is_known and not self.series.is_created_and_unused(topic)
             # Whoever has asked for a topic that nobody has used yet was an admin client, perhaps with the same id.
             since[topic] = asked[key] = asked[key] if is_known and not self.series.is_unused(topic) else now
         use = Use(since=since, before=now)

@@ -10,6 +10,7 @@ Clients are told apart by their client id, because they spread their writes over
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import Seq
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.names import Name, Names, Use
@@ -92,6 +93,7 @@ class _Written(NamedTuple):
     series: _Series
     seq: Seq
     changes_partitions: bool
+    creates: bool
     rounds: int = 1
     is_used: bool = False
     is_named: bool = False
@@ -128,7 +130,8 @@ class WriteSeries:
     def wrote(self, exchange: Exchange, names: Names, *, may_become_bulk: bool) -> None:
         """Notes what a write has changed that was just `released`."""
         series = self._series[exchange.request.client_id]
-        written = _Written(series, self._turn.seq, exchange.request.api_key in CHANGES_PARTITIONS)
+        api_key = exchange.request.api_key
+        written = _Written(series, self._turn.seq, api_key in CHANGES_PARTITIONS, api_key == ApiKey.CREATE_TOPICS)
         _remember(self._names, names.exact, written, NAMES_MAX)
         # What concerns everybody is used by anybody, which says nothing about the program that wrote it.
         _remember(self._prefixes, frozenset(each for each in names.prefixes if each[1]), written, PREFIXES_MAX)
@@ -141,6 +144,10 @@ class WriteSeries:
         if written is None or written.is_used or not written.changes_partitions:
             return False
         return self._turn.now_ms <= written.series.released_ms + GAP_MS
+
+    def is_created_and_unused(self, topic: Name) -> bool:
+        """Returns whether a topic `is_unused`, and was not merely extended."""
+        return self.is_unused(topic) and self._names[topic].creates
 
     @property
     def is_under_way(self) -> bool:
@@ -193,4 +200,7 @@ def _remember(table: dict[Name, _Written], names: frozenset[Name], written: _Wri
 def _after(before: _Written, written: _Written) -> _Written:
     # An ACL for a new topic does not make the use of that topic a repeated one.
     changes_partitions = written.changes_partitions or (before.changes_partitions and not before.is_used)
-    return written._replace(changes_partitions=changes_partitions, rounds=before.rounds + before.is_named)
+    creates = written.creates or (before.creates and not before.is_used)
+    return written._replace(
+        changes_partitions=changes_partitions, creates=creates, rounds=before.rounds + before.is_named
+    )

@@ -449,6 +449,21 @@ def test_a_refresh_is_that_of_a_running_client_for_known_topics_that_it_has_aske
     assert [is_refresh(EVERYTHING), is_refresh(ORDERS, talk.client(1))] == [False, False]
 
 
+@pytest.mark.parametrize(("api_key", "refreshes"), [(ApiKey.CREATE_TOPICS, False), (ApiKey.CREATE_PARTITIONS, True)])
+def test_a_producer_does_not_refresh_a_new_topic_that_only_its_admin_client_has_asked_for(api_key, refreshes):
+    talk, orders = conversation(Barrier.VISIBLE), [{"name": "orders"}]
+
+    def all_show(offset):
+        assert "deliver" in talk.head(quorum(offset)) + talk.shows(1, offset) + talk.shows(2, offset)
+
+    talk.write(talk.client(1), api_key, {"topics": orders}, {"topics": orders, "results": orders})
+    all_show(11)
+    asks(talk, talk.client(1), ORDERS)
+    configures(talk, talk.client(1))
+    all_show(12)
+    assert [asks(talk, running(talk), ORDERS)[1] for _ in range(2)] == [refreshes, True]
+
+
 @pytest.mark.parametrize(("limit", "is_remembered"), [(2, True), (1, False)])
 def test_beyond_a_limit_the_topics_of_clients_count_as_new(monkeypatch, limit, is_remembered):
     monkeypatch.setattr(uses_module, "TOPICS_MAX", limit)
