@@ -1,5 +1,6 @@
 """Counts the work of a function, so that a test can tell how it grows without looking at a clock."""
 
+import gc
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,11 +18,15 @@ def steps_of(work: Callable[[], object]) -> int:
         steps += 1
         return trace
 
-    before = sys.gettrace()
+    # The collector may run finalizers of earlier tests' objects, whose lines would count.
+    before, collects = sys.gettrace(), gc.isenabled()
+    gc.disable()
     sys.settrace(trace)
     try:
         with suppress(CodecError):
             work()
     finally:
         sys.settrace(before)
+        if collects:
+            gc.enable()
     return steps
