@@ -399,6 +399,20 @@ async def test_a_broker_that_stops_to_respond_is_given_up_after_one_and_a_half_s
 
 
 @in_simulated_time
+async def test_the_head_is_not_asked_through_a_broker_whose_probe_has_timed_out(network):
+    cluster = await network.cluster(2)
+    with client_of(cluster) as client:
+        await client.survey()
+        await wait(0.5 - elapsed_s())
+        ignore(cluster.brokers[1], ApiKey.API_VERSIONS)
+        await client.position(1)
+        assert [broker.up for broker in client._cluster.view.brokers.values()] == [False, True]
+        asked = counts(cluster, ApiKey.DESCRIBE_QUORUM)
+        assert head_of(await client.survey()) == (100, 1)
+        assert counts(cluster, ApiKey.DESCRIBE_QUORUM)[0] == asked[0]
+
+
+@in_simulated_time
 async def test_a_throttled_broker_gets_the_time_of_a_connection_a_login_and_a_response(network):
     cluster = await network.cluster()
     with client_of(cluster) as client:

@@ -9,6 +9,7 @@ import pytest
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.test_gate import CREATE, at_rest
+from tests.unit.sidecar.core.routing.writes.test_coordinator_waits import Finder, broker
 from tests.unit.sidecar.core.routing.writes.test_leader_waits import Reader, topic
 from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
     GIVEN_UP,
@@ -24,6 +25,7 @@ from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_a
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.writes.access_writes import AccessWrite
+from tidegate.sidecar.core.routing.writes.coordinator_waits import HeldCoordinators
 from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite
 from tidegate.sidecar.core.routing.writes.write_barrier import ASKING_MAX, HeldWrite
@@ -151,6 +153,16 @@ def test_a_wait_that_has_asked_brokers_is_freed_without_the_garbage_collector(ki
     while talk.questions:
         talk.answers(1, {"resources": [{}]})
     talk.wait(3000)
+    assert wait() is None
+
+
+@pytest.mark.usefixtures("without_collector")
+def test_a_wait_for_a_coordinator_that_times_out_is_freed_without_the_garbage_collector():
+    finder = Finder()
+    finder.finds(broker())
+    (wait,) = map(weakref.ref, finder.talk.core.gate.purgatory.of_kind(HeldCoordinators).values())
+    assert "deliver" in finder.talk.wait(30_000)
+    finder.coordinator_says("NONE")
     assert wait() is None
 
 
