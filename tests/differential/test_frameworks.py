@@ -9,6 +9,7 @@ import contextlib
 import os
 import random
 from collections import Counter
+from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 from urllib.parse import parse_qsl
@@ -77,9 +78,11 @@ def test_equal_or_refused(loaders, cases, kind, is_ordinary, caplog, record_prop
         caplog.clear()
         environment = project.environment
         found = ours(folder / project.main, environment)
-        real = loaders.ask(
-            kind=kind.__name__.lower(), folder=folder, environment=environment, channels=project.channels
-        )
+        ask = partial(loaders.ask, kind=kind.__name__.lower(), folder=folder, channels=project.channels)
+        real = ask(environment=environment)
+        if not isinstance(found, ConfigError) and "Profile '" in real.get("error", ""):
+            # The build may still fill in that name. The sidecar takes such a file if every profile gives the same.
+            real = ask(environment=environment | {"SPRING_PROFILES_ACTIVE": draw.choice(projects.PROFILES)})
         case = f"{folder / project.main} with {environment}: {found}, and not {real}"
         if isinstance(found, ConfigError):
             assert not is_ordinary, case
