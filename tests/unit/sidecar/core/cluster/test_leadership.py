@@ -86,7 +86,8 @@ def test_a_newly_elected_leader_counts_at_once() -> None:
     [
         (False, SILENCE_MS, 0, Verdict.CONFIRMED),
         (False, SILENCE_MS + 1, 0, Verdict.NO_LEASE),
-        (False, 1, SILENCE_MS, Verdict.CONFIRMED),
+        (False, 1, SILENCE_MS - 1, Verdict.CONFIRMED),
+        (False, 1, SILENCE_MS, Verdict.NO_LEASE),
         (True, 1, SILENCE_MS, Verdict.TENTATIVE),
     ],
 )
@@ -110,6 +111,26 @@ def test_fetches_say_nothing_about_a_second_silence(pauses, after_ms, took_ms, v
 
 def judge(leadership, response, *, at_ms, took_ms=0, sent=1, now=2, known=KNOWN, **pauses):
     return leadership.evaluate(known, response, sent=sent, sent_ms=at_ms - took_ms, now=now, now_ms=at_ms, **pauses)
+
+
+def fetched_at(leader_ms):
+    """The voters' last fetches bear the leader's present time."""
+    voters = (replace(voter, last_fetch_ms=leader_ms, last_caught_up_ms=leader_ms) for voter in quorum(50).voters)
+    return replace(quorum(50), voters=tuple(voters))
+
+
+def test_where_every_response_is_slow_the_third_counts():
+    leadership = Leadership()
+    judge(leadership, quorum(50), at_ms=1000, known=None)
+    verdicts = [judge(leadership, fetched_at(at_ms), at_ms=at_ms, took_ms=1990) for at_ms in (3000, 5000, 7000)]
+    assert verdicts == [Verdict.NO_LEASE, Verdict.NO_LEASE, Verdict.CONFIRMED]
+
+
+def test_the_responses_of_another_leader_do_not_end_the_silence_of_this_one():
+    leadership = Leadership()
+    assert judge(leadership, fetched_at(5000), at_ms=5000) is Verdict.NO_LEASE
+    assert judge(leadership, quorum(49, epoch=4), at_ms=6000) is Verdict.DEPOSED
+    assert judge(leadership, fetched_at(7000), at_ms=7000) is Verdict.NO_LEASE
 
 
 def with_voters(count):
