@@ -210,9 +210,9 @@ async def test_a_channel_is_read_before_it_would_count_as_hanging(monkeypatch):
     async with scene(monkeypatch, is_routed=True) as at:
         reader, _ = await at.waits(is_routed=True)
         channels = at.sidecar.app.driver.core.gate.channels
-        silent = channels.silent
+        silent_for = channels.silent_for
         # A third of the timeout has passed.
-        monkeypatch.setattr(channels, "silent", lambda since_ms: silent(since_ms + 100_000))
+        monkeypatch.setattr(channels, "silent_for", lambda timeout_ms, now_ms: silent_for(timeout_ms, now_ms + 100_000))
         await expect_all_topics(reader)
 
 
@@ -226,8 +226,9 @@ async def test_a_silent_channel_is_not_read_on_while_an_earlier_response_is_bein
         await until(lambda: channel.in_flight == 2)
         at.slow[1].transport.abort()
         await until(lambda: rewriting and at.budget._waiting)
-        silent = driver.core.gate.channels.silent
-        monkeypatch.setattr(driver.core.gate.channels, "silent", lambda since_ms: silent(since_ms + 100_000))
+        channels = driver.core.gate.channels
+        silent_for = channels.silent_for
+        monkeypatch.setattr(channels, "silent_for", lambda timeout_ms, now_ms: silent_for(timeout_ms, now_ms + 100_000))
         assert at.budget._waiting[channel].may_wait()
 
 

@@ -60,7 +60,7 @@ class Scene(Owner):
         known = SimpleNamespace(
             established=self.established,
             reads_on=lambda channel: self.reads,
-            silent=lambda since_ms: ["known"] * (self.silent_since_ms <= since_ms),
+            silent_for=lambda timeout_ms, now_ms: ["known"] * (self.silent_since_ms + timeout_ms <= now_ms),
         )
         settings = SimpleNamespace(wait_timeout_ms=4000)
         self.core = SimpleNamespace(gate=SimpleNamespace(channels=known, settings=settings))
