@@ -20,6 +20,8 @@ def main() -> None:
     consumer = KafkaConsumer(
         topic, bootstrap_servers=bootstrap, group_id=f"{topic}-group", auto_offset_reset="earliest"
     )
+    # If the metadata came after its first assignment, the consumer would join again, and could hang (docs/clients.md).
+    consumer.partitions_for_topic(topic)
 
     def take(timeout_ms: int) -> None:
         for messages in consumer.poll(timeout_ms=timeout_ms).values():

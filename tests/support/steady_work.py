@@ -23,6 +23,7 @@ GO: Final = INTEGRATION / "go"
 JS: Final = INTEGRATION / "js"
 JAVA: Final = INTEGRATION / "java"
 BUILD_TIMEOUT_S: Final = 600
+PROGRESS_TIMEOUT_S: Final = 300.0
 END_TIMEOUT_S: Final = 60.0
 LOG_LINES: Final = 30
 
@@ -89,13 +90,21 @@ class SteadyWork:
         self._reader.start()
 
     def go_on(self, records: int = 1) -> None:
-        """Returns when the client has consumed this many more records."""
+        """Returns when the client has consumed this many more records. A client that hangs is killed, and named."""
+        assert self.process.stdout is not None
         goal = self._done + records
-        while self._done < goal:
-            assert self.process.stdout is not None
-            word, _, number = self.process.stdout.readline().partition(" ")
-            assert word == "progress", f"the client ended: {word}\n{''.join(self._log)}"
-            self._done = int(number)
+        deadline = threading.Timer(PROGRESS_TIMEOUT_S, end_group, [self.process])
+        deadline.start()
+        try:
+            while self._done < goal:
+                word, _, number = self.process.stdout.readline().partition(" ")
+                assert word == "progress", (
+                    f"{self.process.args} ended or hung after {self._done} records: {word}\n{''.join(self._log)}"
+                )
+                self._done = int(number)
+        finally:
+            deadline.cancel()
+            deadline.join()
 
     def finish(self) -> dict[str, Any]:
         """Lets it stop producing and consume the rest; returns its report."""
