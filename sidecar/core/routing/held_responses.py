@@ -3,6 +3,7 @@
 However its wait ends, the client gets it, unless the client has gone: it is the broker's word, and cannot be had again.
 """
 
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -33,6 +34,10 @@ class HeldResponse(DelayedOperation):
     def on_stall(self) -> None:
         """Lets it leave, because produce or fetch have waited behind it for the stall limit, or its connection ends."""
         self._purgatory.complete(self, Outcome.STALLED)
+
+    def on_reset(self) -> None:
+        """Discards the offset in its header: a session that recorded it would wait for the new log to reach it."""
+        self.exchange.token = UNKNOWN_OFFSET
 
     def on_complete(self, outcome: Outcome) -> None:
         """Lets it go on, if its client is still there."""

@@ -131,6 +131,10 @@ class LeaderWait(DelayedOperation):
             awaited = Awaited(Probes(brokers=node_ids), offsets=(self._offset,), offsets_at=node_ids)
         self._purgatory.watch(self, awaited, retry_ms)
 
+    def on_reset(self) -> None:
+        """The leaders have to reach what the responding broker has of the new log."""
+        self._offset, self._received = UNKNOWN_OFFSET, self._purgatory.turn.seq
+
     def on_expiration(self) -> None:
         """Gives up the leaders that are not ready."""
         self._end()

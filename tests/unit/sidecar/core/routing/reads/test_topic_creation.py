@@ -2,13 +2,15 @@
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, quorum
 from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
 from tests.unit.sidecar.core.routing.writes.test_leader_waits import find_new, topic
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
@@ -251,3 +253,16 @@ def test_no_topic_is_waited_for_where_describe_quorum_is_refused():
     creator.talk.request(creator.client, METADATA, may_create=True)
     assert creator.responds(UNKNOWN, creates=True) == ["send Metadata upstream"]
     assert not creator.talk.last[-1].may_be_resent
+
+
+def test_a_held_response_adds_no_offset_of_another_cluster_to_its_session():
+    creator = Creator()
+    talk = creator.talk
+    talk.carries_state = True
+    talk.shows(1, 10)
+    creator.misses()
+    state = ConsistencyState(cluster_id=CLUSTER, consistency_token=37)
+    assert talk(ResponseReceived(creator.client.upstream_responded(), b"", state=state, topic_errors=UNKNOWN)) == []
+    assert talk.core.sessions.find("service").bound.visible == 37
+    assert GIVEN_UP[0] in talk.described(1, cluster_id="another")
+    assert talk.core.sessions.find("service").bound.visible == UNKNOWN_OFFSET

@@ -307,3 +307,11 @@ def test_the_refresh_of_a_running_client_waits_for_new_partitions_for_the_stall_
     reader.talk.last[-1].is_refresh = True
     assert reader.gets(topic()) + reader.talk.wait(99) == ASKED
     assert reader.talk.wait(1) == released("given_up")
+
+
+def test_no_leader_has_to_reach_an_offset_of_another_log():
+    reader = Reader()
+    talk = reader.talk
+    reader.reads(topic())
+    assert reader.leader_says(None) + talk.shows(1, 5000) + talk.head(quorum(5000)) == []
+    assert talk.head(quorum(10, epoch=6)) + talk.shows(1, 10) + talk.shows(2, 10) == released()
