@@ -408,8 +408,16 @@ class Cluster:
         if verdict is Verdict.TENTATIVE:
             self._prove_tentative_head()
         if is_another_log:
+            above += self._discard_positions_from(event.response.high_watermark)
             self._log_recreation()
         return Change(brokers=above, voids_offsets=is_another_log or bool(above), has_head=True)
+
+    def _discard_positions_from(self, offset: Offset) -> list[NodeId]:
+        """Returns the brokers that lose a position, which may be of the former log and out of the new one's reach."""
+        node_ids = [node_id for node_id, broker in self._brokers.items() if broker.visible >= offset]
+        for node_id in node_ids:
+            self.invalidate(node_id)
+        return node_ids
 
     def _head_failed(self, event: HeadFailed) -> Change:
         """Once all live brokers have refused DescribeQuorum, their highest position replaces the head."""

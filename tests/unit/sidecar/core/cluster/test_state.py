@@ -46,6 +46,15 @@ def test_a_recreated_log_replaces_the_head_and_is_logged(caplog):
     assert "all sessions start again" in caplog.text
 
 
+def test_a_position_beyond_the_end_of_a_recreated_log_is_discarded():
+    script = level_with_head(1, 2)
+    script.shows(1, 11)
+    script.head(20)
+    change = script.head(10, epoch=6)
+    assert (change.brokers, change.voids_offsets) == ([1], True)
+    assert (script.broker(1).visible, script.broker(1).up, script.cluster.highest_position) == (-1, True, 10)
+
+
 def test_once_all_brokers_refuse_the_head_their_highest_position_replaces_it():
     talk = Conversation()
     talk.up(1, 2, at=10)

@@ -504,8 +504,8 @@ def test_the_answers_of_brokers_do_not_count_for_another_log():
     written(talk)
     talk.shows(1, 11)
     shows_topic(talk, 1)
-    talk.wait(1000)
-    assert talk.head_response(quorum(10, epoch=6)) + talk.head(quorum(11, epoch=6)) == ["ask 1: Metadata"]
+    talk.head(quorum(20))
+    assert talk.head(quorum(11, epoch=6)) == ["ask 1: Metadata"]
 
 
 def test_a_long_response_is_read_in_pieces_before_brokers_are_asked():
