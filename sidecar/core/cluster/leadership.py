@@ -65,11 +65,13 @@ class Leadership:
         # Where every response is slow, that alone is no silence: else none would ever count.
         usual_ms = 0.0 if pauses else min(self._round_trips_ms, default=0.0)
         self._round_trips_ms.append(now_ms - sent_ms)
+        # A slow response may have been delayed on its way back, while its leader was already suspended.
+        responded_ms = sent_ms + min(self._round_trips_ms)
         if now_ms - usual_ms - self._responded_ms > SILENCE_MS:
             # That the voters have fetched since an old response says nothing about a suspension after it.
             self._awake_ms = None
         if response.leader_epoch == self._awake_epoch:
-            self._responded_ms = now_ms
+            self._responded_ms = max(self._responded_ms, responded_ms)
         self._has_followers = len(response.voters) > 1
         verdict = heads.evaluate(known, response)
         if verdict is Verdict.DEPOSED and heads.lease_holds(response):
@@ -81,12 +83,12 @@ class Leadership:
             is_same = known.leader_epoch == response.leader_epoch
             if is_same and sent > self._learned and response.high_watermark - 1 < known.offset:
                 verdict = Verdict.REGRESSED
-            elif (is_same or pauses) and self.is_in_doubt(now_ms) and not self._is_followed(response, now_ms):
+            elif (is_same or pauses) and self.is_in_doubt(now_ms) and not self._is_followed(response, responded_ms):
                 # The highest position, which replaces a head that is refused, is no earlier response of a leader.
                 verdict = Verdict.TENTATIVE if pauses and known.leader_epoch >= 0 else Verdict.NO_LEASE
         elif verdict is Verdict.CONFIRMED and known is None:
             is_suspect = now_ms - sent_ms > HEDGE_MS or self._awake_ms is not None
-            if is_suspect and not self._is_followed(response, now_ms):
+            if is_suspect and not self._is_followed(response, responded_ms):
                 verdict = Verdict.NO_LEASE
         if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED):
             self._confirmed_ms, self._learned = max(sent_ms, self._confirmed_ms), now
@@ -95,10 +97,10 @@ class Leadership:
             self._learned, self._other_log_ms = now, None
         return verdict
 
-    def _is_followed(self, response: QuorumDescription, now_ms: float) -> bool:
+    def _is_followed(self, response: QuorumDescription, responded_ms: float) -> bool:
         """Returns whether a majority has fetched since the first response after the silence."""
         # Another leader has another clock.
         if self._awake_ms is None or self._awake_epoch != response.leader_epoch:
             self._awake_ms, self._awake_epoch = heads.leader_time_ms(response) + WAKING_MS, response.leader_epoch
-            self._responded_ms = now_ms
+            self._responded_ms = responded_ms
         return heads.is_followed(response, self._awake_ms)

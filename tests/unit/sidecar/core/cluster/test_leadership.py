@@ -126,6 +126,14 @@ def test_where_every_response_is_slow_the_third_counts():
     assert verdicts == [Verdict.NO_LEASE, Verdict.NO_LEASE, Verdict.CONFIRMED]
 
 
+def test_a_response_that_was_delayed_on_its_way_back_does_not_shorten_the_silence_after_it():
+    leadership = Leadership()
+    judge(leadership, quorum(50), at_ms=1000, known=None)
+    assert judge(leadership, fetched_at(3000), at_ms=4300, took_ms=1300) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(5600), at_ms=5600) is Verdict.NO_LEASE, "it may have been suspended for 2.6 s"
+    assert judge(leadership, fetched_at(5800), at_ms=5800) is Verdict.CONFIRMED
+
+
 def test_the_responses_of_another_leader_do_not_end_the_silence_of_this_one():
     leadership = Leadership()
     assert judge(leadership, fetched_at(5000), at_ms=5000) is Verdict.NO_LEASE
