@@ -399,6 +399,7 @@ class Cluster:
         sent = NEVER if verdict is Verdict.TENTATIVE else event.sent
         self._set_head(heads.advanced(None if is_another_log else self.view.head, event.response, sent))
         self._lags.head(self.view.head, self.head_ms)
+        former = self._discard_positions_from(event.response.high_watermark) if is_another_log else []
         self.validator.head_confirmed(event.response.high_watermark - 1, sent, self._turn.seq)
         above = [n for n, b in self._brokers.items() if b.up and b.positions and self.validator.is_above_head(n)]
         for node_id in above:
@@ -408,15 +409,16 @@ class Cluster:
         if verdict is Verdict.TENTATIVE:
             self._prove_tentative_head()
         if is_another_log:
-            above += self._discard_positions_from(event.response.high_watermark)
             self._log_recreation()
-        return Change(brokers=above, voids_offsets=is_another_log or bool(above), has_head=True)
+        return Change(brokers=former + above, voids_offsets=is_another_log or bool(above), has_head=True)
 
     def _discard_positions_from(self, offset: Offset) -> list[NodeId]:
         """Returns the brokers that lose a position, which may be of the former log and out of the new one's reach."""
         node_ids = [node_id for node_id, broker in self._brokers.items() if broker.visible >= offset]
         for node_id in node_ids:
             self.invalidate(node_id)
+            # Such a position is no sign that the broker reports false ones.
+            self.validator.forget(node_id)
         return node_ids
 
     def _head_failed(self, event: HeadFailed) -> Change:

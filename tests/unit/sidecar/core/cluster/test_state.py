@@ -55,6 +55,16 @@ def test_a_position_beyond_the_end_of_a_recreated_log_is_discarded():
     assert (script.broker(1).visible, script.broker(1).up, script.cluster.highest_position) == (-1, True, 10)
 
 
+def test_a_position_of_the_former_log_does_not_count_as_a_false_one():
+    script = Scripted(1)
+    script.head(20)
+    script.shows(1, 20)
+    script.head(10, epoch=6)
+    script.head(11, epoch=6)
+    assert script.broker(1).positions
+    assert not script.cluster.has_no_offsets
+
+
 def test_once_all_brokers_refuse_the_head_their_highest_position_replaces_it():
     talk = Conversation()
     talk.up(1, 2, at=10)
