@@ -146,7 +146,8 @@ def advanced(known: Head | None, response: QuorumDescription, sent: Seq) -> Head
     return Head(
         offset=max(offset, known.offset),
         leader_epoch=response.leader_epoch,
-        probe_sent=max(sent, known.probe_sent),
+        # The highest position may lack what was committed when its probes were sent.
+        probe_sent=max(sent, known.probe_sent) if known.leader_epoch >= 0 else sent,
         is_tentative=known.is_tentative and sent < known.probe_sent,
     )
 

@@ -98,6 +98,11 @@ def test_reordered_responses_move_neither_offset_nor_time_back() -> None:
     assert advanced(known(10, sent=20), quorum(high_watermark=13), Seq(30)) == known(12, sent=30)
 
 
+def test_a_head_does_not_take_the_time_of_the_highest_position_that_it_replaces() -> None:
+    highest = Head(offset=10, leader_epoch=-1, probe_sent=Seq(40))
+    assert advanced(highest, quorum(high_watermark=13), Seq(30)) == known(12, sent=30)
+
+
 def broker(node_id: int, visible: int, proven: int, *, up: bool = True) -> Broker:
     return Broker(node_id=NodeId(node_id), up=up, visible=visible, probe_sent=Seq(proven))
 
