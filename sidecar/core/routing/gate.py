@@ -337,6 +337,8 @@ class Gate:
         self._sessions.broker_changed(before, broker)
         if broker.incarnation != before.incarnation:
             self._give_up_promises(broker.node_id, broker.incarnation, before.visible)
+        if before.lists_no_brokers and not broker.lists_no_brokers:
+            self.stalls.check_all(self._turn.now_ms)
         self.prevented.broker_changed(broker)
         self.given_up.broker_changed(broker)
         self.barrier.final_wait.broker_changed(before, broker)

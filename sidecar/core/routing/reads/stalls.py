@@ -62,6 +62,11 @@ class Stalls:
         self._stalls[connection].next_check_ms = now_ms
         return True
 
+    def check_all(self, now_ms: float) -> None:
+        """A broker can take reads again, so connections that have waited up to the limit are due now."""
+        for connection in self._stalls:
+            self.check(connection, now_ms)
+
     def end(self, connection: ClientConnection) -> None:
         """No response waits any more, or the connection closed."""
         self._stalls.pop(connection, None)

@@ -507,3 +507,16 @@ def test_a_limit_that_is_set_later_holds_for_responses_that_wait_already():
     assert not stalls.is_over(client, 9000)
     stalls.limit(40)
     assert checks_of(stalls, 2) == [1020, 1040]
+
+
+def test_an_overdue_read_returns_as_soon_as_its_own_broker_lists_brokers_again() -> None:
+    talk = Conversation()
+    client = creator(talk)
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    talk.request(client, METADATA)
+    talk.reject(talk.last[-1], Rejection.NO_BROKERS)
+    talk.channel(2, position=10)
+    answered(talk, sends(talk, client, ApiKey.PRODUCE))
+    assert talk.wait(100)[-1] == "send Metadata to broker 2"
+    assert talk.wait(1) + talk.shows(1, 12) + talk.settle() == ["send Metadata upstream"]
