@@ -63,7 +63,7 @@ class Leadership:
             pauses: the sidecar asks so rarely that it misses suspensions, and whole epochs.
         """
         # Where every response is slow, that alone is no silence: else none would ever count.
-        usual_ms = 0.0 if pauses else min(self._round_trips_ms, default=0.0)
+        usual_ms = 0.0 if pauses else min(now_ms - sent_ms, min(self._round_trips_ms, default=0.0))
         self._round_trips_ms.append(now_ms - sent_ms)
         # A slow response may have been delayed on its way back, while its leader was already suspended.
         responded_ms = sent_ms + min(self._round_trips_ms)

@@ -134,6 +134,14 @@ def test_a_response_that_was_delayed_on_its_way_back_does_not_shorten_the_silenc
     assert judge(leadership, fetched_at(5800), at_ms=5800) is Verdict.CONFIRMED
 
 
+def test_earlier_slow_responses_do_not_shorten_the_silence_before_a_fast_one():
+    leadership = Leadership()
+    judge(leadership, quorum(50), at_ms=1000, known=None)
+    for at_ms in (3000, 5000):
+        assert judge(leadership, fetched_at(at_ms), at_ms=at_ms, took_ms=1990) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(8000), at_ms=8000) is Verdict.NO_LEASE
+
+
 def test_the_responses_of_another_leader_do_not_end_the_silence_of_this_one():
     leadership = Leadership()
     assert judge(leadership, fetched_at(5000), at_ms=5000) is Verdict.NO_LEASE
