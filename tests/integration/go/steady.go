@@ -190,32 +190,29 @@ func steadyShop(bootstrap []string, topic string) {
 			_ = group.Consume(context.Background(), []string{topic}, taker{t})
 		}
 	}()
-	ended := make(chan struct{})
+	var pending sync.WaitGroup
 	go func() {
-		defer close(ended)
-		successes, failures := producer.Successes(), producer.Errors()
-		for successes != nil || failures != nil {
+		for {
 			select {
-			case message, open := <-successes:
-				if !open {
-					successes = nil
-					continue
-				}
+			case message := <-producer.Successes():
 				t.acknowledge(message.Metadata.(int), nil)
-			case failure, open := <-failures:
-				if !open {
-					failures = nil
-					continue
-				}
+			case failure := <-producer.Errors():
 				t.acknowledge(failure.Msg.Metadata.(int), failure.Err)
 			}
+			pending.Done()
 		}
 	}()
 	for number, more := t.next(); more; number, more = t.next() {
+		pending.Add(1)
 		producer.Input() <- &sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(strconv.Itoa(number)),
 			Metadata: number}
 	}
-	producer.AsyncClose()
+	// Closing is no flush: sarama may fail a batch that waits for its retry, with ErrShuttingDown.
+	ended := make(chan struct{})
+	go func() {
+		pending.Wait()
+		close(ended)
+	}()
 	select {
 	case <-ended:
 	case <-time.After(patience):
