@@ -24,6 +24,7 @@ from tests.support.steady_work import (
     Start,
     SteadyWork,
     build_others,
+    go_on,
     librdkafka,
     watched_java,
 )
@@ -56,10 +57,10 @@ def work_through_moves(kafka: KafkaCluster, route: Route, topic: str, start: Sta
     kafka.wait_caught_up()
     with SteadyWork(start(kafka, route, topic)) as work:
         with ConnectionWatch(work.process.pid) as watch:
-            work.go_on()
+            go_on(work)
             for node_id in MOVES:
                 move(kafka, topic, node_id)
-                work.go_on(RECORDS_BETWEEN_MOVES)
+                go_on(work, records=RECORDS_BETWEEN_MOVES)
             watch.look()
         return work.finish(), watch.ports
 

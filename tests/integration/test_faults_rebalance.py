@@ -20,7 +20,7 @@ from tests.support.kafka.jars import VERSIONS
 from tests.support.matrix import NEWEST
 from tests.support.routes import PARTITIONS, assignment, both_routes
 from tests.support.sidecars import Sidecars
-from tests.support.steady_work import NEW_GROUPS, OLD_GROUPS, Start, SteadyWork
+from tests.support.steady_work import NEW_GROUPS, OLD_GROUPS, Start, SteadyWork, go_on
 
 pytestmark = [pytest.mark.kafka, pytest.mark.nightly, pytest.mark.timeout(600)]
 
@@ -101,8 +101,7 @@ def test_rebalancing_group_loses_no_records(kafka: KafkaCluster, topic_name: str
         works = {
             topic: stack.enter_context(SteadyWork(start(kafka, route, topic))) for topic, (route, start) in runs.items()
         }
-        for work in works.values():
-            work.go_on()
+        go_on(*works.values())
         with ExitStack() as visiting:
             guests = {
                 topic: visiting.enter_context(Guests(route.bootstrap, topic, protocol))
@@ -110,8 +109,7 @@ def test_rebalancing_group_loses_no_records(kafka: KafkaCluster, topic_name: str
             }
             for fault in (restart_broker, sidecars.restart, sidecars.kill_and_start):
                 fault()
-                for work in works.values():
-                    work.go_on(RECORDS_BETWEEN_FAULTS)
+                go_on(*works.values(), records=RECORDS_BETWEEN_FAULTS)
         for topic, work in works.items():
             reports[topic], visits[topic] = work.finish(), guests[topic].visits
     assert {topic: (report["errors"], report["lost"]) for topic, report in reports.items()} == dict.fromkeys(

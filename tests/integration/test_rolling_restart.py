@@ -15,7 +15,7 @@ from tests.support.kafka import KafkaCluster
 from tests.support.matrix import Feature, every_kafka, has
 from tests.support.routes import Route, both_routes
 from tests.support.sidecars import Sidecars
-from tests.support.steady_work import NEW_GROUPS, OLD_GROUPS, OTHERS, Start, SteadyWork, build_others
+from tests.support.steady_work import NEW_GROUPS, OLD_GROUPS, OTHERS, Start, SteadyWork, build_others, go_on
 from tests.support.written import committed_values
 
 pytestmark = [pytest.mark.kafka, pytest.mark.nightly, pytest.mark.timeout(1200), every_kafka]
@@ -64,13 +64,10 @@ def work_through(
             for client, start in clients.items()
             for route in routes
         }
-        for work in works.values():
-            work.go_on()
+        go_on(*works.values())
         for restart in restarts:
             restart()
-            # Most of the next records were in flight during the restart.
-            for work in works.values():
-                work.go_on(RECORDS_BETWEEN_RESTARTS)
+            go_on(*works.values(), records=RECORDS_BETWEEN_RESTARTS)
         for key, work in works.items():
             reports[key] = work.finish()
     for key, topic in topics.items():

@@ -84,36 +84,30 @@ class SteadyWork:
     def __init__(self, process: "subprocess.Popen[str]") -> None:
         """Wraps a process from `Start`."""
         self.process = process
-        self._done = 0
+        self.consumed = 0
+        """As of the latest report of progress."""
+        self._report: str | None = None
+        self._changed = threading.Condition()
         self._log: deque[str] = deque(maxlen=LOG_LINES)
-        self._reader = threading.Thread(target=self._read_log, name="steady client's log", daemon=True)
-        self._reader.start()
+        self._readers = [threading.Thread(target=read, daemon=True) for read in (self._read_output, self._read_log)]
+        for reader in self._readers:
+            reader.start()
 
-    def go_on(self, records: int = 1) -> None:
-        """Returns when the client has consumed this many more records. A client that hangs is killed, and named."""
-        assert self.process.stdout is not None
-        goal = self._done + records
-        deadline = threading.Timer(PROGRESS_TIMEOUT_S, end_group, [self.process])
-        deadline.start()
-        try:
-            while self._done < goal:
-                word, _, number = self.process.stdout.readline().partition(" ")
-                assert word == "progress", (
-                    f"{self.process.args} ended or hung after {self._done} records: {word}\n{''.join(self._log)}"
-                )
-                self._done = int(number)
-        finally:
-            deadline.cancel()
-            deadline.join()
+    def reach(self, goal: int) -> None:
+        """Returns when the client has consumed this many records. A client that ends or hangs before is named."""
+        with self._changed:
+            self._changed.wait_for(lambda: self.consumed >= goal or self._report is not None, PROGRESS_TIMEOUT_S)
+            assert self.consumed >= goal, self._failure()
 
     def finish(self) -> dict[str, Any]:
         """Lets it stop producing and consume the rest; returns its report."""
         assert self.process.stdin is not None
-        assert self.process.stdout is not None
         self.process.stdin.close()
-        *_, last = self.process.stdout
+        with self._changed:
+            self._changed.wait_for(lambda: self._report is not None, PROGRESS_TIMEOUT_S)
+            assert self._report, self._failure()
         self.process.wait(END_TIMEOUT_S)
-        found: dict[str, Any] = json.loads(last)
+        found: dict[str, Any] = json.loads(self._report)
         return found
 
     def __enter__(self) -> Self:
@@ -124,11 +118,38 @@ class SteadyWork:
     ) -> None:
         end_group(self.process)
         self.process.wait(END_TIMEOUT_S)
-        self._reader.join(END_TIMEOUT_S)
+        for reader in self._readers:
+            reader.join(END_TIMEOUT_S)
         for stream in (self.process.stdin, self.process.stdout, self.process.stderr):
             if stream is not None:
                 stream.close()
 
+    def _failure(self) -> str:
+        return f"{self.process.args} ended or hung after {self.consumed} records\n{''.join(self._log)}"
+
+    def _read_output(self) -> None:
+        """Reads all the time: a report that waited in the pipe during a fault would pass for progress after it."""
+        assert self.process.stdout is not None
+        report = ""
+        for line in self.process.stdout:
+            word, _, number = line.partition(" ")
+            if word != "progress":
+                report = line
+                continue
+            with self._changed:
+                self.consumed = int(number)
+                self._changed.notify_all()
+        with self._changed:
+            self._report = report
+            self._changed.notify_all()
+
     def _read_log(self) -> None:
         assert self.process.stderr is not None
         self._log.extend(self.process.stderr)
+
+
+def go_on(*works: SteadyWork, records: int = 1) -> None:
+    """Returns when each client has consumed this many more records; those before the call do not count."""
+    goals = [work.consumed + records for work in works]
+    for work, goal in zip(works, goals, strict=True):
+        work.reach(goal)
