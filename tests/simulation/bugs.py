@@ -3,7 +3,7 @@
 Each is brought back by a patch of the one function that has the rule, and names the invariants that must detect it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -34,7 +34,7 @@ from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.sessions import apis, bounds
 from tidegate.sidecar.core.sessions.apis import Kind as RequestKind
 from tidegate.sidecar.core.sessions.bounds import Bound
-from tidegate.sidecar.core.sessions.levels import required
+from tidegate.sidecar.core.sessions.levels import Level, required
 from tidegate.sidecar.core.sessions.session import Session, Sessions
 from tidegate.sidecar.core.sidecar import Sidecar
 
@@ -55,6 +55,7 @@ class Bug:
         scenario: the kind of seeds that are run.
         caught_by: the invariants, one of which must fail.
         first_seed: where the search begins: near a seed that detects a rare bug, while the simulation is unchanged.
+        changes: replace parts of each seed's scenario, so that a rare bug shows in many seeds.
     """
 
     number: str
@@ -63,13 +64,14 @@ class Bug:
     scenario: Kind
     caught_by: frozenset[str]
     first_seed: int
+    changes: Mapping[str, Any]
 
 
 BUGS: list[Bug] = []
 
 
 def bug(
-    number: str, title: str, scenario: Kind, *caught_by: str, first_seed: int = 0
+    number: str, title: str, scenario: Kind, *caught_by: str, first_seed: int = 0, **changes: Any
 ) -> Callable[[Callable[[Patch], None]], None]:
     """Registers a bug."""
 
@@ -83,6 +85,7 @@ def bug(
                 scenario=scenario,
                 caught_by=names,
                 first_seed=first_seed,
+                changes=changes,
             )
         )
 
@@ -235,8 +238,20 @@ def _evicted(patch: Patch) -> None:
     patch.setattr(Sessions, "of", forget)
 
 
-@bug("20", "a position counts for a connection that was opened after the probe", Kind.MEMBERSHIP, first_seed=2582)
+@bug(
+    "20",
+    "a position counts for a connection that was opened after the probe",
+    Kind.RESTARTS,
+    faults=4,
+    notice_ms=(200, 400),
+    fenced=False,
+    carries_state=False,
+    level=Level.SESSION,
+    scope="service",
+    wait_timeout_ms=3000,
+)
 def _newer_connection(patch: Patch) -> None:
+    """A broker must restart and serve an older image before the sidecar detects that its connections are closed."""
     for module in (bounds, exchange):
         patch.setattr(module, "position_covers", lambda broker, channel: True)
 

@@ -25,9 +25,12 @@ def test_an_invariant_detects_the_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch)
     first = bug.first_seed + (KINDS.index(bug.scenario) - bug.first_seed) % len(KINDS)
     for seed in range(first, first + SEEDS_MAX * len(KINDS), len(KINDS)):
         try:
-            World(seed).run()
+            World(seed, **bug.changes).run()
         except Violation as violation:
             if violation.name in bug.caught_by:
+                # The patch must be the cause: no other test runs a changed scenario.
+                monkeypatch.undo()
+                World(seed, **bug.changes).run()
                 return
     pytest.fail(f"{SEEDS_MAX} seeds of {bug.scenario.value} do not detect: {bug.title}")
 
