@@ -80,6 +80,11 @@ def cluster(started):
     started.heal()
 
 
+def stop_all_feeds(cluster, sidecar):
+    SidecarAdmin(sidecar.admin).wait_for_moving_position()
+    cluster.lag_everywhere(None)
+
+
 def test_first_group_of_a_cluster_gets_its_offset_with_a_late_broker(cluster, tmp_path, topic_name):
     direct = Access(cluster.sasl_brokers, cluster.lagging_broker).admin()
     results(direct.create_topics([NewTopic(topic_name, 1, 1)]))
@@ -118,7 +123,7 @@ def test_neighbours_read_waits_while_every_broker_is_behind(cluster, tmp_path, t
                 describe(admin, 0).result(TIMEOUT_S)
             # The writer is connected to the broker that takes its writes before reads begin to wait.
             results(writer.create_topics([at.topic(name)], validate_only=True))
-            cluster.lag_everywhere(None)
+            stop_all_feeds(cluster, sidecar)
             results(writer.create_topics([at.topic(name)]))
             results(writer.create_acls([AclBinding(ResourceType.TOPIC, name, *rule)]))
             reads = {key: describe(admin, key[1]) for key, admin in neighbours.items()}
@@ -165,14 +170,16 @@ def waited_ms(message):
 def failed_after_ms(sidecar):
     """Returns how long the sidecar says that it has held a read, which must fail."""
     request = DescribeClusterRequest(include_cluster_authorized_operations=False)
-    return waited_ms(ask_once(sidecar.nodes[1], request, DescribeClusterResponse).error_message)
+    response = ask_once(sidecar.nodes[1], request, DescribeClusterResponse)
+    assert response.error_message, sidecar.log_tail()
+    return waited_ms(response.error_message)
 
 
 @pytest.mark.parametrize("level", ["linearizable", "session"])
 def test_read_fails_in_time_while_the_controllers_are_down(cluster, topic_name, level):
     """No broker can catch up then, however long a read waits."""
     with SidecarProcess(cluster.bootstrap, settings={"consistency": {"level": level}}) as sidecar:
-        cluster.lag_everywhere(None)
+        stop_all_feeds(cluster, sidecar)
         raw_topics.create(sidecar.nodes[1], topic_name, [1])
         for controller_id in cluster.controllers:
             cluster.stop(controller_id)
@@ -182,7 +189,7 @@ def test_read_fails_in_time_while_the_controllers_are_down(cluster, topic_name, 
 @pytest.mark.nightly
 def test_explicit_timeout_is_not_extended(cluster, topic_name):
     with SidecarProcess(cluster.bootstrap, settings={"consistency": {"wait_timeout_ms": WAIT_TIMEOUT_MS}}) as sidecar:
-        cluster.lag_everywhere(None)
+        stop_all_feeds(cluster, sidecar)
         raw_topics.create(sidecar.nodes[1], topic_name, [1])
         assert WAIT_TIMEOUT_MS <= failed_after_ms(sidecar) < NOT_EXTENDED_MS, sidecar.log_tail()
 
@@ -195,7 +202,7 @@ def test_java_producer_with_one_request_in_flight_waits_only_for_the_stall_limit
     ):
         counters = SidecarAdmin(sidecar.admin)
         assert send("first").result(TIMEOUT_S) == "ok"
-        cluster.lag_everywhere(None)
+        stop_all_feeds(cluster, sidecar)
         raw_topics.create(sidecar.nodes[1], topic_name, [1])
         before = counters.holds(api="Metadata", outcome="stalled")
 

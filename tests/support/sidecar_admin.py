@@ -59,6 +59,16 @@ class SidecarAdmin:
         """Returns how many holds with these labels (`api`, `why`, `outcome`) have ended."""
         return self.metric("tidegate_holds_total", **labels)
 
+    def wait_for_moving_position(self) -> None:
+        """Returns when a position has moved. If all brokers stop before that, the sidecar takes them for constants."""
+        seen: dict[int, int] = {}
+
+        def has_moved() -> bool:
+            now = {row["node_id"]: row["visible_offset"] for row in self.rows("/brokers")}
+            return any(seen.setdefault(node_id, at) < at for node_id, at in now.items() if at is not None)
+
+        self.wait_until(has_moved, "no position moves")
+
     def wait_until(self, done: Callable[[], bool], failure: str, timeout_s: float = 60.0) -> None:
         """Returns when `done` returns True.
 
