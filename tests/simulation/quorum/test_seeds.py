@@ -12,8 +12,11 @@ from tests.simulation.quorum.weather import KINDS, Fault
 # A chunk takes long where others want the processors too.
 pytestmark = pytest.mark.timeout(900)
 
-CHUNK: Final = 40
-CHUNKS: Final = 10_000 // CHUNK if os.environ.get("TIDEGATE_NIGHTLY") else 2
+NIGHTLY: Final = bool(os.environ.get("TIDEGATE_NIGHTLY"))
+SCALE: Final = 5 if NIGHTLY else 1
+"""Among hundreds of small chunks, one would miss a minimum by chance."""
+CHUNK: Final = 40 * SCALE
+CHUNKS: Final = 10_000 // CHUNK if NIGHTLY else 2
 LEAST: Final = {
     "crashes that lost something": 20,
     "observers that read the whole log": 3,
@@ -28,7 +31,7 @@ LEAST: Final = {
     "truncations": 20,
     "writes refused": 100,
 }
-"""The minimum number of events in every chunk."""
+"""The minimum number of events for every 40 seeds of a chunk."""
 
 
 # Coverage would take three times as long, so the short tests measure it.
@@ -45,7 +48,7 @@ def test_no_seed_violates_an_invariant(chunk: int) -> None:
         assert world.counts["commits"] >= COMMITS
         assert world.counts["elections"] >= ELECTIONS
         counts += world.counts
-    assert {name: counts[name] for name, least in LEAST.items() if counts[name] < least} == {}
+    assert {name: counts[name] for name, least in LEAST.items() if counts[name] < least * SCALE} == {}
     assert [fault for fault in Fault if not counts[f"fault {fault.value}"]] == []
 
 
