@@ -25,6 +25,8 @@ _BURST_MAX = 32
 """So many writes are sent without waiting for the end of the turn, so that the peers have work meanwhile."""
 _UNDEFERRED = 64
 """The number of writes that are sent at once, before a burst is tried again."""
+_UNREPORTED = Traffic()
+"""Counts the output that never reaches its socket."""
 
 
 class Burst:
@@ -225,10 +227,11 @@ class Side:
             # uvloop has noticed that the connection is closed, and is about to call `connection_lost`.
 
     def divert(self, transport: asyncio.Transport) -> None:
-        """Sends the buffered output, and gives all further to another transport, never to the socket itself."""
+        """Sends the buffered output, and gives all further to another transport: it is no traffic of the socket."""
         self.flush(b"")
         self.send_deferred()
         self.transport, self._burst, self._descriptor = transport, None, -1
+        self._counters = _UNREPORTED
 
     def end(self) -> None:
         """Sends the buffered output, and nothing after it."""

@@ -32,6 +32,7 @@ from tidegate.sidecar.core.cluster.events import (
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Seq
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core.exchanges.head_of_line import waits_for_another_broker
+from tidegate.sidecar.core.exchanges.lifecycle import State
 from tidegate.sidecar.core.messages.addresses import NodePorts
 from tidegate.sidecar.core.sessions.session import Scope
 from tidegate.sidecar.core_settings import core_of
@@ -318,6 +319,11 @@ class Harness:
     def has_unread_response(self) -> bool:
         """Whether a large response is not read from the broker until its turn."""
         return not self._client_slow and any(socket.paused for _, socket, _ in self._upstreams[-1:])
+
+    @property
+    def has_request_behind_drain(self) -> bool:
+        """Whether a drain has stopped reading at the end of a request, although more has arrived."""
+        return self.client.ending.state is State.DRAINING and self._socket.has_unread
 
     @property
     def is_idle(self) -> bool:

@@ -89,6 +89,11 @@ class Socket:
         """Marks the end of the received data."""
         self._ends = True
 
+    @property
+    def has_unread(self) -> bool:
+        """Whether data has come that the protocol has not been given."""
+        return bool(self._waiting)
+
     def _takes(self) -> bool:
         return not (self.paused or self.closed)
 

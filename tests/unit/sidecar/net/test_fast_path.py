@@ -217,6 +217,9 @@ async def run_both(seed: int) -> bool:
             if one.has_unread_response or other.has_unread_response:
                 # It matters how much of it has come: if all of it has, it is kept.
                 return False
+            if other.has_request_behind_drain and not one.has_request_behind_drain:
+                # A drain reads the rest of a request, and forwards what comes in the same read.
+                return False
             for name in expected:
                 assert shown[name] == expected[name], f"{name}, seed {seed}, step {number}: {step}"
         if script.peaceful:
@@ -347,6 +350,11 @@ def test_whole_frames_and_single_bytes_give_the_same_result() -> None:
         return [await run_both(seed) for seed in range(SEEDS)]
 
     assert sum(asyncio.run(plays())) > SEEDS // 2, "most scripts are played to their end"
+
+
+@pytest.mark.parametrize("seed", [303, 1377])
+async def test_responses_that_are_discarded_after_a_half_close_are_no_traffic(seed: int) -> None:
+    assert await run_both(seed)
 
 
 async def test_a_response_with_another_correlation_id_is_refused() -> None:
