@@ -113,6 +113,18 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         threading.settrace(of_threads)
 
 
+@pytest.fixture(autouse=True)
+def _restore_logging() -> Generator[None]:
+    """A command or a reload configures the logging of this process, which would change what later tests capture."""
+    root, ours = logging.getLogger(), logging.getLogger("tidegate")
+    before = root.handlers[:], root.level, ours.level, logging.raiseExceptions
+    yield
+    root.handlers[:] = before[0]
+    root.setLevel(before[1])
+    ours.setLevel(before[2])
+    logging.raiseExceptions = before[3]
+
+
 @pytest.fixture
 def logs_as_marked(request: pytest.FixtureRequest, caplog: pytest.LogCaptureFixture) -> Generator[None]:
     """Fails a test with the marker `logs` that has not logged its text."""
