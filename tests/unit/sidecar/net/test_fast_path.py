@@ -5,7 +5,6 @@ the other receives it byte by byte, and never does. After every event both must 
 have the same core state, counters and paused sockets. Finally the responses are checked against the requests.
 """
 
-import asyncio
 import os
 from collections import Counter
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ from unittest.mock import patch
 
 import pytest
 
+from tests.support.simulated_time import in_simulated_time
 from tests.unit.sidecar.net.fakes import STARTS_MS, Harness
 from tests.unit.sidecar.net.messages import (
     DECOY,
@@ -345,14 +345,14 @@ async def test_a_slow_client_is_not_read() -> None:
 
 
 @pytest.mark.slow
-def test_whole_frames_and_single_bytes_give_the_same_result() -> None:
-    async def plays() -> list[bool]:
-        return [await run_both(seed) for seed in range(SEEDS)]
-
-    assert sum(asyncio.run(plays())) > SEEDS // 2, "most scripts are played to their end"
+@in_simulated_time
+async def test_whole_frames_and_single_bytes_give_the_same_result() -> None:
+    """In real time, a pause of the machine could end the timer of a close between the steps of the two harnesses."""
+    assert sum([await run_both(seed) for seed in range(SEEDS)]) > SEEDS // 2, "most scripts are played to their end"
 
 
 @pytest.mark.parametrize("seed", [303, 1377])
+@in_simulated_time
 async def test_responses_that_are_discarded_after_a_half_close_are_no_traffic(seed: int) -> None:
     assert await run_both(seed)
 
