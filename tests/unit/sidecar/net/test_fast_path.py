@@ -36,6 +36,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.codec.headers import peek_request
 from tidegate.config.sidecar import Limits
+from tidegate.sidecar.core.exchanges.lifecycle import State
 from tidegate.sidecar.core.sessions.apis import PLAIN, TRAITS, Kind
 from tidegate.sidecar.core.sessions.session import Scope
 from tidegate.sidecar.net.brokers.upstream import Upstream
@@ -351,10 +352,21 @@ async def test_whole_frames_and_single_bytes_give_the_same_result() -> None:
     assert sum([await run_both(seed) for seed in range(SEEDS)]) > SEEDS // 2, "most scripts are played to their end"
 
 
-@pytest.mark.parametrize("seed", [303, 1377])
+@pytest.mark.parametrize("feed", [whole, bytewise])
 @in_simulated_time
-async def test_responses_that_are_discarded_after_a_half_close_are_no_traffic(seed: int) -> None:
-    assert await run_both(seed)
+async def test_responses_that_are_discarded_after_a_half_close_are_no_traffic(feed: Feed) -> None:
+    silent = request(ApiKey.PRODUCE, 9, 1, {"acks": 0, "topic_data": []})
+    with strings():
+        harness = Harness(feed=feed, limits=Limits(), carries_state=False, expose_state=False)
+        harness.opens()
+        await apply(harness, ("client_sends", silent + request(ApiKey.HEARTBEAT, 4, 2, None)))
+        harness.client.close("shutdown")
+        assert harness.client.ending.state is State.HALF_CLOSED
+        await apply(harness, ("broker_responds", 1))
+        counters = harness.driver.counters
+        assert counters.broker_bytes_in > 0
+        assert (harness.responses, counters.client_bytes_out) == ([], 0)
+        harness.leaves()
 
 
 async def test_a_response_with_another_correlation_id_is_refused() -> None:
