@@ -14,6 +14,7 @@ from tests.comparison.records.events import EVENTS, Event
 from tests.comparison.records.run import judge, small_cluster
 from tests.comparison.records.table import findings, tables
 from tests.support.kafka import KafkaCluster
+from tests.support.kafka.jars import FIXTURES
 from tests.support.kafka.slot import SLOT
 from tests.support.steady_work import build_others
 
@@ -32,6 +33,12 @@ def assert_holds(kafka: KafkaCluster, name: str, event: Event, selected: Sequenc
     print(report)  # noqa: T201 -- the result of the nightly run
     assert not verdict.worse, report
     assert not verdict.failures, report
+
+
+@pytest.fixture
+def kafka() -> KafkaCluster:
+    """The shared cluster, asked for by each test: `own_kafka` may have stopped it since the last one."""
+    return SLOT.get(FIXTURES["kafka"])
 
 
 @pytest.mark.parametrize("name", BY_DAY)
