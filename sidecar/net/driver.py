@@ -351,9 +351,9 @@ class Driver:
                 self._watch(action)
             case Unwatch():
                 self._unwatch(action)
-            case Probe() | ProbeHead() | ResetProbe() | Rediscover() | IdleEnded() | OpenChannel() | CloseChannel():
-                self.broker_pool.execute(action)
-            case AskBroker():
+            case ResetProbe():
+                self._reset_probe(action)
+            case Probe() | ProbeHead() | Rediscover() | IdleEnded() | OpenChannel() | CloseChannel() | AskBroker():
                 self.broker_pool.execute(action)
             case WatchUses():
                 for client in self._clients.values():
@@ -430,6 +430,11 @@ class Driver:
         if self.reachability is not None:
             self.reachability.unwatch(action.node_id)
         self._review_clients(action.node_id)
+
+    def _reset_probe(self, action: ResetProbe) -> None:
+        self.broker_pool.execute(action)
+        if self.reachability is not None:
+            self.reachability.probe_timed_out(action.node_id)
 
     def _destination_of(self, node_id: NodeId) -> _Destination:
         cluster = self.core.cluster

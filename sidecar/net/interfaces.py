@@ -161,6 +161,9 @@ class BrokerReachability(Protocol):
     def connection_ended(self, node_id: NodeId, then: Callable[[], None], *, was_open: bool) -> None:
         """Calls back once the broker's port has the state that the client should meet when it reconnects."""
 
+    def probe_timed_out(self, node_id: NodeId) -> None:
+        """Lets no client in until the broker's host has answered."""
+
 
 class BrokerConnections(Protocol):
     """The sidecar's own connections to brokers."""

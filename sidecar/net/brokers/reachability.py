@@ -6,6 +6,7 @@ for a mistake in the TLS settings, and fails its records.
     a connection to the broker ends or fails    one TCP connection is tried, before its client is closed
     that is refused                             the port refuses, and another one is tried every `INTERVAL_S`
     it gets no answer, nor do probes            the same, but the port does not answer either
+    a probe times out                           one is tried, and the port does not answer until the broker does
     one is accepted                             the port accepts
 
 These connections carry no request, so neither the rates of probes nor the sidecar's login delay the result.
@@ -125,6 +126,16 @@ class Reachability:
             return
         self._waiting.setdefault(node_id, []).append(then)
         if not self._is_busy(node_id):
+            self._start(node_id, self._check(node_id))
+
+    def probe_timed_out(self, node_id: NodeId) -> None:
+        """Lets no client in until the broker's host has answered.
+
+        The same timeout releases the reads that waited for this broker. Their clients connect at once, and a producer
+        with `acks=0` would write all that it has collected.
+        """
+        if node_id in self._servers and self.state(node_id) is PortState.ACCEPTS and not self._is_closed:
+            self._set(node_id, PortState.DROPS)
             self._start(node_id, self._check(node_id))
 
     def review(self) -> None:

@@ -56,6 +56,16 @@ async def test_a_new_broker_in_a_response_keeps_event_order() -> None:
     driver.close()
 
 
+async def test_the_ports_learn_of_a_probe_that_times_out() -> None:
+    with strings():
+        harness = Harness(feed=whole, limits=Limits(), carries_state=False, expose_state=False)
+    harness.driver.reachability = ports = Mock()
+    harness.probed(1)
+    harness.waits(1001)
+    assert ports.probe_timed_out.call_args_list == [call(2)]
+    harness.driver.close()
+
+
 async def test_an_exception_in_one_action_loses_no_other() -> None:
     with strings():
         harness = Harness(feed=whole, limits=Limits(), carries_state=False, expose_state=False)

@@ -179,6 +179,35 @@ async def test_clients_wait_half_a_second_at_most_for_one_attempt(network, fault
     assert pool.client_ends() == [(0.5, pool.ports.state(1))]
 
 
+@pytest.mark.parametrize(
+    ("fault", "later"),
+    [
+        (None, [(0, ACCEPTS)]),
+        (OSError(errno.ECONNREFUSED, ""), [(0, REFUSES)]),
+        (SILENCE, [(0.5, DROPS)]),
+    ],
+)
+@in_simulated_time
+async def test_after_a_probes_timeout_the_port_does_not_answer_before_the_brokers_host(network, fault, later):
+    pool = Pool(network, 1)
+    network.faults[FIRST] = fault
+    pool.ports.probe_timed_out(1)
+    assert pool.changes == [(0, DROPS)], "before any client can be told of the broker"
+    await wait(3)
+    assert pool.changes[1:] == later
+
+
+@in_simulated_time
+async def test_a_probes_timeout_changes_no_port_that_refuses_nor_any_at_the_stop(network):
+    pool = Pool(network, 1, 2)
+    pool.client_ends()
+    await settle()
+    pool.ports.probe_timed_out(1)
+    pool.ports.close()
+    pool.ports.probe_timed_out(2)
+    assert (pool.ports.state(1), pool.ports.state(2)) == (REFUSES, ACCEPTS)
+
+
 @in_simulated_time
 async def test_a_later_client_joins_the_attempt_that_is_under_way(network):
     pool = Pool(network, 1)
