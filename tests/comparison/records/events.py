@@ -250,6 +250,7 @@ class Event:
         modes: that take part.
         cold: whether the clients have not connected yet when it begins.
         rejoin: the libraries whose group member joins again once through the sidecar, because its connection is closed.
+        alone: the libraries whose clients have a process each.
         pause_s_max: the limit of the wait for an acknowledgement through the sidecar.
     """
 
@@ -259,6 +260,7 @@ class Event:
     modes: Collection[str] = MODES
     cold: bool = False
     rejoin: Collection[str] = ()
+    alone: Collection[str] = ()
     pause_s_max: float = float("inf")
 
     @property
@@ -279,7 +281,9 @@ EVENTS: Final[Mapping[str, Event]] = {
     **{name: Event(story=_during(outage), by_chance=HARMS) for name, outage in OUTAGES.items()},
     "brokers-throttle": Event(story=brokers_throttle, by_chance=HARMS),
     # kafka-go ends its generation at the first heartbeat that fails, and no connection survives an exec with its TLS.
-    "upgrade": Event(story=upgrade, rejoin=["kafka-go"]),
+    # At a close, kafka-python discards what it has reported but not written yet. In one interpreter with dozens of
+    # other clients that is the record of the last 0.3 s, which no proxy can save.
+    "upgrade": Event(story=upgrade, rejoin=["kafka-go"], alone=["kafka-python"]),
     "ten-upgrades": Event(story=ten_upgrades, libraries=["java"], modes=[IDEMPOTENT], pause_s_max=2.0),
     "client-starts": Event(story=client_starts, by_chance=HARMS, modes=[ACKS_0, IDEMPOTENT], cold=True),
     **{

@@ -111,13 +111,15 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
     """
     every = sorted({*cells, *(each for cell in cells for each in cell.baselines)}) * copies
     with topics_for(kafka, every) as names, ExitStack() as stack:
-        libraries = {name: stack.enter_context(Library(kafka, name)) for name in {cell.library for cell in cells}}
+        together = {cell.library for cell in cells}.difference(event.alone)
+        shared = {name: stack.enter_context(Library(kafka, name)) for name in together}
+        libraries = [shared.get(cell.library) or stack.enter_context(Library(kafka, cell.library)) for cell in every]
         sidecars = {tls: stack.enter_context(_sidecar(kafka, tls)) for tls in sorted({cell.tls for cell in cells})}
         for sidecar in sidecars.values():
             sidecar.wait_ready()
         clients = [
-            libraries[cell.library].open(cell, name, *_route(kafka, sidecars, cell))
-            for cell, name in zip(every, names, strict=True)
+            library.open(cell, name, *_route(kafka, sidecars, cell))
+            for library, cell, name in zip(libraries, every, names, strict=True)
         ]
         if not event.cold:
             _start(clients)
