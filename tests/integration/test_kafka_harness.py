@@ -7,8 +7,11 @@ import pytest
 from confluent_kafka.admin import AdminClient
 from kio.schema.api_versions.v3 import ApiVersionsResponse
 from kio.schema.describe_quorum.v1 import DescribeQuorumResponse
+from kio.schema.find_coordinator.v4 import FindCoordinatorRequest, FindCoordinatorResponse
 
+from tests.support.change_then_use import Access, late_group
 from tests.support.kafka import KafkaCluster, KafkaHarnessError, offsets
+from tests.support.kafka.slot import SLOT
 from tests.support.raw_client import API_VERSIONS, RawClientError, ask_once
 
 pytestmark = pytest.mark.kafka
@@ -101,6 +104,20 @@ def test_heal_restarts_killed_and_resumes_suspended_nodes(kafka: KafkaCluster) -
     kafka.heal()
     for address in kafka.brokers.values():
         assert offsets.known_brokers(address) == set(kafka.brokers)
+
+
+def test_restarted_broker_coordinates_its_groups_in_the_next_test(kafka: KafkaCluster) -> None:
+    late = kafka.lagging_broker
+    request = FindCoordinatorRequest(coordinator_keys=(late_group(Access(kafka.sasl_brokers, late)),))
+
+    def coordinator() -> int:
+        return ask_once(kafka.brokers[1], request, FindCoordinatorResponse).coordinators[0].node_id
+
+    assert coordinator() == late
+    kafka.shut_down(late)
+    kafka.wait_until(lambda: coordinator() in (1, 2), "the group has not moved")
+    SLOT.heal()
+    assert coordinator() == late
 
 
 def test_deposed_leader_is_reachable_by_one_broker_only(kafka: KafkaCluster) -> None:

@@ -1,6 +1,7 @@
 """The Kafka cluster of this test process: it runs from test to test, and while tests need it."""
 
 from tests.support.kafka import KafkaCluster
+from tests.support.kafka.coordinators import restore_coordinators
 
 
 class Slot:
@@ -17,9 +18,10 @@ class Slot:
         return self._cluster
 
     def heal(self) -> None:
-        """Undoes the faults of the last test."""
+        """Undoes the faults of the last test, so that the next one finds the late broker among the coordinators."""
         if self._cluster is not None:
             self._cluster.heal()
+            restore_coordinators(self._cluster)
 
     def close(self) -> None:
         """Stops the cluster, if any."""
