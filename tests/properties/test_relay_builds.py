@@ -19,6 +19,7 @@ from tests.unit.sidecar.net.messages import FRAME_BYTES_MAX, REQUESTS, payloads_
 from tests.unit.sidecar.net.test_fast_path import apply, strings
 from tidegate.builds import INTERPRETED, running_build
 from tidegate.config.sidecar import Limits
+from tidegate.sidecar.core.messages.disposition import plain_request
 
 SEEDS = 5000 if os.environ.get("TIDEGATE_NIGHTLY") else 150
 EXTREMES = (b"\0", b"\x7f", b"\x80", b"\xff", b"\x7f\xff\xff\xff", b"\x80\0\0\0", b"\xff\xff\xff\xff\x0f", b"\xff" * 6)
@@ -63,6 +64,8 @@ async def outcome(steps):
 
 
 async def outcomes(first_seed, count):
+    # Other tests cache requests under an ApiKey. It equals the number, but its repr changes the digest.
+    plain_request.cache_clear()
     with strings():
         return [f"{seed}:{await outcome(conversation(Random(seed)))}" for seed in range(first_seed, first_seed + count)]
 
