@@ -1,4 +1,4 @@
-"""`python -m tests.support.kafka`: runs a cluster until Ctrl-C."""
+"""`python -m tests.support.kafka`: runs a cluster until Ctrl-C or the end of stdin."""
 
 import argparse
 import sys
