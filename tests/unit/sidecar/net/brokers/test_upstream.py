@@ -721,6 +721,26 @@ async def test_a_renewal_that_fails_ends_the_connection(network, caplog, respond
 
 
 @in_simulated_time
+async def test_a_connection_that_fails_just_after_the_last_response_of_a_renewal_is_not_used_again(network, caplog):
+    it = await logged_in(network)
+    await wait(9)
+    comes = it.wire.comes
+
+    def comes_twice_at_last(data):
+        comes(data)
+        if it.broker.asked[-1].api_key == ApiKey.SASL_AUTHENTICATE:
+            comes(data)
+
+    it.wire.comes = comes_twice_at_last
+    it.relay.behind.append(REQUEST)
+    it.upstream.reauthenticate()
+    await wait(60)
+    assert (logins(it), it.kinds, it.relay.behind) == ([1, 1], [UpstreamOpened, UpstreamClosed], [REQUEST])
+    why = "the response is not in Kafka's protocol; use the port of a Kafka broker"
+    assert logged(caplog) == [("WARNING", f"client {PEER} closed: cannot authenticate again at broker 1: {why}")]
+
+
+@in_simulated_time
 async def test_a_new_principal_gets_a_new_socket_and_the_client_does_not_notice(network):
     it = await logged_in(network)
     it.login.current = lambda: BOB

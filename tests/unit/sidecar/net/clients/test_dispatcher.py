@@ -14,6 +14,7 @@ from tests.unit.sidecar.net.test_piecewise_tasks import catch_up
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.frames import frame
+from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.codec.primitives import write_unsigned_varint
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.exchanges.head_of_line import is_blocked
@@ -323,6 +324,15 @@ async def test_the_state_is_exposed_only_on_request_and_not_to_libraries_that_fa
             scene.client.data_received(request(ApiKey.API_VERSIONS, 3, 2, {"client_software_name": software}))
         scene.client.data_received(produce(1))
         assert scene.client.gets_state is gets_state
+
+
+@pytest.mark.parametrize(("version_bytes", "is_recognized"), [(PAUSE_BYTES - 100, True), (PAUSE_BYTES, False)])
+@in_simulated_time
+async def test_no_more_is_decoded_to_recognize_a_library_than_fits_in_one_turn(version_bytes, is_recognized):
+    software = {"client_software_name": "sarama", "client_software_version": "1" * version_bytes}
+    with connected(expose_state=True) as scene:
+        scene.client.data_received(request(ApiKey.API_VERSIONS, 3, 1, software))
+        assert scene.client.gets_state is not is_recognized
 
 
 @pytest.mark.parametrize("expose_state", [False, True])
