@@ -1,4 +1,4 @@
-"""Only open upstream connections are counted."""
+"""A client's connection to its broker: how it opens, is counted, waits for room, renews its login and ends."""
 
 import asyncio
 import errno
