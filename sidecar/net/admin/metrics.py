@@ -46,6 +46,19 @@ from tidegate.sidecar.net.admin.counters import (
 _LES: Final = (*map(floatToGoString, BUCKETS), "+Inf")
 _DELAY_LES: Final = (*map(floatToGoString, (ms / 1000 for ms in BUCKETS_MS)), "+Inf")
 _WHYS: Final = frozenset(why.value for why in WaitReason)
+_READ_WHYS: Final = (
+    WaitReason.OWN_WRITE,
+    WaitReason.NEW_SESSION,
+    WaitReason.LINEARIZABLE,
+    WaitReason.LOST_BROKER,
+    WaitReason.EARLIER_READ,
+    WaitReason.BROKER_BEHIND,
+    WaitReason.NOT_EFFECTIVE,
+    WaitReason.CONNECTING,
+    WaitReason.CLIENT_STATE,
+)
+"""What a read can be waiting for when it times out."""
+_DATA_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
 _GIVEN_UP: Final = frozenset(cause.value for cause in Cause)
 _BUILD: Final = {"version": version("tidegate"), "build": running_build()}
 
@@ -192,6 +205,7 @@ class SidecarCollector(Collector):
             "Held requests, by what they waited for and by outcome.",
             {"api": api_name, "why": _one_of(_WHYS), "outcome": _one_of(OUTCOMES)},
             counters.holds,
+            zeros=product(gated, [why.value for why in _READ_WHYS], ["error", "close"]),
         )
         yield _counter(
             "stale_reads_prevented",
@@ -288,7 +302,7 @@ class SidecarCollector(Collector):
             "head_of_line_seconds",
             "Time that requests and responses waited behind earlier ones; only of those that waited.",
             ("api",),
-            _by_api({ApiKey.PRODUCE: Histogram(), ApiKey.FETCH: Histogram()}, counters.head_of_line_seconds),
+            _by_api({api_key: Histogram() for api_key in _DATA_APIS}, counters.head_of_line_seconds),
         )
 
 

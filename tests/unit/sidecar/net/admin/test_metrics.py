@@ -262,3 +262,19 @@ def test_the_delays_of_a_broker_are_in_seconds(monkeypatch):
     text = text_of(core, Counters())
     assert value(text, "broker_delay_seconds_sum", node_id="1") == 0.25
     assert [value(text, "broker_delay_seconds_bucket", node_id="1", le=le) for le in ("0.1", "0.25")] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("name", "labels"),
+    [
+        ("holds_total", {"api": "Metadata", "why": "broker behind", "outcome": "close"}),
+        ("holds_total", {"api": "DescribeAcls", "why": "own write", "outcome": "error"}),
+        ("requests_total", {"api": "Metadata", "decision": "unproven"}),
+        ("head_of_line_seconds_sum", {"api": "ShareFetch"}),
+        ("write_barrier_given_up_total", {"node_id": "1", "cause": "late"}),
+        ("connections_closed_total", {"side": "client", "cause": "too_many_held"}),
+        ("reloads_total", {"outcome": "refused"}),
+    ],
+)
+def test_alert_series_start_at_zero(name, labels):
+    assert value(text_of(known_sidecar(), Counters()), name, **labels) == 0
