@@ -31,6 +31,7 @@ from tidegate.backend.net.listener.listener import BindError
 from tidegate.backend.net.listener.node_info import NodeInfo
 from tidegate.backend.net.listener.node_tls import NodeTls
 from tidegate.backend.net.metrics import Metrics
+from tidegate.backend.net.quorum.health import Health
 from tidegate.backend.net.quorum.snapshots import SnapshotGenerator
 from tidegate.backend.raft.settings import QuorumSettings
 from tidegate.backend.raft.storage import ReplicaStorage
@@ -69,6 +70,7 @@ class Backend:
             tls=settings.node_tls,
         )
         self.failed = asyncio.Event()
+        self._metrics = Metrics(self)
         self._hosts: dict[int, ReplicaHost] = {}
         self._controllers = {
             node_id: self._controller(node_id, host, port)
@@ -77,7 +79,7 @@ class Backend:
         }
         self._brokers = {node.node_id: self._broker(node) for node in settings.brokers if settings.runs(node.node_id)}
         self._failures: list[str] = []
-        self._admin = None if settings.admin is None else Admin(*settings.admin, Metrics(self).text, self.reasons)
+        self._admin = None if settings.admin is None else Admin(*settings.admin, self._metrics.text, self.reasons)
 
     @property
     def controller(self) -> Controller:
@@ -122,10 +124,17 @@ class Backend:
         running = [host.driver.high_watermark for host in self._hosts.values() if host.is_running]
         return max([0, *running]) - 1
 
+    def health(self) -> Mapping[int, Health]:
+        """What each running node of this process knows of its leader, by id."""
+        return {node_id: host.driver.health() for node_id, host in self._hosts.items() if host.is_running}
+
     def reasons(self) -> list[str]:
         """The reasons why this process is not ready; empty if it is."""
         not_serving = [f"broker {node_id} is not serving" for node_id, b in self._brokers.items() if not b.is_serving]
-        return not_serving + self._failures
+        health = self.health()
+        not_running = [f"controller {node_id} is not running" for node_id in self._controllers if node_id not in health]
+        cut_off = [node.problem for node in health.values() if node.problem is not None]
+        return not_serving + not_running + cut_off + self._failures
 
     async def start(self) -> None:
         """Start all nodes; return when all brokers are serving and have replayed the committed records.
@@ -220,6 +229,7 @@ class Backend:
             blocks=settings.data_dir is not None,
             # One voter may start an election at once: its pre-vote does not disturb an existing leader (KIP-996).
             elect_immediately=node_id == voters[0],
+            on_sync=self._metrics.sync_observer(node_id),
         )
         return host
 

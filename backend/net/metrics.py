@@ -1,17 +1,20 @@
-"""Prometheus metrics of a backend cluster: the last committed offset and each broker's position, read at scrape time.
+"""Prometheus metrics of a backend cluster: each node's view of the quorum, its syncs, and each broker's position.
 
 The prefix is `tidegate_backend_`: the sidecar's metrics show what it has learned of brokers, these show the actual
 state.
 """
 
-from collections.abc import Iterator, Mapping
-from typing import Protocol, final
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final, Protocol, final
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import CollectorRegistry, Histogram, generate_latest
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from tidegate.backend.net.broker.node import Broker
+from tidegate.backend.net.quorum.health import Health
+
+SYNC_BUCKETS_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 
 
 class Cluster(Protocol):
@@ -27,6 +30,10 @@ class Cluster(Protocol):
         """The offset of the last committed record."""
         ...
 
+    def health(self) -> Mapping[int, Health]:
+        """What each running node knows of its leader, by id."""
+        ...
+
 
 @final
 class Metrics:
@@ -35,6 +42,17 @@ class Metrics:
     def __init__(self, cluster: Cluster) -> None:
         self._registry = CollectorRegistry()
         self._registry.register(_ClusterCollector(cluster))
+        self._syncs = Histogram(
+            "tidegate_backend_sync_duration_seconds",
+            "Time to write records or a vote, and to sync them to disk.",
+            ["node_id"],
+            buckets=SYNC_BUCKETS_S,
+            registry=self._registry,
+        )
+
+    def sync_observer(self, node_id: int) -> Callable[[float], None]:
+        """The function that records the duration of a node's sync, in seconds."""
+        return self._syncs.labels(node_id).observe
 
     def text(self) -> bytes:
         """The current metrics."""
@@ -50,6 +68,26 @@ class _ClusterCollector(Collector):
         head = GaugeMetricFamily("tidegate_backend_head_offset", "Offset of the last committed metadata record.")
         head.add_metric([], self._cluster.head_offset)
         yield head
+        health = self._cluster.health()
+        yield from self._of_quorum(health)
+        yield from self._of_brokers(health)
+
+    def _of_quorum(self, health: Mapping[int, Health]) -> Iterator[GaugeMetricFamily]:
+        has_leader = self._family("has_leader", "Whether the node leads, or has a leader that responds.")
+        leader_id = self._family("leader_id", "Id of the node's leader; -1 for none.")
+        epoch = self._family("leader_epoch", "Latest epoch that the node knows; each election raises it.")
+        silence = self._family(
+            "leader_last_contact_seconds", "Time since the node heard from its leader, or the leader from a majority."
+        )
+        for node_id, node in health.items():
+            labels = [str(node_id)]
+            has_leader.add_metric(labels, node.leader_id >= 0)
+            leader_id.add_metric(labels, node.leader_id)
+            epoch.add_metric(labels, node.leader_epoch)
+            silence.add_metric(labels, node.silence_ms / 1000)
+        yield from (has_leader, leader_id, epoch, silence)
+
+    def _of_brokers(self, health: Mapping[int, Health]) -> Iterator[GaugeMetricFamily]:
         serving = self._family("broker_serving", "Whether the broker accepts clients.")
         visible = self._family("broker_visible_offset", "Offset that reads of this broker show.")
         effective = self._family("broker_effective_offset", "Offset that this broker acts upon.")
@@ -61,7 +99,9 @@ class _ClusterCollector(Collector):
                 publication = broker.publication
                 visible.add_metric(labels, publication.offset)
                 effective.add_metric(labels, publication.effective.highest_offset)
-                lag.add_metric(labels, self._cluster.head_offset - publication.offset)
+                # A broker that is cut off cannot know what it is missing.
+                if node_id in health and health[node_id].problem is None:
+                    lag.add_metric(labels, self._cluster.head_offset - publication.offset)
         yield from (serving, visible, effective, lag)
 
     @staticmethod

@@ -191,6 +191,7 @@ def _reset_fetch_timeout(node: Node, follower: Follower, is_sound: bool, now_ms:
     if not is_sound:
         return
     node.failed_fetches = 0
+    node.leader_contact_ms = now_ms
     follower.has_fetched_from_leader = True
     follower.fetch_deadline_ms = now_ms + node.settings.fetch_timeout_ms
     follower.next_fetch_ms = now_ms

@@ -5,6 +5,7 @@
     handle_fetch_request                  a Fetch acknowledges all records below its offset if the log is a prefix
     update_high_watermark                 the end offset that a majority of the voters has reached
     check_quorum_deadline_ms              a leader resigns if a majority does not fetch in time
+    majority_contact_ms                   only a majority of the voters counts as contact with the quorum
     handle_begin_quorum_epoch_response    counts towards the round of reads that sent the request
     complete_delayed_fetches              responds once there is new data
 
@@ -207,6 +208,7 @@ def poll(node: Node, leader: Leader, now_ms: int) -> None:
     if check_quorum_deadline_ms(node, leader) <= now_ms:
         resign(node, leader, now_ms)
         return
+    node.leader_contact_ms = max(node.leader_contact_ms, majority_contact_ms(node, leader, now_ms))
     late = [handle for handle, held in leader.delayed_fetches.items() if held.deadline_ms <= now_ms]
     for handle in late:
         _complete_fetch(node, leader, leader.delayed_fetches.pop(handle))
@@ -233,6 +235,12 @@ def check_quorum_deadline_ms(node: Node, leader: Leader) -> int:
         node.settings.majority,
         node.settings.fetch_timeout_ms,
     )
+
+
+def majority_contact_ms(node: Node, leader: Leader, now_ms: int) -> int:
+    """The latest time since which a majority, including this leader, has sent requests; -1 if it has not yet."""
+    contacts_ms = [now_ms, *(progress.last_contact_ms for progress in leader.voters.values())]
+    return sorted(contacts_ms, reverse=True)[node.settings.majority - 1]
 
 
 def resign(node: Node, leader: Leader, now_ms: int) -> None:

@@ -34,6 +34,7 @@ from tidegate.backend.raft.effects import (
 from tidegate.backend.raft.interfaces import UNKNOWN
 from tidegate.backend.raft.log_epochs import LogEpochs
 from tidegate.backend.raft.messages import NO_NODE, Request, Response
+from tidegate.backend.raft.replication import NEVER
 from tidegate.backend.raft.settings import QuorumSettings, RecoveredState
 from tidegate.backend.raft.snapshots import Snapshots
 from tidegate.backend.raft.states import Resigned, State, Unattached
@@ -88,6 +89,7 @@ class Node:
         "failed_fetches",
         "high_watermark",
         "in_flight",
+        "leader_contact_ms",
         "log",
         "next_voter",
         "settings",
@@ -109,6 +111,8 @@ class Node:
         self.snapshots = Snapshots(recovered.latest_snapshot)
         self.high_watermark = UNKNOWN
         self.in_flight: dict[int, InFlight] = {}
+        # When the leader last responded to a Fetch or, on a leader, when a majority had last fetched.
+        self.leader_contact_ms = NEVER
         self._jitter = jitter
         # The index of the voter that an observer asks next.
         self.next_voter = int(jitter() * len(settings.voters))

@@ -85,6 +85,11 @@ class Replica:
         return self._node.known_leader_id
 
     @property
+    def has_active_leader(self) -> bool:
+        """Whether this replica leads, or its leader has responded within the fetch timeout."""
+        return elections.has_active_leader(self._node)
+
+    @property
     def high_watermark(self) -> int:
         """The high watermark that this replica knows, exclusive, -1 if unknown. It never decreases."""
         return self._node.high_watermark
@@ -118,6 +123,14 @@ class Replica:
             case _ as unreachable:
                 assert_never(unreachable)
         return min(deadline_ms, in_flight_ms)
+
+    def leader_contact_ms(self, now_ms: int) -> int:
+        """When this replica last heard from its leader or, as the leader, from a majority; -1 for never."""
+        node = self._node
+        if isinstance(node.state, Leader):
+            # A single voter is its own majority, even if it has had no input for a long time.
+            return max(node.leader_contact_ms, leading.majority_contact_ms(node, node.state, now_ms))
+        return node.leader_contact_ms
 
     def start(self, now_ms: int) -> Effects:
         """Enter the initial state; must be the first input."""

@@ -25,6 +25,7 @@ class ReplicaHost:
         open_storage: Opens the storage; called in a thread if `blocks`.
         blocks: Whether calls of the storage may block.
         elect_immediately: Passed to `Driver.open`.
+        on_sync: Passed to `AsyncStorage`.
 
     Attributes:
         peers: Sends requests to the other nodes.
@@ -38,6 +39,7 @@ class ReplicaHost:
         *,
         blocks: bool,
         elect_immediately: bool,
+        on_sync: Callable[[float], None] = lambda _: None,
     ) -> None:
         self.node_id = settings.node_id
         self.peers = Peers(settings.node_id, network)
@@ -46,6 +48,7 @@ class ReplicaHost:
         self._open_storage = open_storage
         self._blocks = blocks
         self._elect_immediately = elect_immediately
+        self._on_sync = on_sync
         self._running: tuple[Driver, asyncio.Task[None]] | None = None
 
     @property
@@ -66,7 +69,7 @@ class ReplicaHost:
             StorageError: The storage cannot be used.
         """
         storage = await asyncio.to_thread(self._open_storage) if self._blocks else self._open_storage()
-        async_storage = AsyncStorage(storage, blocks=self._blocks)
+        async_storage = AsyncStorage(storage, blocks=self._blocks, on_sync=self._on_sync)
         driver = await Driver.open(self._settings, async_storage, self.peers, elect_immediately=self._elect_immediately)
         task = asyncio.get_running_loop().create_task(driver.run(), name=f"node {self.node_id}: replica")
         self._running = driver, task

@@ -5,10 +5,13 @@ faster.
 """
 
 import asyncio
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar, final
 
+from tidegate.backend.net.quorum.storage_effects import persist
+from tidegate.backend.raft.effects import Persist
 from tidegate.backend.raft.storage import ReplicaStorage
 
 T = TypeVar("T")
@@ -21,9 +24,13 @@ class AsyncStorage:
     Args:
         storage: The open storage.
         blocks: Whether its calls may block.
+        on_sync: Called with the seconds that each `persist` has taken.
     """
 
-    def __init__(self, storage: ReplicaStorage, *, blocks: bool) -> None:
+    def __init__(
+        self, storage: ReplicaStorage, *, blocks: bool, on_sync: Callable[[float], None] = lambda _: None
+    ) -> None:
+        self._on_sync = on_sync
         self._storage = storage
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="metadata-log") if blocks else None
 
@@ -32,6 +39,16 @@ class AsyncStorage:
         if self._thread is None:
             return work(self._storage)
         return await asyncio.get_running_loop().run_in_executor(self._thread, work, self._storage)
+
+    async def persist(self, operations: Sequence[Persist]) -> None:
+        """Execute a replica's operations, and make them durable."""
+
+        def timed(storage: ReplicaStorage) -> float:
+            began_s = time.monotonic()
+            persist(storage, operations)
+            return time.monotonic() - began_s
+
+        self._on_sync(await self.run(timed))
 
     async def close(self) -> None:
         """Close the storage, after all earlier calls."""

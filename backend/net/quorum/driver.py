@@ -19,12 +19,14 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol, final
 
 from tidegate.backend.net.quorum.async_storage import AsyncStorage
-from tidegate.backend.net.quorum.storage_effects import persist, recovered_state, with_data
+from tidegate.backend.net.quorum.health import Health
+from tidegate.backend.net.quorum.storage_effects import recovered_state, with_data
 from tidegate.backend.raft.batches import SnapshotId
 from tidegate.backend.raft.effects import Effects, LeaderAndEpoch, OutboundRequest, ReadConfirmed, ReadRefused, Reply
 from tidegate.backend.raft.interfaces import UNKNOWN, ConfirmedHighWatermark, NotLeader, QuorumState
 from tidegate.backend.raft.messages import Request, Response
 from tidegate.backend.raft.replica import Replica
+from tidegate.backend.raft.replication import NEVER
 from tidegate.backend.raft.settings import QuorumSettings, RecoveredState
 
 log = logging.getLogger("tidegate.quorum")
@@ -79,8 +81,10 @@ class Driver:
         snapshot = recovered.latest_snapshot
         self.high_watermark = UNKNOWN if snapshot is None else snapshot.end_offset
         self._sender = sender
+        self._settings = settings
         self._clock = _Clock()
-        self._started_ms = self._clock.now_ms() - (2 * _longest_timeout_ms(settings) if elect_immediately else 0)
+        self._opened_ms = self._clock.now_ms()
+        self._started_ms = self._opened_ms - (2 * _longest_timeout_ms(settings) if elect_immediately else 0)
         self._replica = Replica(settings, recovered, jitter=_jitter, now_ms=self._started_ms)
         self._inputs: deque[Input] = deque()
         self._input_event = asyncio.Event()
@@ -89,7 +93,7 @@ class Driver:
         self._responses: dict[int, asyncio.Future[Response]] = {}
         self._reads: dict[int, asyncio.Future[ConfirmedHighWatermark]] = {}
         self._proposals: deque[tuple[int, int, asyncio.Future[None]]] = deque()
-        # Also those of which the replica does not know yet.
+        # Includes proposals that have not been passed to the replica yet.
         self._uncommitted: set[asyncio.Future[None]] = set()
         self._stopped = False
 
@@ -187,6 +191,19 @@ class Driver:
         """The quorum as this node sees it."""
         return self._replica.describe(self._clock.now_ms())
 
+    def health(self) -> Health:
+        """What this node knows of its leader."""
+        replica = self._replica
+        now_ms = self._clock.now_ms()
+        contact_ms = replica.leader_contact_ms(now_ms)
+        return Health(
+            settings=self._settings,
+            leader_id=replica.leader_id if replica.has_active_leader else UNKNOWN,
+            leader_epoch=replica.leader_epoch,
+            had_contact=contact_ms != NEVER,
+            silence_ms=now_ms - max(contact_ms, self._opened_ms),
+        )
+
     @property
     def state(self) -> str:
         """The replica's state, as Kafka names it."""
@@ -257,7 +274,7 @@ class Driver:
     async def _execute(self, effects: Effects) -> None:
         """Execute effects in the order that `backend.raft.effects` requires."""
         if effects.persist:
-            await self.storage.run(lambda storage: persist(storage, effects.persist))
+            await self.storage.persist(effects.persist)
         for outgoing in effects.requests:
             self._sender.send(outgoing, self)
         for reply in effects.replies:

@@ -20,6 +20,7 @@
     log of 1: a b                             waits for these records, committed or not
     1 is in state Follower, epoch 2           waits for it
     1 is now in state Follower, epoch 2       does not wait
+    1 has had no contact for 2 s              with a leader, or as the leader with a majority
     1 has done: truncate the log              expects this text in the history of the node
     1 has not done: append                    expects that it is missing
 
@@ -257,6 +258,13 @@ def _in_state(script: Script, node: str, state: str, epoch: str) -> None:
 def _in_state_now(script: Script, node: str, state: str, epoch: str) -> None:
     replica = script.process(node).replica
     assert (replica.state, replica.leader_epoch) == (state, int(epoch)), _states(script)
+
+
+@sentence(r"(\d+) has had no contact for (\d+) s")
+def _no_contact(script: Script, node: str, seconds: str) -> None:
+    process = script.process(node)
+    now_ms = process.clock.read(script.world.clock.now_ms)
+    assert now_ms - process.replica.leader_contact_ms(now_ms) >= int(seconds) * 1000
 
 
 @sentence(r"(\d+) has (not )?done: (.+)")

@@ -119,7 +119,7 @@ async def test_port_in_use_fails_the_start() -> None:
 async def test_start_timeout_reports_reasons(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backend_cluster, "START_TIMEOUT_S", 0.05)
     settings = replace(embedded(controllers=3, brokers=1), local=frozenset({1, 3001}))
-    with pytest.raises(StartError, match=r"not ready after 0\.05 s: broker 1 is not serving; see the log"):
+    with pytest.raises(StartError, match=r"not ready after 0\.05 s: broker 1 is not serving; .*; see the log"):
         await Backend(settings).start()
 
 

@@ -208,3 +208,8 @@ def _says_nothing(patch: Patch) -> None:
 @bug("replication.check_quorum_deadline_ms", "a leader never resigns", script="check-quorum")
 def _all_the_time(patch: Patch) -> None:
     patch.setattr(replication, "check_quorum_deadline_ms", lambda contacts_ms, majority, fetch_timeout_ms: 1 << 62)
+
+
+@bug("leading.majority_contact_ms", "a leader without a majority reports contact", script="contact")
+def _always_in_contact(patch: Patch) -> None:
+    patch.setattr(leading, "majority_contact_ms", lambda node, leader, now_ms: now_ms)

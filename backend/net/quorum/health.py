@@ -1,0 +1,37 @@
+"""Judges whether a replica is in contact with its quorum, for readiness and metrics. Pure."""
+
+from dataclasses import dataclass
+from typing import final
+
+from tidegate.backend.raft.settings import QuorumSettings
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Health:
+    """What one replica knows of its leader.
+
+    Attributes:
+        leader_id: The active leader; -1 for none.
+        leader_epoch: The latest known epoch.
+        had_contact: Whether the replica has had contact with a leader since it started.
+        silence_ms: The time since the last contact, or since the start if there was none.
+    """
+
+    settings: QuorumSettings
+    leader_id: int
+    leader_epoch: int
+    had_contact: bool
+    silence_ms: int
+
+    @property
+    def problem(self) -> str | None:
+        """Why the node is not ready; None if it is. An ordinary election is no problem."""
+        settings = self.settings
+        # An isolated leader resigns after 1.5 fetch timeouts, and a split vote takes up to two election timeouts.
+        election_ms = settings.fetch_timeout_ms * 3 // 2 + 2 * settings.election_timeout_ms
+        if self.had_contact and self.silence_ms <= election_ms:
+            return None
+        duration = f"for {self.silence_ms // 1000} s" if self.had_contact else "since it started"
+        cause = f"{settings.majority} of the controllers {list(settings.voters)} must be running and reachable"
+        return f"node {settings.node_id} has had no contact with a leader {duration}: {cause}"
