@@ -29,6 +29,7 @@ from tidegate.sidecar import systemd
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
 from tidegate.sidecar.reloading import SecurityFiles, configured_files
+from tidegate.stderr_queue import drain_stderr
 
 log = logging.getLogger("tidegate.upgrade")
 
@@ -46,6 +47,8 @@ _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
 _OUTPUT_BYTES_MAX: Final = 16_384
 _REASON_LINES_MAX: Final = 20
 _DESCRIPTORS: Final = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
+_LOG_DRAIN_S: Final = 0.25
+"""How long the last log lines may take, while clients wait at the ports."""
 _EXEC_FAILED: Final = 1
 """Not the code of a wrong configuration, after which systemd would not start the sidecar again."""
 
@@ -67,6 +70,7 @@ class Upgrader:
         app = self._app
         if app.for_successor is None:
             return
+        drain_stderr(_LOG_DRAIN_S)
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
         # A signal that arrived just before is handled now.
         await asyncio.sleep(0.002)
@@ -80,6 +84,7 @@ class Upgrader:
             os.execve(command[0], command, environment | systemd.pass_on(app.for_successor))  # noqa: S606 - its job
         except OSError as error:
             log.error("upgrade failed, and the sidecar ends: cannot run %s: %s", command[0], error.strerror)
+            drain_stderr()
             # The descriptors of the event loop are gone.
             os._exit(_EXEC_FAILED)
 

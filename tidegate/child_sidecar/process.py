@@ -20,6 +20,7 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.sidecar import logs
 from tidegate.sidecar.app import StartError
+from tidegate.stderr_queue import queued_stderr
 
 CHECK_INTERVAL_S: Final = 0.25
 """How often it checks whether the parent has ended."""
@@ -27,6 +28,7 @@ DRAIN_MS: Final = 100
 """A factory has closed its own clients before, and does not wait for others."""
 
 
+@queued_stderr()
 def main() -> None:
     """Runs the sidecar until the parent ends it, or has ended."""
     # A buffer would swallow what follows the line.

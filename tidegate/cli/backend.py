@@ -9,6 +9,7 @@ import click
 from tidegate.cli.backend_packages import require_backend_packages
 from tidegate.cli.config_file import load_for_server
 from tidegate.config.load import load_backend
+from tidegate.stderr_queue import queued_stderr
 
 
 @click.command()
@@ -40,8 +41,9 @@ def backend(ctx: click.Context, config_file: str) -> None:
     from tidegate.backend import app
     from tidegate.sidecar import descriptors, logs, memory
 
-    logs.configure(config.logging.level, config.logging.format, sys.stderr)
     descriptors.raise_limit()
     # Otherwise each full garbage collection visits all that was imported, which stops the nodes for 10 ms and more.
     memory.release_startup_memory()
-    ctx.exit(app.run(config))
+    with queued_stderr():
+        logs.configure(config.logging.level, config.logging.format, sys.stderr)
+        ctx.exit(app.run(config))

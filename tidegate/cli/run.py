@@ -11,6 +11,7 @@ from tidegate.cli.cluster_options import command_config_option, map_address_opti
 from tidegate.cli.config_file import load_for_server
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
+from tidegate.stderr_queue import queued_stderr
 
 
 @click.command()
@@ -108,11 +109,13 @@ def run(
 
         ctx.exit(run_command(command, configure))
 
-    if config_file is not None:
-        config = load_for_server(load_sidecar, config_file)
-    else:
-        config = from_options(listen=listen, node_ports=node_ports, admin=admin)
+    # After an upgrade, clients already wait at the ports while the configuration's warnings are written.
+    with queued_stderr():
+        if config_file is not None:
+            config = load_for_server(load_sidecar, config_file)
+        else:
+            config = from_options(listen=listen, node_ports=node_ports, admin=admin)
 
-    from tidegate.sidecar import process
+        from tidegate.sidecar import process
 
-    ctx.exit(process.run(config, None if config_file is None else Path(config_file)))
+        ctx.exit(process.run(config, None if config_file is None else Path(config_file)))

@@ -28,6 +28,7 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar import descriptors, logs, memory
 from tidegate.sidecar.app import StartError
 from tidegate.sidecar.process import print_line, with_cluster_line
+from tidegate.stderr_queue import drain_stderr, queued_stderr
 
 log = logging.getLogger("tidegate.run")
 
@@ -117,11 +118,12 @@ def _run_sidecar(configure: Configure, parent: socket.socket) -> int:
     os.setsid()
     for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2):
         signal.signal(signum, signal.SIG_IGN)
-    logs.configure("warning", "text", sys.stderr)
     memory.retain_freed_memory()
     descriptors.raise_limit()
     try:
-        uvloop.run(_serve(configure, parent))
+        with queued_stderr():
+            logs.configure("warning", "text", sys.stderr)
+            uvloop.run(_serve(configure, parent))
     except (StartError, ConnectionError) as error:
         _say(f"the command was not started: {error}")
         return USAGE if isinstance(error, StartError) else UNREACHABLE
@@ -143,6 +145,8 @@ async def _serve(configure: Configure, parent: socket.socket) -> None:
     bootstrap = config.listeners[0].advertised
     line = f"tidegate ready: bootstrap {bootstrap}, security.protocol={_protocol(config)}, admin {config.admin.bind}"
     print_line(with_cluster_line(app, line), logging.INFO, config)
+    # The ready line comes before the output of the command, which has not started yet.
+    drain_stderr()
     with suppress(BrokenPipeError):
         parent.send(f"{bootstrap}\n".encode())
     await serve_until(ended, app, running, DRAIN_MS)

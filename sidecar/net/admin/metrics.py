@@ -42,6 +42,7 @@ from tidegate.sidecar.net.admin.counters import (
     Counters,
     Histogram,
 )
+from tidegate.stderr_queue import dropped_lines
 
 _LES: Final = (*map(floatToGoString, BUCKETS), "+Inf")
 _DELAY_LES: Final = (*map(floatToGoString, (ms / 1000 for ms in BUCKETS_MS)), "+Inf")
@@ -268,6 +269,7 @@ class SidecarCollector(Collector):
             {},
             {(): counters.audit_events_lost},
         )
+        yield _counter("log_lines_dropped", "Lines that standard error did not take.", {}, {(): dropped_lines()})
         yield _counter("internal_errors", "Unexpected exceptions.", {}, {(): counters.internal_errors})
 
     def _times(self) -> Iterator[Metric]:

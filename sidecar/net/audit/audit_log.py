@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from tidegate.codec.headers import peek_request
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing
+from tidegate.daemon_thread import DaemonThread
 from tidegate.sidecar.core.audit.audited_client import AuditedClient, Event
 from tidegate.sidecar.core.audit.refusals import may_be_refused
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -26,7 +27,6 @@ from tidegate.sidecar.logs import utc_text
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.audit.audit_file import AuditFile
-from tidegate.sidecar.net.audit.daemon_thread import DaemonThread
 from tidegate.sidecar.net.credentials.client_certificates import names_of
 from tidegate.sidecar.net.interfaces import UpstreamOwner
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks

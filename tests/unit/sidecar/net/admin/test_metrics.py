@@ -57,6 +57,7 @@ TYPES = {
     "bytes": "counter",
     "audit_events_lost": "counter",
     "dropped_bytes": "counter",
+    "log_lines_dropped": "counter",
     "internal_errors": "counter",
     "reloads": "counter",
     "request_seconds": "histogram",

@@ -42,3 +42,11 @@ class DaemonThread(Executor):
                 future.set_result(work())
             except Exception as error:  # noqa: BLE001 - the caller gets it
                 future.set_exception(error)
+
+
+def run_in_daemon_thread(name: str, work: Callable[[], T]) -> Future[T]:
+    """Runs one call in a thread of its own."""
+    thread = DaemonThread(name)
+    future = thread.submit(work)
+    thread.end()
+    return future
