@@ -12,7 +12,7 @@ from tidegate.config.values import BROKER_PORT, AddressMapping, HostPort, parse_
 Servers: TypeAlias = tuple[HostPort, ...]
 
 
-class BootstrapServers(click.ParamType[Servers]):
+class BootstrapServers(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4
     """The parameter type `HOST:PORT[,HOST:PORT...]`."""
 
     name = "HOST:PORT[,...]"

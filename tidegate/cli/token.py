@@ -11,7 +11,7 @@ from tidegate.cli.exit_codes import NO, UNREACHABLE
 from tidegate.context import ConsistencyContext
 
 
-class _Token(click.ParamType[ConsistencyContext]):
+class _Token(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4
     name = "TOKEN"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> ConsistencyContext:

@@ -17,7 +17,7 @@ from tidegate.waiting import wait as wait_caught_up
 _UNIT_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "": 1.0}
 
 
-class _Duration(click.ParamType[float]):
+class _Duration(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4
     """The parameter type `30s`, `500ms` or `2m`; a number alone means seconds."""
 
     name = "DURATION"
