@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import cache, wraps
 from importlib import import_module
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal, Self, TypeAlias
 
 from tidegate.flushing import close_interrupted_consumer, close_producers
 
@@ -69,9 +69,27 @@ def create_client(
     return made
 
 
+class _Closable:
+    """What the clients of confluent-kafka 2.12 lack: `with`, and except for the consumer also `close`."""
+
+    def close(self) -> None:
+        """Deliver the records of a producer. The library frees a client with its last reference."""
+        if hasattr(self, "flush"):
+            self.flush()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        self.close()
+
+
 @cache
 def _reporting(client: Any, role: Role) -> Any:
     """Return the same class, whose instances call `_on_close` when they have been closed, and obey Ctrl-C in `with`."""
+    described = {"__module__": client.__module__, "__doc__": client.__doc__}
+    if not hasattr(client, "__exit__"):
+        client = type(client.__name__, (client, _Closable), described)
 
     def leave(self: Any, kind: object, error: object, trace: object) -> None:
         interrupted = isinstance(error, KeyboardInterrupt)
@@ -93,9 +111,8 @@ def _reporting(client: Any, role: Role) -> Any:
         return close_and_report
 
     closing = {"close": reporting(client.close)} if hasattr(client, "close") else {}
-    if hasattr(client, "__exit__"):
-        closing["__exit__"] = reporting(leave)
+    closing["__exit__"] = reporting(leave)
     # One that cannot connect closes itself in its constructor.
     nobody = staticmethod(lambda _client: None)
-    own = {"__module__": client.__module__, "__doc__": client.__doc__, "_on_close": nobody, "_has_reported": False}
+    own = {**described, "_on_close": nobody, "_has_reported": False}
     return type(client.__name__, (client,), own | closing)

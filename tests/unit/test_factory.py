@@ -90,3 +90,15 @@ def test_a_forked_process_closes_only_its_own_clients(factory: Any) -> None:
     assert os.waitpid(child, 0)[1] == 0
     factory.close()
     assert of_parent.ends == [None]
+
+
+@pytest.mark.ci
+def test_close_delivers_pending_records():
+    delivered = []
+    with Factory(ConsistencyContextStore.empty(), "127.0.0.1:9") as factory:
+        # librdkafka's mock cluster takes the place of the bootstrap server.
+        producer = factory.producer({"test.mock.num.brokers": 1, "linger.ms": 60_000})
+        producer.produce(
+            "orders", b"record", on_delivery=lambda error, record: delivered.append(error or record.value())
+        )
+    assert delivered == [b"record"]
