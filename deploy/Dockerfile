@@ -4,6 +4,8 @@
 #   docker build -f deploy/Dockerfile -t tidegate --build-arg REQUIREMENTS=runtime .
 # With the login for Kerberos, for which PYTHON_IMAGE needs apt-get:
 #   docker build -f deploy/Dockerfile -t tidegate --build-arg KERBEROS=true .
+# With the login for Amazon MSK's IAM:
+#   docker build -f deploy/Dockerfile -t tidegate --build-arg MSK=true .
 # PYTHON_IMAGE: any image with Python 3.11 or later and its venv module.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm@sha256:a83ba18aef0f865b1a4a611c2cf460fe446f2795673bbb9fe43be570439e3b39
 
@@ -16,12 +18,15 @@ RUN test -e "$(python3 -c 'import sysconfig; print(sysconfig.get_path("include")
  || apt-get install --yes --no-install-recommends "libpython$(python3 -c 'import sysconfig; print(sysconfig.get_python_version())')-dev" \
  || true
 RUN python3 -m venv /opt/tidegate
-COPY requirements/runtime.lock requirements/backend.lock requirements/kerberos.lock requirements/
+COPY requirements/runtime.lock requirements/backend.lock requirements/kerberos.lock requirements/msk.lock requirements/
 ARG REQUIREMENTS=backend
 RUN /opt/tidegate/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements/${REQUIREMENTS}.lock
 ARG KERBEROS=false
 RUN if [ "$KERBEROS" != false ]; then apt-get install --yes --no-install-recommends libkrb5-dev \
  && /opt/tidegate/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements/kerberos.lock; fi
+ARG MSK=false
+RUN if [ "$MSK" != false ]; then \
+    /opt/tidegate/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements/msk.lock; fi
 COPY pyproject.toml setup.py README.md LICENSE ./
 COPY backend backend
 COPY codec codec
@@ -45,6 +50,8 @@ RUN if [ "$KERBEROS" != false ]; then apt-get update \
 COPY --from=build /opt/tidegate /opt/tidegate
 COPY deploy/healthcheck.py /opt/tidegate/healthcheck.py
 ENV PATH=/opt/tidegate/bin:$PATH PYTHONUNBUFFERED=1 TIDEGATE_HEALTH_URL=http://127.0.0.1:9464/readyz
+# For a data_dir or a state_file. A new volume that is mounted here takes over the directory's owner.
+RUN mkdir -p /var/lib/tidegate && chown 65532:65532 /var/lib/tidegate
 # Kubernetes can check runAsNonRoot only if this is a number.
 USER 65532:65532
 WORKDIR /tmp

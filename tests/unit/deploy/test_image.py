@@ -64,7 +64,7 @@ def run_step(word, folder, arguments=None, **programs):
         (folder / name.replace("_", "-")).chmod(0o755)
     (step,) = (line for line in re.findall(r"^RUN (.*)", DOCKERFILE.replace("\\\n", ""), re.MULTILINE) if word in line)
     return subprocess.run(
-        ["/bin/sh", "-c", step],
+        ["/bin/sh", "-c", step.replace("/opt/tidegate/bin/", "")],
         env={"PATH": str(folder), **(arguments or {})},
         capture_output=True,
         text=True,
@@ -94,6 +94,20 @@ def test_kerberos_is_installed_only_on_request(tmp_path):
     assert run_step("krb5-user", tmp_path, {"KERBEROS": "false"}).stdout == ""
     assert "libgssapi-krb5-2" in run_step("krb5-user", tmp_path, {"KERBEROS": "true"}).stdout
     assert instructions("ARG").count("KERBEROS=false") == 2, "each stage declares it"
+
+
+def test_msk_signer_only_on_request(tmp_path):
+    assert run_step("msk.lock", tmp_path, {"MSK": "false"}, pip='echo "$@"').stdout == ""
+    lock = run_step("msk.lock", tmp_path, {"MSK": "true"}).stdout.split()[-1]
+    assert any(lock in line.split() for line in instructions("COPY"))
+    assert "aws-msk-iam-sasl-signer-python==" in (ROOT / lock).read_text()
+    assert "MSK=false" in instructions("ARG")
+
+
+def test_user_owns_the_data_directory(tmp_path):
+    done = run_step("/var/lib/tidegate", tmp_path, mkdir='echo "$@"', chown='echo "$@"')
+    assert done.stdout.splitlines() == ["-p /var/lib/tidegate", f"{instructions('USER')[-1]} /var/lib/tidegate"]
+    assert DOCKERFILE.rindex("\nFROM ") < DOCKERFILE.index("chown") < DOCKERFILE.index("\nUSER ")
 
 
 def test_kubernetes_can_tell_that_the_user_is_not_root():
