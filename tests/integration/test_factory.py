@@ -111,6 +111,16 @@ def test_factories_with_two_sidecars_are_level_once_their_store_is_read(cluster:
         assert "level" in topics(other, "confluent-kafka")
 
 
+@pytest.mark.ci
+def test_store_tells_the_earlier_sidecar(cluster):
+    store = ConsistencyContextStore()
+    with Factory(store, cluster.bootstrap) as reader, Factory(store, cluster.bootstrap, write_barrier="none") as writer:
+        cluster.lag(1500)
+        create_topic(writer, "confluent-kafka", "backwards")
+        store.read()
+        assert "backwards" in topics(reader, "confluent-kafka")
+
+
 def test_a_running_sidecar_serves_a_factory(cluster: BackendThread) -> None:
     store = ConsistencyContextStore()
     with SidecarProcess(cluster.bootstrap) as sidecar:

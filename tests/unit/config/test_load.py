@@ -420,3 +420,11 @@ def test_errors_of_arguments_name_the_option(tmp_path: Path) -> None:
     ]
     with pytest.raises(ConfigError, match=r"^--node-ports: must not contain the port of bind \(100\)$"):
         from_arguments(bootstrap="kafka:1", listen="h:100", node_ports="100-101")
+
+
+def test_optional_certificate_lends_nothing():
+    security = "{protocol: SSL, client_auth: optional, ssl: {cert_file: own.pem, ca_file: ca.pem}}"
+    text = f"{CLUSTER}listeners: [{{bind: '0.0.0.0:1', advertised_host: h, identity: sidecar, security: {security}}}]\n"
+    (fault,) = faults(text)
+    assert "client_auth: must be required: with identity sidecar, everybody who reaches 0.0.0.0:1" in fault
+    assert parse(text.replace("optional", "required")).listeners[0].identity == "sidecar"
