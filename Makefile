@@ -10,10 +10,12 @@ export TIDEGATE_KAFKA_DIR ?= $(CURDIR)/.kafka
 export PYTHONHASHSEED ?= 0
 SEED ?= $(shell date +%Y%m%d)
 PART ?= 1/1
+LOWEST ?= tests/integration/test_every_command.py tests/unit/test_factory.py tests/unit/config/test_key_stores.py
+LOCK := $(BIN)/uv pip compile -q --no-strip-extras --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header
 # Without byte code on disk, each process would compile and rewrite some hundred test modules anew, for ten seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-ci test-slow coverage check lint style types-linux types-darwin bench mutants nightly soak compare sbom dist lock format clean
+.PHONY: run test test-ci test-lowest test-slow coverage check lint style types-linux types-darwin bench mutants nightly soak compare sbom dist lock format clean
 
 # The demo, which ends by itself where nobody can press Ctrl-C; with BOOTSTRAP=HOST:PORT the sidecar in front of that Kafka.
 run: .venv/runtime
@@ -30,6 +32,10 @@ test: .venv/dev
 # Two processes on any machine, because each has a Kafka cluster.
 test-ci: .venv/kerberos
 	$(BIN)/pytest -q -n 2 --stages=ci $(PYTEST)
+
+# The lowest versions that pyproject.toml allows hide the locked ones, also from the processes that a test starts.
+test-lowest: .venv/dev .venv/lowest
+	PYTHONPATH=$(CURDIR)/.venv/lowest $(BIN)/pytest -q $(LOWEST) $(PYTEST)
 
 test-slow: .venv/kerberos
 	$(BIN)/pytest -q -n 2 --stages=ci,slow $(PYTEST)
@@ -84,9 +90,9 @@ dist: sbom
 	cd dist && env -u PYTHONPATH $(CURDIR)/$(BIN)/uv tool run --isolated --from ./tidegate-*.whl tidegate demo --seconds 5 --json
 
 lock: .venv/dev
-	for name in runtime backend dev kerberos; do \
-		$(BIN)/uv pip compile -q --no-strip-extras --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-			requirements/$$name.in -o requirements/$$name.lock || exit; done
+	for name in runtime backend dev kerberos msk; do $(LOCK) requirements/$$name.in -o requirements/$$name.lock || exit; done
+	$(LOCK) --upgrade --resolution lowest-direct $(addprefix --extra ,aiokafka confluent-kafka kafka-python msk) \
+		pyproject.toml -o requirements/lowest.lock
 
 # uv is several times faster than pip, but does not read pip's settings. So pip installs if it has an index of its own, or if uv fails.
 install_locked = { ! $(BIN)/pip config list | grep -q index \
@@ -113,6 +119,11 @@ install_locked = { ! $(BIN)/pip config list | grep -q index \
 # gssapi is compiled, for which `make test` need not wait. Without the headers of Kerberos, its tests are skipped.
 .venv/kerberos: requirements/kerberos.lock | .venv/dev
 	@if command -v krb5-config >/dev/null; then CFLAGS=-O0 $(INSTALL) --require-hashes -r $< && touch $@; fi
+
+.venv/lowest: requirements/lowest.lock | .venv/dev
+	rm -rf $@ $@.new
+	@$(call install_locked,$< --target $@.new)
+	mv $@.new $@
 
 clean:
 	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis *.egg-info build dist

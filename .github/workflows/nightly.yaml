@@ -41,6 +41,16 @@ jobs:
           source .ci/programs
           make coverage
 
+  lowest:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.11"}
+      - run: make test-lowest LOWEST="-n 4 --stages=quick"
+
   image:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -49,3 +59,6 @@ jobs:
         with: {persist-credentials: false}
       - run: docker build -f deploy/Dockerfile -t tidegate .
       - run: docker run --rm tidegate demo --seconds 5
+      - run: docker run --rm -v data:/var/lib/tidegate --entrypoint touch tidegate /var/lib/tidegate/file
+      - run: docker build -f deploy/Dockerfile -t tidegate:extras --build-arg MSK=true --build-arg KERBEROS=true .
+      - run: docker run --rm --entrypoint python tidegate:extras -c "import aws_msk_iam_sasl_signer.MSKAuthTokenProvider, gssapi"

@@ -40,7 +40,8 @@ def test_markers_decide_the_stage(markers, older_kafka, stage):
 
 
 def test_a_push_runs_lint_and_the_first_two_stages():
-    assert re.findall(r"^stage (\S+)", (ROOT / ".ci/run").read_text(), re.MULTILINE) == ["lint", "test", "test-ci"]
+    targets = re.findall(r"^stage (\S+)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    assert targets == ["lint", "test", "test-lowest", "test-ci"]
     assert (stages_of("test"), stages_of("test-ci")) == ({QUICK}, {CI})
 
 

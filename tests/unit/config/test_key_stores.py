@@ -4,6 +4,7 @@ import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import cryptography
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -20,8 +21,14 @@ from tidegate.config.tls import client_context
 PASSWORD = Inline("", "store-secret")
 STORES = Path(__file__).with_name("stores")
 """Written by Java 8 (`keytool -genkeypair -keyalg EC`), and by `KeyStore.setKeyEntry` of Java 8 and 17."""
+STRICT_CERTIFICATES = pytest.mark.skipif(cryptography.__version__.startswith("45."), reason="45 still opens this store")
 UNOPENED = [
-    ("ec-of-java-8.p12", "store-secret", "as Java 8's keytool writes them for EC keys; the password is right"),
+    pytest.param(
+        "ec-of-java-8.p12",
+        "store-secret",
+        "as Java 8's keytool writes them for EC keys; the password is right",
+        marks=STRICT_CERTIFICATES,
+    ),
     *(
         (f"two-passwords-of-java-{java}.p12", password, "has different passwords for the store and for its key")
         for java in (8, 17)
@@ -98,6 +105,7 @@ def test_a_valid_store_is_not_blamed_on_its_password(name, password, cause):
 
 
 @pytest.mark.slow
+@STRICT_CERTIFICATES
 def test_the_store_of_java_8_opens_after_the_conversion_that_the_error_names(tmp_path):
     file = STORES / "ec-of-java-8.p12"
     with pytest.raises(ConfigError) as caught:

@@ -35,6 +35,20 @@ def test_the_lock_files_satisfy_the_package_with_hashes(system):
         assert versions[canonicalize_name(needed.name)] in needed.specifier
 
 
+def test_msk_lock_changes_no_version():
+    assert locked("msk", LINUX).items() <= (locked("dev", LINUX) | locked("runtime", LINUX)).items()
+
+
+def test_lowest_lock_has_the_lower_bounds():
+    project = PROJECT["project"]
+    extras = project["optional-dependencies"]
+    optional = [line for name in extras.keys() - {"dev", "kerberos"} for line in extras[name]]
+    versions = locked("lowest", LINUX)
+    for needed in on(LINUX, project["dependencies"] + optional):
+        (bound,) = (each.version for each in needed.specifier if each.operator == ">=")
+        assert f"{versions[canonicalize_name(needed.name)]}.".startswith(f"{bound}."), "run `make lock`"
+
+
 def test_only_intel_macs_stay_with_an_older_cryptography():
     for name in ("runtime", "backend", "dev"):
         majors = [int(locked(name, system)["cryptography"].partition(".")[0]) for system in (INTEL_MAC, LINUX)]
