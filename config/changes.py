@@ -13,6 +13,7 @@ from tidegate.config.faults import KeyPath, dotted
 from tidegate.config.keys import Pattern, matches
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.validation import validate
+from tidegate.config.weakening import weakenings
 
 _RELOADABLE: Final[tuple[Pattern, ...]] = tuple(
     tuple(pattern.split("."))
@@ -49,11 +50,13 @@ class Changes:
         config: the old configuration with the new values of all reloadable keys.
         live: the changed keys that are applied, dotted.
         restart: the changed keys that need a restart.
+        weakened: a clause for each protection that the new configuration gives up, now or after a restart.
     """
 
     config: SidecarConfig
     live: tuple[str, ...]
     restart: tuple[str, ...]
+    weakened: tuple[str, ...]
 
 
 class RestartRequired(Exception):
@@ -84,7 +87,12 @@ def changes(old: SidecarConfig, new: SidecarConfig) -> Changes:
     if ("cluster", "security", "protocol") in restart and config.cluster.security != old.cluster.security:
         # Otherwise a file that was emptied would leave TLS without its authority and certificate.
         raise RestartRequired("cluster.security.protocol: has changed, and the other keys of its section belong to it")
-    return Changes(config=config, live=tuple(map(dotted, live)), restart=tuple(map(dotted, restart)))
+    return Changes(
+        config=config,
+        live=tuple(map(dotted, live)),
+        restart=tuple(map(dotted, restart)),
+        weakened=tuple(weakenings(old, new)),
+    )
 
 
 def is_reloadable(path: KeyPath) -> bool:

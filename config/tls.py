@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import logging
 import os
 import re
 import ssl
@@ -23,6 +24,8 @@ from tidegate.config.sidecar import ClientAuth, Ssl
 
 if TYPE_CHECKING:
     from tidegate.config.key_stores import Label
+
+log = logging.getLogger("tidegate.config")
 
 _CERTIFICATE: Final = "-----BEGIN CERTIFICATE-----"
 _END: Final = "-----END CERTIFICATE-----"
@@ -145,9 +148,17 @@ def _load_certificate(context: TlsContext, cert_file: Source, files: Ssl) -> Non
         fault = _key_fault(error, is_encrypted=is_encrypted, cert_file=cert_file, key_file=key_file, files=files)
     else:
         context.presented = cert_file, first_expiration(certificates)
+        _warn_if_expired(*context.presented)
         return
     # Raised outside the handler, so that no traceback contains the frame with the password.
     raise fault
+
+
+def _warn_if_expired(file: Source, expires_s: float) -> None:
+    """This is no error: a peer may not need the expired part of a chain, or may not verify at all."""
+    expires = datetime.fromtimestamp(expires_s, UTC)
+    if expires < datetime.now(UTC):
+        log.warning("%s: has a certificate that expired on %s; renew it", file, f"{expires:%Y-%m-%d at %H:%M} UTC")
 
 
 def first_expiration(certificates: str) -> float:

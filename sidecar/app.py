@@ -96,6 +96,8 @@ class App:
         self._sockets = sockets or Sockets()
         self._shared_admin = False
         self._handing_over: asyncio.Task[None] | None = None
+        self._reloading: asyncio.Task[None] | None = None
+        self._wants_reload = False
         self._readiness_log = ReadinessLog(lambda: on_ready(self._ready_line()))
         self._stop, self._stop_now = asyncio.Event(), asyncio.Event()
         self._stay_s, self._drain_timeout_ms = 0.0, 0
@@ -178,9 +180,19 @@ class App:
         sockets = [*(each for listener in self._listeners for each in listener.sockets()), *self._sockets.unused]
         return [self.config.admin.bind, *(HostPort(*each.socket.getsockname()[:2]) for each in sockets)]
 
-    def reload(self) -> None:
-        """Reloads the configuration and its files."""
-        self._reloader.reload(SIGNAL)
+    def reload(self) -> "asyncio.Task[None]":
+        """Reloads the configuration and its files; calls during a reload share one further reload."""
+
+        async def reload() -> None:
+            while self._wants_reload:
+                self._wants_reload = False
+                with self._outlives("reload"):
+                    await self._reloader.reload(SIGNAL)
+
+        self._wants_reload = True
+        if self._reloading is None or self._reloading.done():
+            self._reloading = asyncio.get_running_loop().create_task(reload())
+        return self._reloading
 
     def reconfigure(self, config: SidecarConfig, security: SecurityFiles) -> None:
         """Applies a configuration that differs only in keys that need no restart."""
@@ -202,7 +214,7 @@ class App:
         self._admin.token = security.admin_token
         if config.logging.audit_file != former.logging.audit_file:
             self._use_audit_file(security.audit_file)
-        if config.logging != former.logging:
+        if (config.logging.level, config.logging.format) != (former.logging.level, former.logging.format):
             logs.configure(config.logging.level, config.logging.format, sys.stderr)
 
     async def run(self) -> None:
@@ -343,7 +355,7 @@ class App:
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
             with self._outlives("reload"):
-                self._reloader.check_files()
+                await self._reloader.check_files()
 
     async def _watch_brokers(self) -> None:
         while True:
@@ -432,9 +444,12 @@ class App:
         else:
             drain.abort(driver)
         self._sockets.close()
+        if self._reloading is not None:
+            tasks.append(self._reloading)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        self._reloader.close()
         driver.close()
         driver.broker_pool.close()
         await drain.wait_for_connections(
@@ -445,7 +460,7 @@ class App:
         await self._audit.close()
         driver.log_throttle.close()
         await self._admin.close()
-        self._state.flush()
+        await self._state.flush()
 
     def _keep_for_successor(self) -> None:
         listeners = self._listeners

@@ -4,15 +4,20 @@
       -> load the configuration, certificates and tokens; on an error, nothing changes
       -> apply the keys that need no restart, and log the others
 
+Files are checked and read in threads, so that clients never wait for a disk or a pipe.
+
 Open connections keep their TLS context and credentials, and are closed if their certificate may no longer be accepted.
 """
 
+import asyncio
 import logging
 import os
 from collections.abc import Iterable, Iterator, MutableMapping
+from concurrent.futures import Future
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from pydantic import BaseModel
 
@@ -23,6 +28,7 @@ from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.tls import TlsContext, files_of, server_context
+from tidegate.daemon_thread import DaemonThread, run_in_daemon_thread
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.credentials.access import Access
 
@@ -32,10 +38,13 @@ CHECK_INTERVAL_S: Final = 1.0
 """How often the files are checked for changes."""
 SIGNAL: Final = "SIGHUP"
 """The cause of a reload that somebody has asked for."""
+LOAD_TIMEOUT_S: Final = 30.0
 
+_HUNG_LOADS_MAX: Final = 16
 _WRITTEN: Final = ("audit_file", "state_file")
 
 _FileState = tuple[int, int, int]
+_FileStates = dict[Path, _FileState | None]
 
 
 class Reloadable(Protocol):
@@ -50,6 +59,9 @@ class Reloadable(Protocol):
 class SecurityFiles:
     """The contents of the files that a configuration names; raises `ConfigError` if one cannot be used.
 
+    Args:
+        keeps_login: see `Access.prepare`.
+
     Attributes:
         contexts: the listeners' TLS contexts, in order; None without TLS.
         access: TLS and credentials for brokers.
@@ -57,9 +69,9 @@ class SecurityFiles:
         audit_file: the file of the audit log; None if it is off, or the same as before.
     """
 
-    def __init__(self, config: SidecarConfig, former: SidecarConfig) -> None:
+    def __init__(self, config: SidecarConfig, former: SidecarConfig, *, keeps_login: bool = False) -> None:
         self.contexts = [listener_tls(listener) for listener in config.listeners]
-        self.access = Access.prepare(config.cluster.security)
+        self.access = Access.prepare(config.cluster.security, keeps_login=keeps_login)
         self.admin_token = admin_token(config)
         # The same file is not opened again: a disk that fails or hangs must not prevent that a certificate is revoked.
         is_new = config.logging.audit_file != former.logging.audit_file
@@ -96,6 +108,12 @@ def audit_file(config: SidecarConfig) -> AuditFile | None:
     return None if path is None else AuditFile(path)
 
 
+class _Loaded(NamedTuple):
+    changes: Changes
+    security: SecurityFiles
+    file_states: _FileStates
+
+
 class Reloader:
     """Detects changed files, and reloads.
 
@@ -108,52 +126,87 @@ class Reloader:
         self._app = app
         self._source = source
         self._counts = counts
-        self._file_states = self._read_file_states()
-        self._unsettled: dict[Path, _FileState | None] | None = None
+        self._file_states = _file_states(app.config, source)
+        self._unsettled: _FileStates | None = None
         self._replaced: set[Path] = set()
         self._credential_states = _credential_states()
+        self._lock = asyncio.Lock()
+        self._loads: list[Future[_Loaded]] = []
+        self._checker = DaemonThread("tidegate files")
 
-    def check_files(self) -> None:
+    def close(self) -> None:
+        """Ends the thread that checks the files."""
+        self._checker.end()
+
+    async def check_files(self) -> None:
         """Reloads if files have changed, once they no longer do; to be called every `CHECK_INTERVAL_S`."""
-        self._warn_of_replaced_files(but=self._replaced)
-        file_states = self._read_file_states()
+        if not self._file_states or self._lock.locked():
+            return
+        file_states = await asyncio.wrap_future(self._checker.submit(self._check, self._app.config))
         if file_states == self._file_states:
             self._unsettled = None
         elif file_states == self._unsettled:
             names = sorted(str(file) for file, state in file_states.items() if self._file_states.get(file, ()) != state)
-            self.reload(f"{', '.join(names)} changed" if names else "fewer files configured")
+            await self.reload(f"{', '.join(names)} changed" if names else "fewer files configured")
         else:
             self._unsettled = file_states
 
-    def reload(self, why: str) -> None:
+    async def reload(self, why: str) -> None:
         """Reloads everything, and logs the changes, the keys that need a restart, or the errors."""
-        app, ended = self._app, "refused"
-        try:
-            _refuse_pipes([] if self._source is None else [self._source])
-            found = _load(app.config, self._source)
-            outcome = changes(app.config, found)
-            _refuse_pipes(watched_files(outcome.config, None))
-            # A password that is in use is read at each login, so its pipe has a writer that repeats it.
-            _refuse_pipes(sorted({*configured_files(outcome.config)} - {*configured_files(app.config)}))
-            security = SecurityFiles(outcome.config, app.config)
-        except ConfigError as error:
-            for fault in str(error).splitlines():
-                log.error("reload failed, the previous configuration stays in use: %s", fault)
-        except RestartRequired as error:
-            log.error("reload failed, the previous configuration stays in use: the new one needs a restart (%s)", error)
-        else:
-            app.reconfigure(outcome.config, security)
-            ended = "needs_restart" if outcome.restart else "done"
-            _log_changes(why, outcome)
-            if why == SIGNAL:
-                self._warn_of_old_credentials()
-        finally:
-            self._counts[ended] += 1
-            self._file_states, self._unsettled = self._read_file_states(), None
-            self._warn_of_replaced_files()
+        async with self._lock:
+            ended = "refused"
+            try:
+                loaded = await self._load_in_thread(why)
+            except ConfigError as error:
+                _log_failure(str(error))
+            except RestartRequired as error:
+                _log_failure(f"the new one needs a restart ({error})")
+            except TimeoutError:
+                _log_failure("a file is a pipe without a writer, or its disk hangs; correct that, and send SIGHUP")
+            else:
+                self._app.reconfigure(loaded.changes.config, loaded.security)
+                self._file_states = loaded.file_states
+                ended = "needs_restart" if loaded.changes.restart else "done"
+                _log_changes(why, loaded.changes)
+            finally:
+                self._counts[ended] += 1
+                self._unsettled = None
 
-    def _warn_of_replaced_files(self, but: Iterable[Path] = ()) -> None:
-        self._replaced = set(filter(_is_replaced_on_host, watched_files(self._app.config, self._source)))
+    async def _load_in_thread(self, why: str) -> _Loaded:
+        """Each load has its own thread, so that a load which hangs does not prevent the next."""
+        self._loads = [load for load in self._loads if not load.done()]
+        if len(self._loads) >= _HUNG_LOADS_MAX:
+            raise TimeoutError
+        load = run_in_daemon_thread("tidegate reload", partial(self._read_files, self._app.config, why))
+        self._loads.append(load)
+        async with asyncio.timeout(LOAD_TIMEOUT_S):
+            return await asyncio.wrap_future(load)
+
+    # In threads
+
+    def _check(self, config: SidecarConfig) -> _FileStates:
+        self._warn_of_replaced_files(config, but=self._replaced)
+        return _file_states(config, self._source)
+
+    def _read_files(self, former: SidecarConfig, why: str) -> _Loaded:
+        # States are taken before contents, so that a file which is completed during the load is loaded again.
+        before = self._file_states = _file_states(former, self._source)
+        self._warn_of_replaced_files(former)
+        _refuse_pipes([] if self._source is None else [self._source])
+        outcome = changes(former, _load(former, self._source))
+        states = {file: before.get(file, state) for file, state in _file_states(outcome.config, self._source).items()}
+        _refuse_pipes(watched_files(outcome.config, None))
+        _refuse_pipes(sorted({*configured_files(outcome.config)} - {*configured_files(former)}))
+        # A password that came through a pipe must not prevent the renewal of a certificate.
+        sasl = outcome.config.cluster.security.sasl
+        keeps_login = sasl == former.cluster.security.sasl and any(map(_is_pipe, _files_in(sasl)))
+        security = SecurityFiles(outcome.config, former, keeps_login=keeps_login)
+        if why == SIGNAL:
+            self._warn_of_old_credentials()
+        return _Loaded(outcome, security, states)
+
+    def _warn_of_replaced_files(self, config: SidecarConfig, but: Iterable[Path] = ()) -> None:
+        self._replaced = set(filter(_is_replaced_on_host, watched_files(config, self._source)))
         for file in sorted(self._replaced.difference(but)):
             log.warning(
                 "%s is mounted as a single file, and was replaced on the host: reloads read its old content; "
@@ -170,9 +223,6 @@ class Reloader:
                 "restart the service, or from systemd 260 set RefreshOnReload=credentials",
                 ", ".join(same),
             )
-
-    def _read_file_states(self) -> dict[Path, _FileState | None]:
-        return {file: _file_state(file) for file in watched_files(self._app.config, self._source)}
 
 
 def configured_files(config: SidecarConfig, source: Path | None = None) -> Iterator[Path]:
@@ -210,11 +260,14 @@ def _command_config(config: SidecarConfig) -> Path | None:
 
 
 def _refuse_pipes(files: Iterable[Path]) -> None:
-    """Reading a pipe may wait forever, and all clients would wait with it."""
-    for file in files:
-        with suppress(OSError):
-            if file.is_fifo():
-                raise file_error(file, "is a pipe, which cannot be read a second time; use a regular file")
+    for file in filter(_is_pipe, files):
+        raise file_error(file, "is a pipe, which cannot be read a second time; use a regular file")
+
+
+def _is_pipe(file: Path) -> bool:
+    with suppress(OSError):
+        return file.is_fifo()
+    return False
 
 
 def _load(config: SidecarConfig, source: Path | None) -> SidecarConfig:
@@ -231,6 +284,10 @@ def _load(config: SidecarConfig, source: Path | None) -> SidecarConfig:
     )
     cluster = config.cluster.model_copy(update={key: getattr(found, key) for key in found.model_fields_set})
     return config.model_copy(update={"cluster": cluster})
+
+
+def _file_states(config: SidecarConfig, source: Path | None) -> _FileStates:
+    return {file: _file_state(file) for file in watched_files(config, source)}
 
 
 def _file_state(file: Path) -> _FileState | None:
@@ -259,9 +316,16 @@ def _is_replaced_on_host(file: Path) -> bool:
         return False
 
 
+def _log_failure(faults: str) -> None:
+    for fault in faults.splitlines():
+        log.error("reload failed, the previous configuration stays in use: %s", fault)
+
+
 def _log_changes(why: str, outcome: Changes) -> None:
     log.info("reloaded (%s)", why)
     if outcome.live:
         log.info("applied: %s", ", ".join(outcome.live))
     if outcome.restart:
         log.warning("changed, but not applied until a restart: %s", ", ".join(outcome.restart))
+    if outcome.weakened:
+        log.warning("the new configuration weakens security: %s; is its file complete?", "; ".join(outcome.weakened))

@@ -62,13 +62,19 @@ class Authority:
         self._write(builder.add_extension(usage, critical=True), self.ca_file)
 
     def sign(
-        self, name: str, *, ips: Sequence[str] = (LOOPBACK,), names: Sequence[str] = (), uris: Sequence[str] = ()
+        self,
+        name: str,
+        *,
+        ips: Sequence[str] = (LOOPBACK,),
+        names: Sequence[str] = (),
+        uris: Sequence[str] = (),
+        age_days: int = 0,
     ) -> Identity:
         """Signs a certificate with the subject ``CN=name`` for these addresses, host names and URIs."""
         self._serial += 1
         stem = f"{name.replace('/', '_')}-{self._serial}"
         cert, key, both = (self._folder / f"{stem}.{end}" for end in ("pem", "key", "both"))
-        builder = self._builder(_named(name), _new_key(key), self._serial)
+        builder = self._builder(_named(name), _new_key(key), self._serial, age_days)
         alternatives = [
             *(x509.IPAddress(ip_address(ip)) for ip in ips),
             *map(x509.DNSName, names),
@@ -94,8 +100,10 @@ class Authority:
         _openssl("ca", "-gencrl", "-config", settings, *by, "-crldays", "2", "-out", crl_file)
         return crl_file
 
-    def _builder(self, subject: x509.Name, key: ec.EllipticCurvePrivateKey, serial: int) -> x509.CertificateBuilder:
-        now = datetime.now(UTC)
+    def _builder(
+        self, subject: x509.Name, key: ec.EllipticCurvePrivateKey, serial: int, age_days: int = 0
+    ) -> x509.CertificateBuilder:
+        now = datetime.now(UTC) - timedelta(days=age_days)
         return (
             x509.CertificateBuilder()
             .issuer_name(self._name)

@@ -11,16 +11,19 @@ import json
 import logging
 import os
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from tidegate.config.values import PORT_MAX
+from tidegate.daemon_thread import run_in_daemon_thread
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.messages.addresses import NodePorts
 
 log = logging.getLogger("tidegate.app")
 
 STATE_BYTES_MAX: Final = 1 << 20
+FLUSH_TIMEOUT_S: Final = 2.0
 _VERSION: Final = 1
 _NODE_ID_MAX: Final = 2**31 - 1
 BACKUP_SUFFIX: Final = ".unreadable"
@@ -34,7 +37,7 @@ class StateUnreadable(Exception):
 
 
 class StateFile:
-    """Reads the file at the start, and writes it soon after a port was assigned.
+    """Reads the file at the start, and writes it in a thread soon after a port was assigned.
 
     Attributes:
         remembered: node ports of the previous run, by listener.
@@ -46,7 +49,8 @@ class StateFile:
         self.ports: dict[str, NodePorts] = {}
         self._path = path
         self._keep_backup = False
-        self._writing: asyncio.Handle | None = None
+        self._writing: asyncio.Task[None] | None = None
+        self._is_changed = False
         if path is None:
             return
         if os.path.exists(path) and not os.path.isfile(path):
@@ -68,19 +72,26 @@ class StateFile:
 
     def changed(self) -> None:
         """Schedules a write after the current event, which may assign many ports."""
-        if self._path is not None and self._writing is None:
-            self._writing = asyncio.get_running_loop().call_soon(self.flush)
+        self._is_changed = True
+        if self._path is not None and (self._writing is None or self._writing.done()):
+            self._writing = asyncio.get_running_loop().create_task(self._write_changes(self._path))
 
-    def flush(self) -> None:
-        """Performs a scheduled write now."""
-        if self._path is None or self._writing is None:
-            return
-        self._writing.cancel()
-        self._writing = None
+    async def flush(self, timeout_s: float = FLUSH_TIMEOUT_S) -> None:
+        """Returns when all changes are written, or the time has passed."""
+        if self._writing is not None:
+            await asyncio.wait([self._writing], timeout=timeout_s)
+
+    async def _write_changes(self, path: Path) -> None:
+        while self._is_changed:
+            self._is_changed = False
+            await self._write(path)
+
+    async def _write(self, path: Path) -> None:
         # Ports of listeners that are no longer configured are kept, in case they return.
-        assigned = {name: ports.assigned for name, ports in self.ports.items()}
+        assigned = {name: dict(ports.assigned) for name, ports in self.ports.items()}
+        work = partial(write, path, {**self.remembered, **assigned}, keep_backup=self._keep_backup)
         try:
-            write(self._path, {**self.remembered, **assigned}, keep_backup=self._keep_backup)
+            await asyncio.wrap_future(run_in_daemon_thread("tidegate state", work))
         except OSError as error:
             log.warning(
                 "state_file %s cannot be written: %s; brokers may get other ports after a restart",

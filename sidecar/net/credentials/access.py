@@ -21,6 +21,7 @@ from tidegate.config.sidecar import ClusterSecurity, Sasl
 from tidegate.config.tls import TlsContext, client_context
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.credentials.sasl import Credentials, Login
+from tidegate.sidecar.net.credentials.secret_file import SecretFile
 from tidegate.sidecar.net.tls import open_tls
 
 if TYPE_CHECKING:
@@ -117,10 +118,13 @@ def _token_renewal(sasl: Sasl) -> "TokenRenewal | None":
     return TokenRenewal(token_source(sasl), retries=_retries(sasl))
 
 
-def _warn_of_blanks(sasl: Sasl) -> None:
+def _warn_of_blanks(sasl: Sasl, password: str) -> None:
     """Editors add them unseen, and a broker says only that the password is wrong."""
-    for key, file in (("password_file", sasl.password_file), ("client_secret_file", sasl.client_secret_file)):
-        if isinstance(file, Path) and (secret := read_secret(file, key)) != secret.strip():
+    secrets = {sasl.password_file: password}
+    if isinstance(sasl.client_secret_file, Path):
+        secrets[sasl.client_secret_file] = read_secret(sasl.client_secret_file, "client_secret_file")
+    for file, secret in secrets.items():
+        if isinstance(file, Path) and secret != secret.strip():
             log.warning("%s: blanks around the secret count as part of it; remove them unless they are", file)
 
 
@@ -129,7 +133,7 @@ class _InUse:
     """What an `Access` shares with its copies for single hosts."""
 
     prepared: LoadedSecurity
-    rejection: str = ""
+    secret: SecretFile
 
 
 class Access:
@@ -140,7 +144,8 @@ class Access:
     """
 
     def __init__(self, security: ClusterSecurity) -> None:
-        self._in_use = _InUse(self.prepare(security))
+        prepared = self.prepare(security)
+        self._in_use = _InUse(prepared, SecretFile(security, prepared.credentials))
         self._host = ""
 
     @property
@@ -148,16 +153,21 @@ class Access:
         return self._in_use.prepared
 
     @staticmethod
-    def prepare(security: ClusterSecurity) -> LoadedSecurity:
+    def prepare(security: ClusterSecurity, *, keeps_login: bool = False) -> LoadedSecurity:
         """Loads the files of a section, for `replace`.
+
+        Args:
+            keeps_login: the section `sasl` is the one in use, and its files are not to be read.
 
         Raises:
             config.faults.ConfigError: a file cannot be used.
         """
         context = client_context(security.ssl) if is_tls(security.protocol) else None
+        if keeps_login:
+            return LoadedSecurity(security=security, context=context, credentials=None, tokens=None, tickets=None)
         tokens, tickets = _token_renewal(security.sasl), _kerberos(security.sasl)
-        _warn_of_blanks(security.sasl)
         credentials = Credentials.of(security, tokens, tickets)
+        _warn_of_blanks(security.sasl, credentials.password if credentials else "")
         return LoadedSecurity(
             security=security, context=context, credentials=credentials, tokens=tokens, tickets=tickets
         )
@@ -169,6 +179,7 @@ class Access:
             prepared.tokens, prepared.tickets = self._prepared.tokens, self._prepared.tickets
         else:
             self.close()
+            self._in_use.secret = SecretFile(prepared.security, prepared.credentials)
         self._in_use.prepared = prepared
 
     def close(self) -> None:
@@ -199,7 +210,7 @@ class Access:
     @property
     def login(self) -> Login | None:
         """The sidecar's own login; None without SASL."""
-        return None if self._prepared.credentials is None else self
+        return None if self._in_use.secret.credentials is None else self
 
     @property
     def awaited(self) -> str | None:
@@ -217,20 +228,16 @@ class Access:
         access._host = host
         return access.login
 
+    async def refresh(self) -> None:
+        """Reads the file with the password or token again."""
+        await self._in_use.secret.refresh()
+
     def current(self) -> Credentials:
-        """Returns the credentials currently in their file; the previous ones if it cannot be read."""
+        """Returns the credentials as they were last read."""
         prepared = self._prepared
-        try:
-            credentials = Credentials.of(prepared.security, prepared.tokens, prepared.tickets)
-        except ConfigError as error:
-            if self._in_use.rejection != str(error):
-                self._in_use.rejection = str(error)
-                log.warning("%s; the previous credentials remain in use", error)
-        else:
-            self._in_use.rejection = ""
-            prepared.credentials = credentials
-        assert prepared.credentials is not None, "called only if `login` is not None"
-        return replace(prepared.credentials, host=self._host)
+        credentials = self._in_use.secret.credentials
+        assert credentials is not None, "called only if `login` is not None"
+        return replace(credentials, tokens=prepared.tokens, tickets=prepared.tickets, host=self._host)
 
 
 def explain_tls(error: ssl.SSLError, host: str) -> str:

@@ -125,6 +125,9 @@ class Credentials:
             tickets=tickets,
         )
 
+    async def refresh(self) -> None:
+        """Does nothing, as a constant `Login`."""
+
     def current(self) -> Self:
         """Returns itself, as a constant `Login`."""
         return self
@@ -137,6 +140,9 @@ class ReplayableLogin:
     mechanism: str
     message: bytes = field(repr=False)
 
+    async def refresh(self) -> None:
+        """Does nothing, as a constant `Login`."""
+
     def current(self) -> Self:
         """Returns itself, as a constant `Login`."""
         return self
@@ -144,6 +150,9 @@ class ReplayableLogin:
 
 class Login(Protocol):
     """A source of credentials, read again for every authentication."""
+
+    async def refresh(self) -> None:
+        """Reads the credentials again."""
 
     def current(self) -> Credentials | ReplayableLogin:
         """Returns the current credentials."""
@@ -169,6 +178,7 @@ async def with_token(source: Login) -> Credentials | ReplayableLogin:
     Raises:
         LoginFailed: there is no token or ticket.
     """
+    await source.refresh()
     credentials = source.current()
     if isinstance(credentials, Credentials) and credentials.tickets is not None:
         context = await credentials.tickets.begin(credentials.host)

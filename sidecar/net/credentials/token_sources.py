@@ -45,7 +45,8 @@ def token_source(sasl: Sasl) -> Callable[[], Token]:
             )
         return partial(_from_command, sasl.token_command)
     if find_spec("aws_msk_iam_sasl_signer") is None:
-        raise ConfigError([Fault(name="AWS_MSK_IAM", reason="needs AWS's signer: pip install 'tidegate[msk]'")])
+        reason = "needs AWS's signer: pip install 'tidegate[msk]', or an image with MSK=true"
+        raise ConfigError([Fault(name="AWS_MSK_IAM", reason=reason)])
     region = sasl.aws_region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     if not region:
         reason = "the names of the brokers have no region; set the environment variable AWS_REGION, or sasl.aws_region"

@@ -161,13 +161,13 @@ def test_an_emptied_file_does_not_take_the_authority_away():
         changes(old, from_arguments(bootstrap="h", command_config=saved("")))
 
 
-def test_a_reload_of_only_the_properties_keeps_the_other_keys():
+async def test_a_reload_of_only_the_properties_keeps_the_other_keys():
     saved(PLAIN)
     config = parse_sidecar("cluster: {command_config: f, bootstrap_servers: h, allowed_hosts: [b]}", "y")
     applied = []
     app = SimpleNamespace(config=config, reconfigure=lambda new, _: applied.append(new.cluster))
     saved(PLAIN.replace("app", "other"))
-    Reloader(app, None, Counter()).reload("a test")
+    await Reloader(app, None, Counter()).reload("a test")
     assert [(each.security.sasl.username, each.allowed_hosts) for each in applied] == [("other", ("b",))]
 
 

@@ -38,12 +38,12 @@ async def test_a_reload_adds_the_mapping_that_the_log_asks_for(monkeypatch, capl
                 assert len(broker.asked_for(ApiKey.DESCRIBE_TRANSACTIONS)) == 1
 
 
-def test_the_option_outlasts_a_reload_of_command_config(tmp_path):
+async def test_the_option_outlasts_a_reload_of_command_config(tmp_path):
     (file := tmp_path / "client.yaml").write_text("protocol: PLAINTEXT")
     config = from_arguments(bootstrap="a:9092", command_config=file, address_map=["a:9092=127.0.0.1:9"])
     applied = []
     app = SimpleNamespace(config=config, reconfigure=lambda new, _files: applied.extend(new.cluster.address_map))
-    Reloader(app, None, defaultdict(int)).reload("SIGHUP")
+    await Reloader(app, None, defaultdict(int)).reload("SIGHUP")
     assert list(map(str, applied)) == ["a:9092=127.0.0.1:9"]
 
 

@@ -285,7 +285,7 @@ async def test_only_an_explicit_limit_bounds_a_streamed_response(limits, reloads
     async with FakeCluster(1) as cluster, serving(str(cluster.brokers[1].address), limits=limits) as sidecar:
         cluster.brokers[1].handlers[ApiKey.FETCH] = streamed(120_000_000)
         if reloads:
-            sidecar.app.reload()
+            await sidecar.app.reload()
         with pytest.raises((asyncio.IncompleteReadError, ConnectionResetError)) if limits else contextlib.nullcontext():
             async with connected(sidecar.nodes[1], fetch_request(1)) as (reader, _):
                 left = int.from_bytes(await reader.readexactly(4))

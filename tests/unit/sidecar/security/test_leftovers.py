@@ -93,7 +93,7 @@ async def test_connections_to_a_broker_that_restarts_do_not_pile_up(scene):
 async def test_a_reload_frees_the_contexts_that_no_connection_uses(scene):
     app, contexts = scene.sidecar.app, weakref.WeakSet()
     for _ in range(20):
-        app.reload()
+        await app.reload()
         contexts |= {app.driver.listeners[0].acceptor.context, app.driver.broker_pool.connector.access.context}
     assert scene.counters.reloads["done"] == 20
     assert len(contexts) == 2

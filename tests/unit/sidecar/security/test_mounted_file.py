@@ -23,7 +23,7 @@ def warnings(caplog):
     return [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
 
 
-def test_a_warning_when_it_is_replaced_and_at_each_reload(tmp_path, monkeypatch, caplog):
+async def test_a_warning_when_it_is_replaced_and_at_each_reload(tmp_path, monkeypatch, caplog):
     file, new = tmp_path / "sidecar.yaml", tmp_path / "new"
     file.write_text(CONFIG)
     new.write_text(CONFIG)
@@ -34,24 +34,24 @@ def test_a_warning_when_it_is_replaced_and_at_each_reload(tmp_path, monkeypatch,
         monkeypatch.setattr(
             Path, "stat", lambda it, **how: os.fstat(mounted.fileno()) if it == file else stat(it, **how)
         )
-        reloader.check_files()
+        await reloader.check_files()
         assert warnings(caplog) == []
         new.replace(file)
         for _ in range(3):
-            reloader.check_files()
+            await reloader.check_files()
         (warning,) = warnings(caplog)
         assert warning.startswith(f"{file} is mounted as a single file")
         assert "mount the file's folder" in warning
-        reloader.reload("SIGHUP")
+        await reloader.reload("SIGHUP")
         assert warnings(caplog) == [warning, warning]
 
 
-def test_no_warning_for_a_file_that_is_replaced_in_its_folder(tmp_path, caplog):
+async def test_no_warning_for_a_file_that_is_replaced_in_its_folder(tmp_path, caplog):
     file, new = tmp_path / "sidecar.yaml", tmp_path / "new"
     file.write_text(CONFIG)
     new.write_text(CONFIG)
     reloader = reloader_of(file)
     new.replace(file)
-    reloader.check_files()
-    reloader.reload("SIGHUP")
+    await reloader.check_files()
+    await reloader.reload("SIGHUP")
     assert warnings(caplog) == []

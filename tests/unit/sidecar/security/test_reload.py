@@ -16,6 +16,7 @@ from typing import Any
 import aiohttp
 import pytest
 import yaml
+from click.testing import CliRunner
 
 from tests.support.address import Address
 from tests.support.certificates import Authority, Identity
@@ -23,6 +24,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
+from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import Ssl
@@ -117,7 +119,7 @@ async def test_only_new_clients_get_the_new_certificate(at: Scene, caplog: pytes
         assert (await client.ask(*METADATA)).body["cluster_id"] == "fake"
         assert await at.name() == "first"
         at.use(at.authority.sign("second"))
-        at.app.reload()
+        await at.app.reload()
         assert await at.name() == "second"
         assert (await client.ask(*METADATA)).body["cluster_id"] == "fake"
     assert said(caplog) == ["reloaded (SIGHUP)"]
@@ -130,23 +132,23 @@ async def test_revoked_certificates_lose_their_connections(at: Scene) -> None:
     listener["security"]["client_auth"] = "required"
     listener["security"]["ssl"]["ca_file"] = str(at.authority.ca_file)
     at.write()
-    at.app.reload()
+    await at.app.reload()
     async with await StateClient.open(at.bootstrap, at.trust(mallory)) as client:
         await client.ask(*METADATA)
         listener["security"]["ssl"]["crl_file"] = str(at.authority.revoke(mallory))
         at.write()
-        at.app.reload()
+        await at.app.reload()
         await until_closed(client)
     with pytest.raises((OSError, asyncio.IncompleteReadError)):
         async with await StateClient.open(at.bootstrap, at.trust(mallory)) as client:
             await client.ask(*METADATA)
     async with await StateClient.open(at.bootstrap, at.trust(app)) as client:
         await client.ask(*METADATA)
-        at.app.reload()
+        await at.app.reload()
         await client.ask(*METADATA)
         listener["security"]["allowed_clients"] = ["billing"]
         at.write()
-        at.app.reload()
+        await at.app.reload()
         await until_closed(client)
 
 
@@ -156,7 +158,7 @@ async def test_clients_are_verified_again_one_after_the_other(at: Scene, monkeyp
     listener["security"] |= {"client_auth": "required", "allowed_clients": ["app"]}
     listener["security"]["ssl"]["ca_file"] = str(at.authority.ca_file)
     at.write()
-    at.app.reload()
+    await at.app.reload()
     trust = at.trust(at.authority.sign("app"))
     async with (
         await StateClient.open(at.bootstrap, trust) as first,
@@ -166,7 +168,7 @@ async def test_clients_are_verified_again_one_after_the_other(at: Scene, monkeyp
             await client.ask(*METADATA)
         listener["security"]["allowed_clients"] = ["billing"]
         at.write()
-        at.app.reload()
+        await at.app.reload()
         await until_closed(first)
         await second.ask(*METADATA)
 
@@ -185,14 +187,14 @@ async def test_no_handshake_outlives_a_revocation(at: Scene, caplog: pytest.LogC
     listener["security"]["client_auth"] = "required"
     listener["security"]["ssl"]["ca_file"] = str(at.authority.ca_file)
     at.write()
-    at.app.reload()
+    await at.app.reload()
     reader, writer = await asyncio.open_connection(*at.bootstrap)
     acceptor = at.app._listeners[0].acceptor
     await until(lambda: acceptor.pending == 1)
     await asyncio.sleep(0)  # The handshake takes the present context in its first step.
     listener["security"]["ssl"]["crl_file"] = str(at.authority.revoke(mallory))
     at.write()
-    at.app.reload()
+    await at.app.reload()
     await writer.start_tls(at.trust(mallory), server_hostname="127.0.0.1")
     async with asyncio.timeout(PATIENCE_S):
         assert await reader.read() == b""
@@ -223,7 +225,7 @@ async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, cap
         admin={"bind": str(at.admin), "token_file": str(token)},
         state_file=str(at.file.with_name("state")),
     )
-    at.app.reload()
+    await at.app.reload()
     core = at.app.driver.core
     assert core.gate.settings.level is Level.EVENTUAL
     assert core.gate.requirements.level is Level.EVENTUAL
@@ -246,17 +248,17 @@ async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, cap
 async def test_new_bootstrap_servers_lead_to_their_cluster(at: Scene) -> None:
     async with FakeCluster(1, cluster_id="other") as other:
         at.write(cluster={"bootstrap_servers": [str(other.brokers[1].address)]})
-        at.app.reload()
+        await at.app.reload()
         await until(lambda: at.app.driver.core.cluster.members.cluster_id == "other")
 
 
 async def test_the_log_level_changes_where_it_is_configured(at: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     configured: list[tuple[str, str]] = []
     monkeypatch.setattr(logs, "configure", lambda level, form, out: configured.append((level, form)))
-    at.app.reload()
+    await at.app.reload()
     assert configured == []
     at.write(logging={"level": "debug", "format": "json"})
-    at.app.reload()
+    await at.app.reload()
     assert configured == [("debug", "json")]
 
 
@@ -264,7 +266,7 @@ async def test_the_audit_log_is_turned_on_and_off(at: Scene) -> None:
     path = at.file.with_name("audit.log")
     for file, count in ((path, 1), (None, 1), (path, 2)):
         at.write(logging={"audit_file": None if file is None else str(file)})
-        at.app.reload()
+        await at.app.reload()
         async with await StateClient.open(at.bootstrap, at.trust()) as client:
             with pytest.raises(asyncio.IncompleteReadError):
                 await client.ask(ApiKey.UNREGISTER_BROKER, 0, {"broker_id": 5})
@@ -276,10 +278,10 @@ async def test_certificates_are_reloaded_without_the_audit_folder(at: Scene) -> 
     folder = at.file.with_name("logs")
     folder.mkdir()
     at.write(logging={"audit_file": str(folder / "audit.log")})
-    at.app.reload()
+    await at.app.reload()
     shutil.rmtree(folder)
     at.use(at.authority.sign("second"))
-    at.app.reload()
+    await at.app.reload()
     assert await at.name() == "second"
 
 
@@ -311,7 +313,7 @@ async def test_an_invalid_file_changes_nothing(at: Scene, caplog: pytest.LogCapt
     else:
         at.file.unlink()
         words = f"{at.file}: cannot be read"
-    at.app.reload()
+    await at.app.reload()
     assert at.app.config is before
     assert at.app.driver.limits is before.limits
     assert [listener.acceptor and listener.acceptor.context for listener in at.app._listeners] == contexts
@@ -335,7 +337,7 @@ async def test_a_password_file_that_is_a_pipe_does_not_hang_a_reload(tmp_path, c
     counts = Counter()
     reloader = reloading.Reloader(SimpleNamespace(config=load_sidecar(scene.file)), scene.file, counts)
     log_in_with(pipe)
-    reloader.reload("a test")
+    await reloader.reload("a test")
     assert counts == {"refused": 1}
     assert f"{pipe}: is a pipe" in caplog.text
 
@@ -355,7 +357,7 @@ async def test_sighup_reloads(tmp_path: Path, caplog: pytest.LogCaptureFixture) 
             await task
 
 
-def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> None:
+async def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> None:
     scene = Scene(tmp_path, "h:1")
     config = load_sidecar(scene.file)
     assert list(reloading.watched_files(config, None)) == [scene.cert_file, scene.key_file]
@@ -370,20 +372,20 @@ def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> None:
 
     reloader = reloading.Reloader(App(), None, defaultdict(int))
     scene.write(limits={"connections": 4})
-    reloader.check_files()
-    reloader.check_files()
+    await reloader.check_files()
+    await reloader.check_files()
     assert obeyed == []
     scene.use(scene.authority.sign("second"))
-    reloader.check_files()
+    await reloader.check_files()
     assert obeyed == [], "it may be written still"
-    reloader.check_files()
+    await reloader.check_files()
     assert [found for found, _ in obeyed] == [config]
-    reloader.check_files()
+    await reloader.check_files()
     assert len(obeyed) == 1
 
 
 @pytest.mark.logs("reload failed")
-def test_the_file_of_command_config_is_reloaded_and_failures_are_counted(tmp_path, monkeypatch):
+async def test_the_file_of_command_config_is_reloaded_and_failures_are_counted(tmp_path, monkeypatch):
     file, counts, logins = tmp_path / "client.properties", defaultdict(int), []
     text = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=app\nsasl.password="
     file.write_text(f"{text}old")
@@ -394,9 +396,71 @@ def test_the_file_of_command_config_is_reloaded_and_failures_are_counted(tmp_pat
     reloader = reloading.Reloader(app, None, counts)
     for password in ("", "rotated"):
         file.write_text(text + password)
-        reloader.check_files()
-        reloader.check_files()
+        await reloader.check_files()
+        await reloader.check_files()
     monkeypatch.setattr(reloading, "SecurityFiles", None)
     with pytest.raises(TypeError):
-        reloader.reload("a bug")
+        await reloader.reload("a bug")
     assert (logins, counts) == (["rotated"], {"refused": 2, "done": 1})
+
+
+@pytest.mark.logs("the new configuration weakens security")
+async def test_half_a_file_gets_a_warning(at, caplog):
+    token = at.file.with_name("token")
+    token.write_text("a-token")
+    del at.tree["admin"]
+    half = yaml.safe_dump(at.tree) + f"admin:\n  bind: {at.admin}\n"
+    at.file.write_text(f"{half}  token_file: {token}\nlogging:\n  audit_file: {token}.log\n")
+    await at.app.reload()
+    assert "weakens" not in caplog.text
+    at.file.write_text(half)
+    await at.app.reload()
+    assert "weakens security: admin.token_file is off; logging.audit_file is off" in caplog.text
+
+
+@pytest.mark.logs("has a certificate that expired on")
+async def test_expired_certificate_is_reported(at, caplog):
+    assert "expired on" not in caplog.text
+    at.use(at.authority.sign("old", age_days=1000))
+    await at.app.reload()
+    assert f"{at.cert_file}: has a certificate that expired on" in caplog.text
+
+
+def test_check_reports_expired_certificate(tmp_path):
+    scene = Scene(tmp_path, "127.0.0.1:1")
+    scene.use(scene.authority.sign("old", age_days=1000))
+    logging.getLogger().handlers.clear()
+    result = CliRunner().invoke(tidegate, ["check", "--files", str(scene.file)])
+    assert result.exit_code == 0
+    assert result.stderr.startswith(f"{scene.cert_file}: has a certificate that expired on")
+
+
+async def test_hung_reload_stops_no_client(at, caplog, monkeypatch):
+    pipe = at.file.with_name("client.properties")
+    os.mkfifo(pipe)
+    good = at.tree["cluster"]
+    at.write(cluster={**good, "command_config": str(pipe)})
+    monkeypatch.setattr(reloading, "LOAD_TIMEOUT_S", 0.2)
+    hung = at.app.reload()
+    with await asyncio.to_thread(pipe.open, "w"):
+        assert await at.name() == "first"
+        await hung
+        assert "a file is a pipe without a writer, or its disk hangs" in caplog.text
+        monkeypatch.undo()
+        at.write(cluster=good)
+        at.use(at.authority.sign("second"))
+        await at.app.reload()
+        assert await at.name() == "second"
+
+
+async def test_file_completed_during_a_reload(at, monkeypatch):
+    load_chain = ssl.SSLContext.load_cert_chain
+
+    def complete_file(*arguments, **named):
+        monkeypatch.undo()
+        at.write(limits={"drain_timeout_ms": 0, "connections": 77})
+        load_chain(*arguments, **named)
+
+    monkeypatch.setattr(ssl.SSLContext, "load_cert_chain", complete_file)
+    await at.app.reload()
+    await until(lambda: at.app.config.limits.connections == 77)

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 from tests.support.fake_broker import FakeCluster
 from tests.support.simulated_time import elapsed_s
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.files import Inline
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
@@ -280,10 +281,9 @@ def ignore(broker, api_key):
     broker.handlers[api_key] = lambda request: None
 
 
-def plain_login(folder):
-    """Returns the settings with which alice logs in."""
-    (folder / "password").write_text("secret")
-    sasl = {"mechanism": "PLAIN", "username": "alice", "password_file": folder / "password"}
+def plain_login():
+    """Returns the settings with which alice logs in; simulated time would not wait for a file to be read."""
+    sasl = {"mechanism": "PLAIN", "username": "alice", "password_file": Inline("the test", "secret")}
     return ClusterSecurity.model_validate({"protocol": "SASL_PLAINTEXT", "sasl": sasl})
 
 

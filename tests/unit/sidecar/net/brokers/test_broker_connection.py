@@ -459,7 +459,7 @@ async def logged_in(network, lifetime_ms=10_000):
     """Returns a broker, a connection whose login the test may replace, and the causes and times of its loss."""
     sasl = FakeSasl(passwords={"alice": "secret", "bob": "secret"}, lifetime_ms=lifetime_ms)
     broker = (await network.cluster(sasl=sasl)).brokers[1]
-    login, lost = SimpleNamespace(current=lambda: ALICE), []
+    login, lost = SimpleNamespace(current=lambda: ALICE, refresh=ALICE.refresh), []
     connection = await open_to(
         broker.address, credentials=login, timeout_ms=4000, on_lost=lambda cause: lost.append((cause, elapsed_s()))
     )
@@ -611,11 +611,11 @@ async def test_a_login_without_a_response_ends_the_connection_at_its_timeout(net
 
 @in_simulated_time
 async def test_credentials_that_cannot_be_had_fail_the_login(network):
-    def current():
+    async def refresh():
         raise LoginFailed("there is no token")
 
     _, connection = await opened(network)
-    assert await failure(connection.log_in(SimpleNamespace(current=current), 1000)) == ("login", "there is no token")
+    assert await failure(connection.log_in(SimpleNamespace(refresh=refresh), 1000)) == ("login", "there is no token")
 
 
 @in_simulated_time

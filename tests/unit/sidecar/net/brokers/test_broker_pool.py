@@ -240,8 +240,8 @@ async def test_a_check_without_an_answer_says_why(network):
 
 
 @in_simulated_time
-async def test_a_login_is_begun_on_a_connection_of_its_own_and_only_repeats_wait_for_the_limit(network, tmp_path):
-    async with pooled(network, plain_login(tmp_path)) as (pool, broker, driver):
+async def test_a_login_is_begun_on_a_connection_of_its_own_and_only_repeats_wait_for_the_limit(network):
+    async with pooled(network, plain_login()) as (pool, broker, driver):
         broker.handlers[ApiKey.SASL_HANDSHAKE] = lambda request: {}
         known = {"salt": b"A", "iterations": 4096}
         for message, answer in ((b"r=4f2a,s=QQ==,i=4096", known), (b"", {}), (b"", {})):

@@ -270,12 +270,12 @@ async def test_an_idle_sidecar_puts_off_each_attempt_by_up_to_five_seconds(netwo
 
 @pytest.mark.parametrize("is_open", [True, False])
 @in_simulated_time
-async def test_the_connection_of_discovery_saves_the_first_login_if_it_is_open(network, tmp_path, is_open):
+async def test_the_connection_of_discovery_saves_the_first_login_if_it_is_open(network, is_open):
     broker = await started(network, sasl=FakeSasl(passwords={"alice": "secret"}))
-    spare = await Connector(plain_login(tmp_path)).connect(HostPort(*broker.address))
+    spare = await Connector(plain_login()).connect(HostPort(*broker.address))
     if not is_open:
         spare.close()
-    with watching(security=plain_login(tmp_path), spare=spare, is_idle=True) as (_, owner):
+    with watching(security=plain_login(), spare=spare, is_idle=True) as (_, owner):
         await wait(3)
         assert (owner.taken(), owner.counters.opened["broker"]) == ([OPENED], 1)
         assert network.times == ([0] if is_open else [0, 2.5])
@@ -287,9 +287,9 @@ async def test_the_connection_of_discovery_saves_the_first_login_if_it_is_open(n
 
 @pytest.mark.usefixtures("any_rate")
 @in_simulated_time
-async def test_a_refused_login_is_tried_rarely_but_the_broker_every_second(network, tmp_path, caplog):
+async def test_a_refused_login_is_tried_rarely_but_the_broker_every_second(network, caplog):
     broker = await started(network, sasl=(sasl := FakeSasl()))
-    with watching(security=plain_login(tmp_path), is_idle=True) as (probe, owner):
+    with watching(security=plain_login(), is_idle=True) as (probe, owner):
         probe.idle_pause.end()
         await wait(5)
         assert network.times == [0, 1, 1.6, 2.6, 3.6, 4.6, 4.8]
@@ -307,9 +307,9 @@ async def test_a_refused_login_is_tried_rarely_but_the_broker_every_second(netwo
 
 
 @in_simulated_time
-async def test_the_end_of_a_broker_that_refuses_the_login_is_noticed_within_a_second(network, tmp_path):
+async def test_the_end_of_a_broker_that_refuses_the_login_is_noticed_within_a_second(network):
     broker = await started(network, sasl=FakeSasl())
-    with watching(security=plain_login(tmp_path)) as (_, owner):
+    with watching(security=plain_login()) as (_, owner):
         await settle()
         await broker.stop()
         await wait(1)
@@ -317,9 +317,9 @@ async def test_the_end_of_a_broker_that_refuses_the_login_is_noticed_within_a_se
 
 
 @in_simulated_time
-async def test_a_session_that_cannot_be_renewed_counts_as_a_refused_login(network, tmp_path):
+async def test_a_session_that_cannot_be_renewed_counts_as_a_refused_login(network):
     await started(network, sasl=(sasl := FakeSasl(passwords={"alice": "secret"}, lifetime_ms=10_000)))
-    with watching(security=plain_login(tmp_path)) as (_, owner):
+    with watching(security=plain_login()) as (_, owner):
         await settle()
         sasl.passwords.clear()
         await wait(8.5)
@@ -416,10 +416,10 @@ async def test_without_a_probe_connection_clients_get_the_first_address_or_one_t
 )
 @in_simulated_time
 async def test_a_connection_names_its_broker_only_if_no_login_can_be_missing(
-    network, tmp_path, has_sasl, logs_in, is_probed, is_named
+    network, has_sasl, logs_in, is_probed, is_named
 ):
     broker = await started(network, sasl=FakeSasl(passwords={"alice": "secret"}) if has_sasl else None)
-    with watching(security=plain_login(tmp_path) if has_sasl else None, is_idle=not is_probed) as (probe, _):
+    with watching(security=plain_login() if has_sasl else None, is_idle=not is_probed) as (probe, _):
         await settle()
         await probe.connect(probe.login if logs_in else None)
         await settle()

@@ -162,8 +162,8 @@ async def test_an_advertised_name_that_does_not_resolve_suggests_a_mapping(netwo
 
 @pytest.mark.parametrize(("size", "is_open"), [(16 << 20, True), ((16 << 20) + 1, False)])
 @in_simulated_time
-async def test_a_response_may_have_sixteen_mebibytes(network, tmp_path, size, is_open):
+async def test_a_response_may_have_sixteen_mebibytes(network, size, is_open):
     broker = (await network.cluster(sasl=FakeSasl(passwords={"alice": "secret"}))).brokers[1]
-    connection = await Connector(plain_login(tmp_path)).connect(BROKER)
+    connection = await Connector(plain_login()).connect(BROKER)
     connection.data_received(size.to_bytes(4, "big"))
     assert (connection.is_open, len(broker.asked_for(ApiKey.SASL_AUTHENTICATE))) == (is_open, 1)

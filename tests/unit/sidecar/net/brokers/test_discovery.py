@@ -243,9 +243,9 @@ async def test_a_failure_is_retried_twice_a_second_even_while_idle_and_each_chan
 
 
 @in_simulated_time
-async def test_servers_that_refuse_the_login_stand_in_and_are_asked_ever_more_rarely(network, tmp_path):
+async def test_servers_that_refuse_the_login_stand_in_and_are_asked_ever_more_rarely(network):
     cluster = await network.cluster(2, sasl=(sasl := FakeSasl()))
-    it = discovering(1, 3, 2, security=plain_login(tmp_path))
+    it = discovering(1, 3, 2, security=plain_login())
     times = round_times(it)
     await wait(5)
     assert (times, it.discovery.described.is_set(), network.open_wires) == ([0, 1.6, 4.8], True, [])

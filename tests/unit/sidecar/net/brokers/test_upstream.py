@@ -186,7 +186,7 @@ async def logged_in(network, lifetime_ms=10_000, **named):
     """Returns an open connection with alice's login; one with the default lifetime is due to renew it at 8 s."""
     sasl = FakeSasl(passwords={"alice": "secret", "bob": "secret"}, lifetime_ms=lifetime_ms)
     broker = (await network.cluster(sasl=sasl)).brokers[1]
-    login = SimpleNamespace(current=lambda: ALICE)
+    login = SimpleNamespace(current=lambda: ALICE, refresh=ALICE.refresh)
     it = Scene(network, login=login, **named)
     it.broker, it.sasl, it.login = broker, sasl, login
     await settle()

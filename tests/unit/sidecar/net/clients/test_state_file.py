@@ -1,13 +1,14 @@
 """The state file: what was written is read back, and an unreadable file is kept."""
 
-import asyncio
 import json
 import os
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from tests.support.waiting import PATIENCE_S
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.clients import state_file as state
 
@@ -83,7 +84,7 @@ async def test_what_is_not_a_regular_file_is_left_alone(tmp_path, caplog, make):
     before = path.stat()
     file = state.StateFile(path)
     file.changed()
-    file.flush()
+    await file.flush(PATIENCE_S)
     assert list(tmp_path.iterdir()) == [path]
     assert path.stat() == before
     assert "cannot be used: it is not a regular file" in caplog.text
@@ -141,13 +142,13 @@ async def test_the_changes_of_one_event_are_written_once_and_former_listeners_ke
     path.write_text('{"version": 1, "listeners": {"gone": {"1": 5}, "a": {"1": 6}}}')
     file = state.StateFile(path)
     assert file.remembered == {"gone": {1: 5}, "a": {1: 6}}
-    file.flush()
+    await file.flush(PATIENCE_S)
     for writes, port in enumerate((7, 8)):
         file.changed()
         file.changed()
         file.ports["a"] = SimpleNamespace(assigned={1: port})
         assert len(synced) == writes
-        await asyncio.sleep(0)
+        await file.flush(PATIENCE_S)
         assert state.read(path) == {"gone": {1: 5}, "a": {1: port}}
     assert (len(synced), list(tmp_path.iterdir())) == (2, [path])
 
@@ -155,7 +156,7 @@ async def test_the_changes_of_one_event_are_written_once_and_former_listeners_ke
 async def test_without_a_path_nothing_is_remembered(synced):
     file = state.StateFile(None)
     file.changed()
-    file.flush()
+    await file.flush(PATIENCE_S)
     assert (file.remembered, synced) == ({}, [])
 
 
@@ -165,7 +166,7 @@ async def test_the_copy_of_an_unreadable_file_survives_later_writes(tmp_path, sy
     file = state.StateFile(path)
     for _ in range(2):
         file.changed()
-        file.flush()
+        await file.flush(PATIENCE_S)
     assert (tmp_path / "state.json.unreadable").read_text() == "precious"
     assert caplog.messages == [
         f"state_file {path} cannot be used: it is not JSON; brokers may get new ports, "
@@ -177,7 +178,22 @@ async def test_a_file_that_cannot_be_written_is_only_logged(tmp_path, caplog):
     path = tmp_path / "nowhere" / "state.json"
     file = state.StateFile(path)
     file.changed()
-    file.flush()
+    await file.flush(PATIENCE_S)
     assert caplog.messages == [
         f"state_file {path} cannot be written: No such file or directory; brokers may get other ports after a restart"
     ]
+
+
+async def test_slow_disk_blocks_nothing(tmp_path, monkeypatch):
+    disk_responds = threading.Event()
+    monkeypatch.setattr(os, "fsync", lambda _: disk_responds.wait(PATIENCE_S))
+    path = tmp_path / "state.json"
+    file = state.StateFile(path)
+    for port in (7, 8):
+        file.ports["a"] = SimpleNamespace(assigned={1: port})
+        file.changed()
+        await file.flush(0.01)
+    assert not path.exists()
+    disk_responds.set()
+    await file.flush(PATIENCE_S)
+    assert state.read(path) == {"a": {1: 8}}

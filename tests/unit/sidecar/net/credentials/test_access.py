@@ -10,11 +10,18 @@ from unittest.mock import Mock
 import pytest
 
 from tests.support.certificates import Authority
+from tests.support.waiting import PATIENCE_S
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.sidecar.net.credentials import token_renewal
 from tidegate.sidecar.net.credentials.access import Access, explain_tls, resolved_address_of
-from tidegate.sidecar.net.credentials.sasl import Credentials
+from tidegate.sidecar.net.credentials.sasl import Credentials, with_token
+
+
+@pytest.fixture(autouse=True)
+def patient_reads(monkeypatch):
+    monkeypatch.setattr("tidegate.sidecar.net.credentials.secret_file.READ_TIMEOUT_S", PATIENCE_S)
+
 
 pytestmark = pytest.mark.row("5.4")
 
@@ -31,7 +38,7 @@ def test_without_sasl_and_tls_there_is_nothing_to_say() -> None:
 
 
 @pytest.mark.logs("the previous credentials remain in use")
-def test_a_token_is_read_again_for_every_login(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_token_is_read_again_for_every_login(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     file = tmp_path / "token"
     file.write_text("first\n")
     access = Access(bearer(file))
@@ -39,14 +46,14 @@ def test_a_token_is_read_again_for_every_login(tmp_path: Path, caplog: pytest.Lo
     login = access
     assert login.current() == Credentials(mechanism="OAUTHBEARER", token="first")
     file.write_text("second\n")
-    assert login.current().token == "second"
+    assert (await with_token(login)).token == "second"
     file.unlink()
-    assert login.current().token == "second"
-    assert login.current().token == "second"
+    assert (await with_token(login)).token == "second"
+    assert (await with_token(login)).token == "second"
     words = f"{file}: cannot be read: No such file or directory; the previous credentials remain in use"
     assert [record.getMessage() for record in caplog.records] == [words]
     file.write_text("third")
-    assert login.current().token == "third"
+    assert (await with_token(login)).token == "third"
 
 
 def test_a_missing_file_at_the_start_is_an_error(tmp_path: Path) -> None:
@@ -77,14 +84,14 @@ def sasl(**keys):
     return ClusterSecurity.model_validate({"protocol": "SASL_PLAINTEXT", "sasl": keys})
 
 
-def test_a_file_that_is_lost_a_second_time_is_reported_again(tmp_path, caplog):
+async def test_a_file_that_is_lost_a_second_time_is_reported_again(tmp_path, caplog):
     (file := tmp_path / "token").write_text("first")
     access = Access(bearer(file))
     for _ in range(2):
         file.write_text("next")
-        access.current()
+        await with_token(access)
         file.unlink()
-        access.login_at("broker").current()
+        await with_token(access.login_at("broker"))
     assert len(caplog.messages) == 2
 
 

@@ -1,0 +1,70 @@
+"""Finds the protections that a new configuration of the sidecar gives up.
+
+A YAML file that was cut off is often still valid, and most keys that it then lacks default to less security. Only keys
+are compared, not the contents of the files that they name.
+"""
+
+from collections.abc import Iterator
+
+from tidegate.config.rules import is_tls
+from tidegate.config.sidecar import Cluster, Listener, Section, SecurityProtocol, SidecarConfig, Ssl
+
+
+def weakenings(old: SidecarConfig, new: SidecarConfig) -> Iterator[str]:
+    """Yields a clause for each weakened key, which begins with its dotted path."""
+    yield from _of_cluster(old.cluster, new.cluster)
+    by_name = {listener.name: listener for listener in old.listeners}
+    for index, listener in enumerate(new.listeners):
+        former = by_name.get(listener.name) or old.listeners[min(index, len(old.listeners) - 1)]
+        yield from _of_listener(f"listeners[{index}]", former, listener)
+    yield from _turned_off("admin", old.admin, new.admin, "token_file")
+    yield from _turned_off("logging", old.logging, new.logging, "audit_file")
+
+
+def _of_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
+    yield from _turned_off("cluster", old, new, "allowed_hosts")
+    if "*" in new.allowed_hosts and "*" not in old.allowed_hosts:
+        yield "cluster.allowed_hosts allows all hosts"
+    yield from _of_protocol("cluster.security", old.security.protocol, new.security.protocol)
+    yield from _of_ssl("cluster.security.ssl", old.security.ssl, new.security.ssl)
+    path = "cluster.security.sasl"
+    former = old.security.sasl
+    sasl = new.security.sasl
+    if sasl.mechanism == "PLAIN" and former.mechanism not in (None, "PLAIN"):
+        yield f"{path}.mechanism is PLAIN instead of {former.mechanism}"
+    if former.token_endpoint and sasl.token_endpoint:
+        yield from _turned_off(path, former, sasl, "token_endpoint_ca_file", "token_endpoint_verify_hostname")
+        if former.token_endpoint.lower().startswith("https:") and sasl.token_endpoint.lower().startswith("http:"):
+            yield f"{path}.token_endpoint has no TLS"
+
+
+def _of_listener(path: str, old: Listener, new: Listener) -> Iterator[str]:
+    yield from _lowered(path, old, new, "identity", ("sidecar", "client"))
+    path += ".security"
+    yield from _of_protocol(path, old.security.protocol, new.security.protocol)
+    yield from _lowered(path, old.security, new.security, "client_auth", ("none", "optional", "required"))
+    yield from _turned_off(path, old.security, new.security, "allowed_clients")
+    yield from _of_ssl(f"{path}.ssl", old.security.ssl, new.security.ssl)
+
+
+def _of_protocol(path: str, old: SecurityProtocol, new: SecurityProtocol) -> Iterator[str]:
+    if is_tls(old) and not is_tls(new):
+        yield f"{path}.protocol is {new} instead of {old}"
+
+
+def _of_ssl(path: str, old: Ssl, new: Ssl) -> Iterator[str]:
+    yield from _turned_off(path, old, new, "ca_file", "crl_file", "cert_file", "verify_hostname", "cipher_suites")
+    yield from _lowered(path, old, new, "min_version", ("TLSv1.2", "TLSv1.3"))
+
+
+def _turned_off(path: str, old: Section, new: Section, *keys: str) -> Iterator[str]:
+    for key in keys:
+        if getattr(old, key) and not getattr(new, key):
+            yield f"{path}.{key} is off"
+
+
+def _lowered(path: str, old: Section, new: Section, key: str, weakest_first: tuple[str, ...]) -> Iterator[str]:
+    before = getattr(old, key)
+    after = getattr(new, key)
+    if weakest_first.index(after) < weakest_first.index(before):
+        yield f"{path}.{key} is {after} instead of {before}"
