@@ -17,7 +17,7 @@ import uvloop
 from tidegate.builds import running_build
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar import descriptors, logs, memory, systemd, upgrade
+from tidegate.sidecar import descriptors, logs, memory, pinned_sources, systemd, upgrade
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net import splicing
 from tidegate.sidecar.net.admin.reports import cluster_line
@@ -28,6 +28,8 @@ log = logging.getLogger("tidegate.app")
 DONE: Final = 0
 CANNOT_START: Final = 2
 """The exit code if a configured port or file cannot be used."""
+_LAZY_PACKAGES: Final = ("tidegate.config", "tidegate.sidecar")
+"""The packages from which a running sidecar may import further modules."""
 
 
 async def serve(
@@ -53,7 +55,7 @@ async def serve(
     upgrader = upgrade.Upgrader(app)
     loop = asyncio.get_running_loop()
     without_kafka = loop.call_later(systemd.START_TIMEOUT_S, systemd.notify_started, "waiting for Kafka")
-    signals: dict[int, Callable[[], None]] = {
+    signals: dict[int, Callable[[], object]] = {
         # A supervisor sends SIGTERM to the application at the same time.
         signal.SIGTERM: partial(app.stop, stay=True),
         signal.SIGINT: app.stop,
@@ -93,6 +95,7 @@ def run(config: SidecarConfig, source: Path | None = None) -> int:
         if upgrade.is_trial():
             upgrade.run_trial(config)
         else:
+            pinned_sources.pin(sys.modules[name] for name in _LAZY_PACKAGES)
             uvloop.run(serve(config, lambda line: _print_ready(line, config), source, sockets))
     except (StartError, ConfigError) as error:
         print_line(f"tidegate: {error}", logging.ERROR, config)
