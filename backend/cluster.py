@@ -62,7 +62,7 @@ class Backend:
     def __init__(self, settings: ClusterSettings) -> None:
         self.settings = settings
         self._tagless_clients = TaglessClients()
-        self._missing_topics = MissingTopics()
+        self._missing_topics = MissingTopics(refuses=settings.refuses_missing_topics)
         self.network = Network(
             settings.cluster_id,
             settings.controllers,

@@ -57,6 +57,7 @@ class ClusterSettings:
         admin: The address for metrics and health checks; None for none.
         security: Security protocol, authentication and authorization of clients.
         node_tls: TLS between nodes in different processes; None for plaintext, in which anybody can act as a node.
+        refuses_missing_topics: For the demo: a client that keeps asking for a missing topic gets a final error.
     """
 
     cluster_id: str
@@ -73,6 +74,7 @@ class ClusterSettings:
     admin: tuple[str, int] | None = None
     security: Security = NO_SECURITY
     node_tls: NodeTls | None = None
+    refuses_missing_topics: bool = False
 
     @property
     def has_remote_nodes(self) -> bool:

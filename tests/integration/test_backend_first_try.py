@@ -1,5 +1,6 @@
-"""The cluster of the demo and of `lagging_kafka` keeps no records, and tells producers and consumers so at once."""
+"""The cluster of the demo keeps no records, and tells producers and consumers so at once."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from tests.support.first_try import kcat, with_aiokafka, with_confluent_kafka, w
 from tests.support.kafka.jars import VERSIONS
 from tests.support.kafka.java import Java
 from tests.support.sidecar import SidecarProcess
+from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.metadata.reads.records import NO_RECORDS
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
@@ -17,7 +19,10 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def routes():
-    with EmbeddedKafka() as cluster, SidecarProcess(cluster.bootstrap) as sidecar:
+    with (
+        EmbeddedKafka(replace(embedded(controllers=1), refuses_missing_topics=True)) as cluster,
+        SidecarProcess(cluster.bootstrap) as sidecar,
+    ):
         admin = AdminClient({"bootstrap.servers": str(sidecar.bootstrap)})
         admin.create_topics([NewTopic("orders", 1)])["orders"].result()
         del admin

@@ -29,6 +29,8 @@ def test_the_race_is_lost_every_time(tmp_path: Path) -> None:
         "FAILED test_orders.py::test_fails_every_time",
         "PASSED test_orders.py::test_passes_on_every_laptop",
         "PASSED test_orders.py::test_passes_through_a_sidecar",
+        "PASSED test_shared.py::test_shares_the_cluster[bills]",
+        "PASSED test_shared.py::test_shares_the_cluster[refunds]",
     ], result.stdout
     assert "KeyError: 'orders'" in result.stdout
 

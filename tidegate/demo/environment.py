@@ -84,7 +84,9 @@ async def start_environment(lag_ms: int, report: Callable[[str], Any]) -> AsyncI
 
 async def _start(stack: contextlib.AsyncExitStack, ports: range, report: Callable[[str], Any]) -> Environment:
     bootstrap, admin, backend_admin, *nodes = ports
-    cluster = replace(embedded(controllers=CONTROLLERS, brokers=BROKERS), admin=(LOOPBACK, backend_admin))
+    cluster = replace(
+        embedded(controllers=CONTROLLERS, brokers=BROKERS), admin=(LOOPBACK, backend_admin), refuses_missing_topics=True
+    )
     backend = await stack.enter_async_context(Backend(cluster))
     config, faults = validate(
         SidecarConfig,

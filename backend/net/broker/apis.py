@@ -279,20 +279,22 @@ class BrokerApis:
     def _from_image(self, header: RequestHeader, request: Body, client: Client, software: Software) -> dict[str, Any]:
         response = self._read(header.api_key, header.api_version, request, self._reader(client))
         if header.api_key == ApiKey.FIND_COORDINATOR:
-            self._explain(header.api_key, "a client of a group or transaction")
+            self._explain(header.api_key, "has refused a client of a group or transaction")
         elif header.api_key == ApiKey.METADATA and request.get("allow_auto_topic_creation"):
-            self._end_waits(response["topics"], header.client_id, software)
+            for topic in response["topics"]:
+                self._note_missing(topic, header.client_id, software)
         return response
 
-    def _end_waits(self, topics: list[dict[str, Any]], client_id: str | None, software: Software) -> None:
-        """Change the error of the topics that a producer waits for in vain; see `missing_topics`."""
+    def _note_missing(self, topic: dict[str, Any], client_id: str | None, software: Software) -> None:
+        """Explain why a client waits for a topic in vain; see `missing_topics`."""
+        if topic["error_code"] != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            return
+        name = topic["name"]
         now_ms = asyncio.get_running_loop().time() * 1000
-        for topic in topics:
-            name, is_unknown = topic["name"], topic["error_code"] == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            is_overdue = is_unknown and self._missing_topics.is_overdue(client_id, name, now_ms)
-            if is_overdue and not self._is_topic_coming(name):
+        if self._missing_topics.is_overdue(client_id, name, now_ms) and not self._is_topic_coming(name):
+            self._explain(ApiKey.METADATA, f"does not create the missing topic {name}, which a client keeps asking for")
+            if self._missing_topics.refuses:
                 topic["error_code"] = final_error(ErrorCode.INVALID_TOPIC_EXCEPTION, client_id, software)
-                self._explain(ApiKey.METADATA, f"a client that waits for the missing topic {name}")
 
     def _refuse(self, header: RequestHeader, request: Body, software: Software) -> dict[str, Any]:
         """The response to Produce or Fetch.
@@ -306,14 +308,14 @@ class BrokerApis:
             raise CloseWithoutResponse(NO_RECORDS)
         else:
             who, code = "a producer", ErrorCode.POLICY_VIOLATION
-        self._explain(header.api_key, who)
+        self._explain(header.api_key, f"has refused {who}")
         return error_response(header.api_key, header.api_version, request, code, NO_RECORDS)
 
-    def _explain(self, api_key: int, who: str) -> None:
+    def _explain(self, api_key: int, what: str) -> None:
         """Log the first refusal of each API: many clients show only the name of an error."""
         if api_key not in self._explained:
             self._explained.add(api_key)
-            log.warning("broker %d has refused %s. %s", self._node_info.node_id, who, NO_RECORDS)
+            log.warning("broker %d %s. %s", self._node_info.node_id, what, NO_RECORDS)
 
     def _reader(self, client: Client) -> Reader:
         published = self._publication

@@ -1,8 +1,9 @@
-"""Ends the wait of a producer for a topic that nobody creates. Pure: the time is an argument.
+"""Notices a client that waits for a topic that nobody creates. Pure: the time is an argument.
 
 A producer asks brokers to create its topic, and repeats that for up to a minute while they call the topic unknown. The
-backend creates none, and "unknown" is the response that shows a lagging broker. So it stays, until a client has kept
-asking for `PATIENCE_MS`; then it gets an error that producers report at once.
+backend creates none, so it logs an explanation once a client has kept asking for `PATIENCE_MS`. The response stays
+Kafka's, because librdkafka's admin client sends the same request when it polls for a topic. Only the demo, where a
+person waits at a terminal, responds with an error that producers report at once.
 """
 
 from typing import Final, final
@@ -16,9 +17,14 @@ WAITS_MAX: Final = 1000
 
 @final
 class MissingTopics:
-    """Since when each client has been asking for each topic; shared by the brokers of a process."""
+    """Since when each client has been asking for each topic; shared by the brokers of a process.
 
-    def __init__(self) -> None:
+    Attributes:
+        refuses: Whether an overdue client gets an error that it does not retry.
+    """
+
+    def __init__(self, *, refuses: bool = False) -> None:
+        self.refuses = refuses
         self._waits: dict[int, tuple[float, float, int]] = {}
 
     def is_overdue(self, client_id: str | None, name: str, now_ms: float) -> bool:

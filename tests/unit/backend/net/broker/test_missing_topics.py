@@ -1,10 +1,14 @@
-"""A topic stays unknown, except to a client that keeps asking for its creation while nobody creates it."""
+"""A topic stays unknown, except to a client of the demo that keeps asking for its creation."""
+
+from dataclasses import replace
 
 import pytest
+from confluent_kafka.admin import AdminClient
 
 from tests.support.address import Address
 from tests.support.admin_wire import over
 from tests.support.waiting import until
+from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.net.broker import missing_topics
 from tidegate.backend.net.broker.missing_topics import WAITS_MAX, MissingTopics
 from tidegate.codec.api_keys import ApiKey
@@ -36,7 +40,7 @@ def test_the_oldest_wait_is_forgotten():
 async def test_a_lagging_broker_and_a_mere_read_still_show_an_unknown_topic(monkeypatch):
     monkeypatch.setattr(missing_topics, "PATIENCE_MS", 0)
     monkeypatch.setattr(missing_topics, "REQUESTS_MIN", 1)
-    with EmbeddedKafka() as cluster:
+    with EmbeddedKafka(replace(embedded(controllers=1), refuses_missing_topics=True)) as cluster:
         ask = over(Address.parse(cluster.bootstrap.split(",")[0]))
 
         def error(name, *, creates=True):
@@ -50,3 +54,13 @@ async def test_a_lagging_broker_and_a_mere_read_still_show_an_unknown_topic(monk
         await until(lambda: error("orders") == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         cluster.lag(0)
         await until(lambda: error("orders") == ErrorCode.NONE)
+
+
+def test_polling_admin_sees_unknown(monkeypatch, caplog):
+    monkeypatch.setattr(missing_topics, "PATIENCE_MS", 0)
+    with EmbeddedKafka() as cluster:
+        admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+        errors = {admin.list_topics("orders", timeout=60).topics["orders"].error.code() for _ in range(10)}
+        del admin
+    assert errors == {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
+    assert "does not create the missing topic orders" in caplog.text
