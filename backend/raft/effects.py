@@ -10,6 +10,7 @@
    POSITION_OUT_OF_RANGE; if the log no longer has the offset, do not respond. Requests and replies may be lost. Each
    request gets at most one response or one `request_failed`.
 3. Then let the state machine load `load_snapshot` and apply the log up to `high_watermark`, and complete `reads`.
+   Store the high watermark for the next start; that needs no fsync, because an older one is still true.
 4. Complete rule 1 before the next input. Inputs that arrived in the meantime may be processed together, with their
    effects joined by `then`, so that many writes share one fsync.
 5. Call `tick` at `deadline_ms` or soon after it. A late call only delays elections.

@@ -1,6 +1,7 @@
 """A follower: replicates the log of its leader, with one Fetch in flight. Observers also find the leader this way.
 
     handle_fetch_response              applies a response of the current epoch: batches, diverging epoch or snapshot id
+    verify_committed_batch             after a restart, follows only a leader that has this node's last committed batch
     truncate_to_end_offset             truncates a diverging log to where both logs agree
     append_as_follower                 accepts only consecutive batches whose epochs do not decrease
     update_high_watermark              adopts the leader's high watermark, up to the end of the local log
@@ -15,7 +16,7 @@ Sources: KIP-595, KIP-630, Kafka's FollowerState.
 from typing import Final
 
 from tidegate.backend.raft import snapshots, transitions, voting
-from tidegate.backend.raft.batches import EpochEndOffset, SnapshotId
+from tidegate.backend.raft.batches import EpochEndOffset, LogBatch, SnapshotId
 from tidegate.backend.raft.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -24,7 +25,7 @@ from tidegate.backend.raft.messages import (
     FetchSnapshotRequest,
     FetchSnapshotResponse,
 )
-from tidegate.backend.raft.node import Node
+from tidegate.backend.raft.node import Node, TruncationBelowHighWatermark
 from tidegate.backend.raft.snapshots import Download
 from tidegate.backend.raft.states import Follower, Unattached
 from tidegate.codec.error_codes import ErrorCode
@@ -68,7 +69,11 @@ def handle_fetch_response(node: Node, follower: Follower, response: FetchRespons
     follower.next_fetch_ms = now_ms + retry_backoff_ms(node)
     if response.leader_epoch != node.epoch or response.error_code != ErrorCode.NONE:
         return
-    if response.diverging_epoch is not None:
+    if node.unverified is not None:
+        verify_committed_batch(node.unverified, response)
+        node.unverified = None
+        is_sound = True
+    elif response.diverging_epoch is not None:
         is_sound = truncate_to_end_offset(node, response.diverging_epoch)
     elif response.snapshot_id is not None:
         is_sound = start_download(node, follower, response.snapshot_id)
@@ -77,6 +82,20 @@ def handle_fetch_response(node: Node, follower: Follower, response: FetchRespons
         if is_sound:
             update_high_watermark(node, response.high_watermark)
     _reset_fetch_timeout(node, follower, is_sound, now_ms)
+
+
+def verify_committed_batch(batch: LogBatch, response: FetchResponse) -> None:
+    """Compare a committed batch with the response to a Fetch from its offset.
+
+    Epoch and offset identify a batch only while a majority keeps its disks. Voters that start empty, or from a backup,
+    use the same epochs again, and this node would append their records to a different history. A response without
+    records, such as the id of a snapshot, proves nothing.
+
+    Raises:
+        TruncationBelowHighWatermark: The leader has another batch there.
+    """
+    if response.batches and response.batches[0] != batch:
+        raise TruncationBelowHighWatermark(f"the leader has other records at the committed offset {batch.base_offset}")
 
 
 def truncate_to_end_offset(node: Node, leader_end: EpochEndOffset) -> bool:
@@ -218,11 +237,12 @@ def _next_request(node: Node, follower: Follower) -> FetchRequest | FetchSnapsho
 
 
 def _fetch_request(node: Node, max_wait_ms: int) -> FetchRequest:
+    unverified = node.unverified
     return FetchRequest(
         replica_id=node.settings.node_id,
         current_leader_epoch=node.epoch,
-        fetch_offset=node.log.end_offset,
-        last_fetched_epoch=node.log.last_epoch,
+        fetch_offset=node.log.end_offset if unverified is None else unverified.base_offset,
+        last_fetched_epoch=node.log.last_epoch if unverified is None else unverified.leader_epoch,
         max_wait_ms=max_wait_ms,
         max_bytes=node.settings.fetch_max_bytes,
         high_watermark=node.high_watermark,

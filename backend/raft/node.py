@@ -46,8 +46,7 @@ REQUESTS_IN_FLIGHT_MAX: Final = 10
 
 
 class TruncationBelowHighWatermark(Exception):
-    """A truncation would delete committed records: the nodes belong to different quorums, or a disk has lost synced
-    data."""
+    """Following the leader would delete committed records: a majority of the voters has lost synced data."""
 
 
 @final
@@ -95,6 +94,7 @@ class Node:
         "settings",
         "snapshots",
         "state",
+        "unverified",
     )
 
     def __init__(
@@ -110,6 +110,8 @@ class Node:
         self.election = recovered.election
         self.snapshots = Snapshots(recovered.latest_snapshot)
         self.high_watermark = UNKNOWN
+        # The last committed batch on disk at the start, until it has been compared with a leader's log.
+        self.unverified = recovered.last_committed
         self.in_flight: dict[int, InFlight] = {}
         # When the leader last responded to a Fetch or, on a leader, when a majority had last fetched.
         self.leader_contact_ms = NEVER

@@ -6,7 +6,7 @@ Used by all modules of `backend.raft`; created by the driver.
 from dataclasses import dataclass
 from typing import final
 
-from tidegate.backend.raft.batches import EpochEntry, SnapshotId
+from tidegate.backend.raft.batches import EpochEntry, LogBatch, SnapshotId
 from tidegate.backend.raft.effects import ElectionState
 
 
@@ -67,6 +67,7 @@ class RecoveredState:
     Attributes:
         epochs: the epochs of the log in order, with their start offsets.
         latest_snapshot: the latest complete snapshot; the log ends at its end offset or later.
+        last_committed: the last batch of the log that is known to be committed; later ones may be committed too.
     """
 
     election: ElectionState
@@ -74,3 +75,4 @@ class RecoveredState:
     log_end_offset: int
     epochs: tuple[EpochEntry, ...] = ()
     latest_snapshot: SnapshotId | None = None
+    last_committed: LogBatch | None = None

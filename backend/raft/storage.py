@@ -33,6 +33,15 @@ class ReplicaStorage(Protocol):
         """The latest complete snapshot."""
         ...
 
+    @property
+    def high_watermark(self) -> int:
+        """An offset below which the log is known to be committed; 0 on a new disk."""
+        ...
+
+    def write_high_watermark(self, offset: int) -> None:
+        """Note that the synced log is committed below `offset`. A loss of power may undo this, even after `sync`."""
+        ...
+
     def read_election_state(self) -> ElectionState:
         """The election state; epoch 0 without leader or vote on a new disk."""
         ...

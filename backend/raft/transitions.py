@@ -3,6 +3,7 @@
 `backend.raft.states` lists all transitions. They send no requests: that is up to the `poll` function of the new state.
 
     initialize             the initial state; a leader that restarts is no longer the leader
+    recover_committed      records that were committed before a restart stay committed
     maybe_transition       enters a newer epoch immediately, with its leader if known
     become_prospective     changes neither epoch nor vote nor leader
     become_candidate       increases the epoch and votes for itself; nothing else creates an epoch
@@ -39,8 +40,7 @@ def initialize(node: Node, now_ms: int) -> None:
     epoch = max(node.epoch, node.log.last_epoch)
     if epoch > node.epoch:
         node.write_election_state(ElectionState(leader_epoch=epoch))
-    if node.snapshots.latest is not None:
-        node.load(node.snapshots.latest)
+    recover_committed(node)
     leader_id = node.election.leader_id
     if node.settings.voters == (node.settings.node_id,):
         node.state = Unattached(election_deadline_ms=now_ms)
@@ -50,6 +50,18 @@ def initialize(node: Node, now_ms: int) -> None:
         node.state = Follower(leader_id=leader_id, fetch_deadline_ms=now_ms + node.settings.fetch_timeout_ms)
     else:
         node.state = Unattached(election_deadline_ms=now_ms + node.election_timeout_ms())
+
+
+def recover_committed(node: Node) -> None:
+    """Start with the high watermark on disk.
+
+    Raft does not need that, because each leader has all committed records. It protects this node's copy if the other
+    voters have lost theirs, and lets the state machine replay the log during the election.
+    """
+    if node.snapshots.latest is not None:
+        node.load(node.snapshots.latest)
+    if node.unverified is not None:
+        node.raise_high_watermark(node.unverified.last_offset + 1)
 
 
 def maybe_transition(node: Node, epoch: int, leader_id: int, now_ms: int) -> None:

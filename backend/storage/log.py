@@ -181,6 +181,7 @@ class Log:
             self._roll()
         while len(self._segments) > 1 and self._segments[1].base_offset <= offset:
             self._remove(0)
+        self._point.sync()
         self._epochs = within(self._epochs, self.start_offset, self.end_offset)
 
     def read(self, from_offset: int, end_offset: int, max_bytes: int) -> tuple[LogBatch, ...]:

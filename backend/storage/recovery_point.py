@@ -9,6 +9,8 @@ true, so the larger counts, and one torn while it was written costs nothing. Bef
 are lowered and synced.
 
 The name is Kafka's; its file of that name is text, replaced whole, and the quorum's log has none there.
+
+The file `high-watermark` has the same format, and may also be too low: it says how far the log is committed.
 """
 
 import struct
@@ -19,6 +21,7 @@ from tidegate.backend.storage.errors import CorruptLog
 from tidegate.codec.checksum import crc32c
 
 FILE_NAME: Final = "recovery-point"
+HIGH_WATERMARK_FILE_NAME: Final = "high-watermark"
 
 _OFFSET: Final = struct.Struct(">q")
 _SLOT: Final = struct.Struct(">qI")
@@ -34,15 +37,15 @@ class RecoveryPoint:
         CorruptLog: No slot is sound.
     """
 
-    def __init__(self, disk: Disk) -> None:
+    def __init__(self, disk: Disk, name: str = FILE_NAME) -> None:
         self._offset = 0
         self._next = 0
         self._is_torn = False
-        if FILE_NAME not in disk.names():
-            replace_file(disk, FILE_NAME, _content(0))
-            self._file = disk.open(FILE_NAME)
+        if name not in disk.names():
+            replace_file(disk, name, _content(0))
+            self._file = disk.open(name)
             return
-        self._file = disk.open(FILE_NAME)
+        self._file = disk.open(name)
         first, second = (_read_slot(self._file, at) for at in _SLOTS)
         found = [offset for offset in (first, second) if offset is not None]
         if not found:
@@ -75,6 +78,10 @@ class RecoveryPoint:
         """The log will be cut here: durable when this returns."""
         if offset < self._offset:
             self._write_both(offset)
+
+    def sync(self) -> None:
+        """Make the offset durable. A disk in memory remembers each write until then."""
+        self._file.sync()
 
     def close(self) -> None:
         """Let go of the file."""

@@ -13,6 +13,7 @@ from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.storage.disk import TEMPORARY, Disk
 from tidegate.backend.storage.log import SEGMENT_BYTES, Log
 from tidegate.backend.storage.quorum_state import read_election_state, write_election_state
+from tidegate.backend.storage.recovery_point import HIGH_WATERMARK_FILE_NAME, RecoveryPoint
 from tidegate.backend.storage.snapshots import PART, Snapshots
 
 NEW: Final = ElectionState(leader_epoch=0)
@@ -44,6 +45,11 @@ class DiskStorage:
             saved_epoch=election.leader_epoch if election else None,
         )
         self._election = election or NEW
+        self._committed = RecoveryPoint(disk, HIGH_WATERMARK_FILE_NAME)
+        self._committed.repair()
+        # Kafka and older releases do not maintain the file, and may have shortened the log since.
+        if self._committed.offset > self._log.end_offset:
+            self._committed.lower(0)
         for name in disk.names():
             if name.endswith((TEMPORARY, PART)):
                 disk.remove(name)
@@ -69,6 +75,15 @@ class DiskStorage:
     def latest_snapshot(self) -> SnapshotId | None:
         """The newest complete snapshot."""
         return self._snapshots.latest
+
+    @property
+    def high_watermark(self) -> int:
+        """An offset below which the log is known to be committed; 0 on a new disk."""
+        return self._committed.offset
+
+    def write_high_watermark(self, offset: int) -> None:
+        """Note that the synced log is committed below `offset`; survives a killed process, not always a power loss."""
+        self._committed.advance(offset)
 
     def read_election_state(self) -> ElectionState:
         """The quorum state; epoch 0 and nobody on a new disk."""
@@ -148,6 +163,7 @@ class DiskStorage:
         if self._snapshots.size(snapshot_id) is None:
             raise ValueError(f"no snapshot ends at {snapshot_id.end_offset} in epoch {snapshot_id.epoch}")
         self._log.delete_before_snapshot(snapshot_id.end_offset)
+        self._committed.sync()
         self._snapshots.delete_before_snapshot(snapshot_id)
 
     def snapshot_size(self, snapshot_id: SnapshotId) -> int | None:
@@ -169,4 +185,5 @@ class DiskStorage:
     def close(self) -> None:
         """Release files; not a sync."""
         self._log.close()
+        self._committed.close()
         self._snapshots.close()

@@ -50,6 +50,13 @@ class AsyncStorage:
 
         self._on_sync(await self.run(timed))
 
+    def write_high_watermark(self, offset: int) -> None:
+        """Store the high watermark without waiting. If the disk fails, the next call reports that."""
+        if self._thread is None:
+            self._storage.write_high_watermark(offset)
+        else:
+            self._thread.submit(self._storage.write_high_watermark, offset)
+
     async def close(self) -> None:
         """Close the storage, after all earlier calls."""
         await self.run(lambda storage: storage.close())

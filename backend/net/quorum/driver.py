@@ -281,6 +281,7 @@ class Driver:
             await self._respond(reply)
         if effects.high_watermark is not None:
             self.high_watermark = max(self.high_watermark, effects.high_watermark)
+            self.storage.write_high_watermark(self.high_watermark)
         if effects.load_snapshot is not None:
             self.high_watermark = max(self.high_watermark, effects.load_snapshot.end_offset)
         if effects.leader is not None:

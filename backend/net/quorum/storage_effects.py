@@ -22,12 +22,15 @@ from tidegate.codec.error_codes import ErrorCode
 
 def recovered_state(storage: ReplicaStorage) -> RecoveredState:
     """What a replica knows from its storage when it starts."""
+    high_watermark = storage.high_watermark
+    last = storage.read(high_watermark - 1, high_watermark, 1) if high_watermark > storage.log_start_offset else ()
     return RecoveredState(
         election=storage.read_election_state(),
         log_start_offset=storage.log_start_offset,
         log_end_offset=storage.log_end_offset,
         epochs=tuple(storage.epochs),
         latest_snapshot=storage.latest_snapshot,
+        last_committed=last[0] if last else None,
     )
 
 

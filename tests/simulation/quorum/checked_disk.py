@@ -46,6 +46,19 @@ class CheckedDisk(Disk):
     def latest_snapshot(self) -> SnapshotId | None:
         return self._storage.latest_snapshot
 
+    @property
+    def high_watermark(self) -> int:
+        return self._storage.high_watermark
+
+    def write_high_watermark(self, offset: int) -> None:
+        self._storage.write_high_watermark(offset)
+
+    def flush(self) -> None:
+        """Write all files back, as the kernel does after some seconds."""
+        disk = self._storage.disk
+        for name in disk.names():
+            disk.open(name).sync()
+
     def read_election_state(self) -> ElectionState:
         return self._storage.read_election_state()
 

@@ -136,6 +136,7 @@ class Disk:
     def __init__(self, segment_batches: int) -> None:
         self.live = Files(segment_batches)
         self.durable = Files(segment_batches)
+        self._high_watermark = 0
         self._unsynced: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
 
     @property
@@ -157,6 +158,13 @@ class Disk:
     @property
     def latest_snapshot(self) -> SnapshotId | None:
         return max(self.live.snapshots, default=None)
+
+    @property
+    def high_watermark(self) -> int:
+        return self._high_watermark
+
+    def write_high_watermark(self, offset: int) -> None:
+        self._high_watermark = offset
 
     def read_election_state(self) -> ElectionState:
         return self.live.election

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from tests.simulation.quorum.clients import Read, Write
 from tests.simulation.quorum.disk import Disk
 from tests.simulation.quorum.state_machine import StateMachine
-from tidegate.backend.net.quorum.storage_effects import with_data
+from tidegate.backend.net.quorum.storage_effects import recovered_state, with_data
 from tidegate.backend.raft.batches import SnapshotId
 from tidegate.backend.raft.effects import (
     Append,
@@ -30,7 +30,7 @@ from tidegate.backend.raft.effects import (
 )
 from tidegate.backend.raft.interfaces import NotLeader
 from tidegate.backend.raft.messages import FetchResponse, Request, Response
-from tidegate.backend.raft.replica import QuorumSettings, RecoveredState, Replica
+from tidegate.backend.raft.replica import QuorumSettings, Replica
 
 if TYPE_CHECKING:
     from tests.simulation.quorum.world import World
@@ -86,14 +86,7 @@ class Process:
         self._tick_at = math.inf
         self._handles = 0
         self._snapshot_offset = 0
-        recovered = RecoveredState(
-            election=disk.read_election_state(),
-            log_start_offset=disk.log_start_offset,
-            log_end_offset=disk.log_end_offset,
-            epochs=disk.epochs,
-            latest_snapshot=disk.latest_snapshot,
-        )
-        self.replica = Replica(settings, recovered, jitter=self._jitter, now_ms=self._now())
+        self.replica = Replica(settings, recovered_state(disk), jitter=self._jitter, now_ms=self._now())
 
     @property
     def owes(self) -> int:
@@ -323,6 +316,7 @@ class Process:
     def _apply(self, high_watermark: int) -> None:
         world, machine = self.world, self.machine
         self.high_watermark = high_watermark
+        self.disk.write_high_watermark(high_watermark)
         for batch in self.disk.read(machine.next_offset, high_watermark, APPLIED_BYTES_MAX):
             world.ledger.applied(self, batch)
             machine.apply(batch)

@@ -10,6 +10,9 @@
     from 1 to 2 takes 6 s                     the delay of messages sent from now on
     1 crashes | starts | pauses | wakes | resigns | makes a snapshot
     1 loses its disk                          restarts with an empty one
+    1 stops                                   without a loss of power
+    all voters lose their disks               Raft does not survive that, so no invariant is checked any more
+    1 starts and refuses the leader           because following would delete committed records
     write a b at 1                            writes one record each, and waits for the acknowledgements
     1 receives a b                            writes without waiting
     read at 3: a b                            expects this result within 20 s
@@ -30,12 +33,14 @@ Records are identified by their names, which must be unique.
 import re
 from collections.abc import Callable
 from typing import Final
+from unittest.mock import Mock
 
 from tests.simulation.quorum.clients import Write
 from tests.simulation.quorum.process import Process
 from tests.simulation.quorum.story import words
 from tests.simulation.quorum.weather import Kind, Weather
 from tests.simulation.quorum.world import World
+from tidegate.backend.raft.node import TruncationBelowHighWatermark
 
 PATIENCE_MS: Final = 20_000.0
 SILENCE_MS: Final = 5_000.0
@@ -184,6 +189,31 @@ def _loses_disk(script: Script, node: str) -> None:
     world.crash(int(node))
     world.lose_disk(int(node))
     world.restart(int(node))
+
+
+@sentence(r"(\d+) stops")
+def _stops(script: Script, node: str) -> None:
+    script.process(node).disk.flush()
+    script.world.crash(int(node))
+
+
+@sentence(r"all voters lose their disks")
+def _all_lose_disks(script: Script) -> None:
+    world = script.world
+    world.ledger = Mock(received=world.ledger.received)
+    for voter in world.voters:
+        _loses_disk(script, str(voter))
+
+
+@sentence(r"(\d+) starts and refuses the leader")
+def _refuses(script: Script, node: str) -> None:
+    try:
+        script.world.restart(int(node))
+        script.world.run(SILENCE_MS)
+    except TruncationBelowHighWatermark:
+        script.world.crash(int(node))
+    else:
+        raise AssertionError(f"{node} follows, and its log is: {script.log(node)}")
 
 
 @sentence(r"(\d+) resigns")

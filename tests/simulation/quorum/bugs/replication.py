@@ -213,3 +213,13 @@ def _all_the_time(patch: Patch) -> None:
 @bug("leading.majority_contact_ms", "a leader without a majority reports contact", script="contact")
 def _always_in_contact(patch: Patch) -> None:
     patch.setattr(leading, "majority_contact_ms", lambda node, leader, now_ms: now_ms)
+
+
+@bug("transitions.recover_committed", "a restart forgets which records are committed", script="lost-majority")
+def _forgets_commits(patch: Patch) -> None:
+    patch.setattr("tidegate.backend.raft.transitions.recover_committed", lambda node: None)
+
+
+@bug("following.verify_committed_batch", "a follower joins two histories of one epoch", script="lost-majority")
+def _trusts_epochs(patch: Patch) -> None:
+    patch.setattr(following, "verify_committed_batch", lambda batch, response: None)

@@ -76,6 +76,7 @@ def test_a_directory_is_laid_out_as_kafkas(directory: Path) -> None:
         "00000000000000000000.log",
         "00000000000000000010-0000000001.checkpoint",
         "00000000000000000020.log",
+        "high-watermark",
         "leader-epoch-checkpoint",
         "quorum-state",
         "recovery-point",
