@@ -24,6 +24,14 @@ TEMPORARY: Final = ".tmp"
 _OWNER_ONLY: Final = 0o600
 """The log holds credentials."""
 
+_FREE_SPACE: Final = ". Free some space and start the node again; no acknowledged write is lost."
+_REMEDIES: Final[dict[int | None, str]] = {
+    errno.ENOSPC: _FREE_SPACE,
+    errno.EDQUOT: _FREE_SPACE,
+    errno.EACCES: ". Let this user write to data_dir.",
+    errno.EROFS: ". Put data_dir on a writable volume.",
+}
+
 if sys.platform == "darwin":
 
     def _sync_all(descriptor: int) -> None:
@@ -37,7 +45,12 @@ if sys.platform == "darwin":
 
     _sync_data = _sync_all
 else:
-    _sync_all, _sync_data = os.fsync, os.fdatasync
+
+    def _sync_all(descriptor: int) -> None:
+        os.fsync(descriptor)
+
+    def _sync_data(descriptor: int) -> None:
+        os.fdatasync(descriptor)
 
 
 class File(Protocol):
@@ -134,7 +147,7 @@ class FileDisk:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._health = _Health()
-        made = [parent for parent in (folder, *folder.parents) if not parent.exists()]
+        made = [parent for parent in (folder, *folder.parents) if not os.path.exists(parent)]
         with self._health.of(str(folder), "make the directory"):
             folder.mkdir(parents=True, exist_ok=True)
             for path in made:
@@ -272,5 +285,5 @@ class _Health:
         try:
             yield
         except OSError as error:
-            self._failure = f"{path}: cannot {action}: {error.strerror}"
+            self._failure = f"{path}: cannot {action}: {error.strerror}{_REMEDIES.get(error.errno, '')}"
             raise DiskFailed(self._failure) from error
