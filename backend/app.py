@@ -5,7 +5,8 @@ import contextlib
 import logging
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any, Final
 
 import uvloop
@@ -13,6 +14,8 @@ import uvloop
 from tidegate.backend.cluster import Backend, StartError
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.settings_from_config import node_tls_of, settings_of, tls_of
+from tidegate.backend.storage.errors import StorageError
+from tidegate.backend.storage.restore import restore
 from tidegate.config.backend import BackendConfig
 from tidegate.config.faults import ConfigError
 
@@ -46,10 +49,14 @@ async def serve(config: BackendConfig, on_ready: Callable[[str], None]) -> int:
     loop.add_signal_handler(signal.SIGHUP, renew_tls, backend, config)
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, stopping.set)
-    try:
+
+    async def run_nodes() -> None:
         await backend.start()
         on_ready(ready_line(backend))
-        await _first_of(stopping, backend.failed)
+        await backend.failed.wait()
+
+    try:
+        await _first_of(run_nodes(), stopping.wait())
         return FAILED if backend.failed.is_set() else DONE
     finally:
         await backend.stop()
@@ -100,14 +107,42 @@ def run(config: BackendConfig) -> int:
         return UNUSABLE
 
 
-async def _first_of(*events: asyncio.Event) -> None:
-    """Return once any of the events is set."""
-    tasks = [asyncio.ensure_future(event.wait()) for event in events]
+def restore_from(source: Path, config: BackendConfig) -> int:
+    """Create the directories of this process's nodes from a backup, or from the data of other controllers.
+
+    Returns:
+        The exit code: `DONE` or `UNUSABLE`.
+    """
+    if config.data_dir is None:
+        _print("tidegate: --restore needs a data_dir in the configuration")
+        return UNUSABLE
     try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        settings = settings_of(config)
+        used, offset = restore(
+            source,
+            Path(config.data_dir),
+            cluster_id=settings.cluster_id,
+            voters=settings.controllers,
+            local=settings.local_ids,
+        )
+    except (StorageError, ConfigError) as error:
+        _print(f"tidegate: {error}")
+        return UNUSABLE
+    _print(f"tidegate backend restored the nodes {settings.local_ids} from {used}, up to offset {offset}")
+    return DONE
+
+
+async def _first_of(*steps: Awaitable[object]) -> None:
+    """Run the steps until one of them returns or raises, and cancel the others."""
+    tasks = [asyncio.ensure_future(step) for step in steps]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
         for task in tasks:
             task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    for task in done:
+        task.result()
 
 
 def _unexpected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -12,11 +12,12 @@ configuration file.
 import asyncio
 import logging
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from types import TracebackType
 from typing import Final, Self, final
 
 from tidegate.backend.cluster_settings import BrokerNode, ClusterSettings
+from tidegate.backend.failures import explain
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.admin import Admin
 from tidegate.backend.net.broker.missing_topics import MissingTopics
@@ -27,23 +28,23 @@ from tidegate.backend.net.controller.node import ControllerNode
 from tidegate.backend.net.controller.peers import Network
 from tidegate.backend.net.controller.quorum_access import QuorumAccess
 from tidegate.backend.net.controller.replica_host import ReplicaHost
-from tidegate.backend.net.listener.listener import BindError
 from tidegate.backend.net.listener.node_info import NodeInfo
 from tidegate.backend.net.listener.node_tls import NodeTls
 from tidegate.backend.net.metrics import Metrics
+from tidegate.backend.net.quorum.driver import ReplicaStopped
 from tidegate.backend.net.quorum.health import Health
 from tidegate.backend.net.quorum.snapshots import SnapshotGenerator
 from tidegate.backend.raft.settings import QuorumSettings
 from tidegate.backend.raft.storage import ReplicaStorage
-from tidegate.backend.storage.errors import StorageError
+from tidegate.backend.storage.data_dir import check_data_dir, check_majority, node_directory
 from tidegate.backend.storage.files import FileStorage
 from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.codec.tagless_clients import TaglessClients
 
 log = logging.getLogger("tidegate.app")
 
-START_TIMEOUT_S: Final = 60
-"""Kafka's `initial.broker.registration.timeout.ms`."""
+PROGRESS_INTERVAL_S: Final = 5.0
+"""How often a start that takes long logs what it waits for."""
 
 
 class StartError(Exception):
@@ -139,24 +140,21 @@ class Backend:
     async def start(self) -> None:
         """Start all nodes; return when all brokers are serving and have replayed the committed records.
 
-        The configured replay and publish delays apply from then on, so that they do not delay the start.
+        There is no time limit: the log may be long, and controllers of other processes may start later. The configured
+        replay and publish delays apply afterwards, so that they do not delay the start.
 
         Raises:
-            StartError: A port or a directory cannot be used. All nodes are stopped again.
+            StartError: A port or a directory cannot be used, or a node has failed. All nodes are stopped again, as they
+                are after a cancellation.
         """
         try:
-            async with asyncio.timeout(START_TIMEOUT_S):
-                await self._start()
-        except BindError as error:
+            await self._watch(asyncio.create_task(self._start()))
+        except BaseException as error:
             await self.stop()
-            raise StartError(f"{error}; free the port or change it in the configuration") from error
-        except StorageError as error:
-            await self.stop()
-            raise StartError(str(error)) from error
-        except TimeoutError as error:
-            reasons = "; ".join(self.reasons())
-            await self.stop()
-            raise StartError(f"not ready after {START_TIMEOUT_S} s: {reasons}; see the log") from error
+            explanation = explain(error)
+            if explanation is None:
+                raise
+            raise StartError(explanation) from error
         for node in self.settings.brokers:
             if not self.settings.runs(node.node_id):
                 continue
@@ -201,15 +199,42 @@ class Backend:
     ) -> None:
         await self.stop()
 
+    async def _watch(self, starting: asyncio.Task[None]) -> None:
+        """Wait for the start and log its progress; abandon it if a node fails."""
+        tasks = [starting, asyncio.create_task(self.failed.wait())]
+        try:
+            while not (await asyncio.wait(tasks, timeout=PROGRESS_INTERVAL_S, return_when=asyncio.FIRST_COMPLETED))[0]:
+                log.info("still starting: %s", "; ".join(self._progress()))
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+        if self._failures:
+            raise StartError(self._failures[0])
+        starting.result()
+
+    def _progress(self) -> list[str]:
+        replaying = [
+            f"broker {node_id} has replayed {broker.publication.offset + 1} of {self.head_offset + 1} records"
+            for node_id, broker in self._brokers.items()
+        ]
+        return replaying + self.reasons()
+
     async def _start(self) -> None:
+        settings = self.settings
+        if settings.data_dir is not None:
+            check_data_dir(
+                settings.data_dir, cluster_id=settings.cluster_id, voters=settings.controllers, local=settings.local_ids
+            )
         for broker in self._brokers.values():
             broker.open()
         for node in self._controllers.values():
             node.open()
         if self._admin is not None:
             await self._admin.start()
-        await asyncio.gather(*(node.start(self._failed) for node in self._controllers.values()))
-        await asyncio.gather(*(self.start_broker(node_id) for node_id in self._brokers))
+        check_majority({node_id: await host.open() for node_id, host in self._hosts.items()}, settings.controllers)
+        await _all_of(node.start(self._failed) for node in self._controllers.values())
+        await _all_of(self.start_broker(node_id) for node_id in self._brokers)
         head = self.head_offset
         await asyncio.gather(*(broker.publication.wait_published(head) for broker in self._brokers.values()))
 
@@ -237,7 +262,7 @@ class Backend:
         settings = self.settings
         if settings.data_dir is None:
             return lambda: MemoryStorage(voters=voters)
-        directory = settings.data_dir / f"node-{node_id}"
+        directory = node_directory(settings.data_dir, node_id)
         return lambda: FileStorage(directory, cluster_id=settings.cluster_id, node_id=node_id, voters=voters)
 
     def _controller(self, node_id: int, host: str, port: int) -> ControllerNode:
@@ -294,6 +319,24 @@ class Backend:
         )
 
     def _failed(self, component: str, error: BaseException) -> None:
-        self._failures.append(f"{component} has failed")
-        log.error("unexpected, please report: %s: %r", component, error, exc_info=error)
+        if isinstance(error, ReplicaStopped):
+            # A consequence: the replica reports its own failure.
+            return
+        explanation = explain(error)
+        self._failures.append(f"{component} has failed: {explanation or 'see the log'}")
+        if explanation is None:
+            log.error("unexpected, please report: %s: %r", component, error, exc_info=error)
+        else:
+            log.error("%s has failed: %s", component, explanation)
         self.failed.set()
+
+
+async def _all_of(steps: Iterable[Awaitable[None]]) -> None:
+    """Like `asyncio.gather`, but no step outlives the failure of another."""
+    tasks = [asyncio.ensure_future(step) for step in steps]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

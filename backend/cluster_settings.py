@@ -81,6 +81,11 @@ class ClusterSettings:
         """Whether other processes run nodes of this cluster."""
         return not all(map(self.runs, [*self.controllers, *(broker.node_id for broker in self.brokers)]))
 
+    @property
+    def local_ids(self) -> list[int]:
+        """The ids of the nodes that run in this process."""
+        return sorted(filter(self.runs, {*self.controllers, *(broker.node_id for broker in self.brokers)}))
+
     def runs(self, node_id: int) -> bool:
         """Whether the node runs in this process."""
         return self.local is None or node_id in self.local

@@ -100,6 +100,11 @@ class Replica:
         return self._node.log.end_offset
 
     @property
+    def last_epoch(self) -> int:
+        """The epoch of the last record."""
+        return self._node.log.last_epoch
+
+    @property
     def log_start_offset(self) -> int:
         """The first offset of the log."""
         return self._node.log.start_offset

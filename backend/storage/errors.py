@@ -11,6 +11,11 @@ START_EMPTY: Final = (
     f"nodes. For a controller, first read {REPLACE}."
 )
 """What to do about damage that only other nodes can repair."""
+CHANGE_VOTERS: Final = "Changing the controllers in docs/backend.md"
+LOST_DATA: Final = (
+    "The controllers were restored from a backup, or have lost their directories. This node has kept its records. "
+    "Stop all nodes, and restore all of them from one directory: see Backup and restore in docs/backend.md."
+)
 
 
 class StorageError(Exception):

@@ -58,9 +58,11 @@ class FileStorage(DiskStorage):
             folder = directory / LOG_FOLDER
             is_new = not folder.exists() or not any(folder.iterdir())
             self.directory_id = claim(root, cluster_id=cluster_id, node_id=node_id, is_new=is_new).directory_id
-            if is_new and node_id in voters and len(voters) > 1:
+            if is_new and node_id in voters:
                 # Without directory ids in the voter set (KIP-853), nobody can tell a lost directory from a new node.
-                log.info("controller %d starts without data; if it has lost some, read %s", node_id, REPLACE)
+                log.info(
+                    "controller %d starts without data in %s; if it has lost some, read %s", node_id, directory, REPLACE
+                )
             super().__init__(FileDisk(folder), voters=voters, segment_bytes=segment_bytes)
         except BaseException:
             self._lock.release()

@@ -50,6 +50,32 @@ def read_election_state(disk: Disk) -> ElectionState | None:
     Raises:
         CorruptFile: It is not what was written.
     """
+    fields = _read_fields(disk)
+    if fields is None:
+        return None
+    path = disk.path(FILE_NAME)
+    return ElectionState(
+        leader_epoch=_number(path, fields, "leaderEpoch", 0),
+        leader_id=_number(path, fields, "leaderId", -1),
+        voted_id=_number(path, fields, "votedId", -1),
+    )
+
+
+def read_voters(disk: Disk) -> list[int]:
+    """The ids of the voters, sorted; empty without the file, and in version 1, which has none.
+
+    Raises:
+        CorruptFile: It is not what was written.
+    """
+    path = disk.path(FILE_NAME)
+    voters = (_read_fields(disk) or {}).get("currentVoters") or []
+    try:
+        return sorted(_number(path, voter, "voterId", 0) for voter in voters)
+    except (KeyError, TypeError):
+        raise CorruptFile(path, 0, "currentVoters is no list of voters") from None
+
+
+def _read_fields(disk: Disk) -> dict[str, Any] | None:
     if FILE_NAME not in disk.names():
         return None
     content = read_file(disk, FILE_NAME, SIZE_MAX)
@@ -69,11 +95,7 @@ def read_election_state(disk: Disk) -> ElectionState | None:
     version = fields.get(_VERSIONED)
     if not isinstance(version, int) or fields.keys() != _FIELDS.get(version):
         raise CorruptFile(path, 0, "its fields are not those of version 0 or 1")
-    return ElectionState(
-        leader_epoch=_number(path, fields, "leaderEpoch", 0),
-        leader_id=_number(path, fields, "leaderId", -1),
-        voted_id=_number(path, fields, "votedId", -1),
-    )
+    return fields
 
 
 def _number(path: str, fields: dict[str, Any], name: str, least: int) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from pathlib import Path
 
 import click
 
@@ -20,8 +21,14 @@ from tidegate.stderr_queue import queued_stderr
     required=True,
     help="Configuration file; `tidegate check` validates it.",
 )
+@click.option(
+    "--restore",
+    "source",
+    metavar="DIR",
+    help="Fill data_dir from a backup or an earlier data_dir, and exit; also for changing the controllers.",
+)
 @click.pass_context
-def backend(ctx: click.Context, config_file: str) -> None:
+def backend(ctx: click.Context, config_file: str, source: str | None) -> None:
     """Run the Python metadata backend.
 
     This is a Kafka cluster that serves metadata only: no produce, fetch or consumer groups. The process
@@ -46,4 +53,4 @@ def backend(ctx: click.Context, config_file: str) -> None:
     memory.release_startup_memory()
     with queued_stderr():
         logs.configure(config.logging.level, config.logging.format, sys.stderr)
-        ctx.exit(app.run(config))
+        ctx.exit(app.run(config) if source is None else app.restore_from(Path(source), config))

@@ -49,6 +49,7 @@ class ReplicaHost:
         self._blocks = blocks
         self._elect_immediately = elect_immediately
         self._on_sync = on_sync
+        self._opening: asyncio.Task[ReplicaStorage] | None = None
         self._running: tuple[Driver, asyncio.Task[None]] | None = None
 
     @property
@@ -62,16 +63,31 @@ class ReplicaHost:
         """Whether the replica is started."""
         return self._running is not None
 
+    async def open(self) -> ReplicaStorage:
+        """Open the storage, which the caller may inspect until `start`.
+
+        Raises:
+            StorageError: The storage cannot be used.
+        """
+        if self._opening is None:
+            self._opening = asyncio.create_task(self._open())
+        # A thread cannot be cancelled, so `stop` waits for the storage and closes it.
+        return await asyncio.shield(self._opening)
+
+    async def _open(self) -> ReplicaStorage:
+        return await asyncio.to_thread(self._open_storage) if self._blocks else self._open_storage()
+
     async def start(self, on_failure: Callable[[str, BaseException], None]) -> MetadataLog:
         """Open the storage and run the replica; returns its log, which stops the replica when it is closed.
 
         Raises:
             StorageError: The storage cannot be used.
         """
-        storage = await asyncio.to_thread(self._open_storage) if self._blocks else self._open_storage()
+        storage = await self.open()
         async_storage = AsyncStorage(storage, blocks=self._blocks, on_sync=self._on_sync)
         driver = await Driver.open(self._settings, async_storage, self.peers, elect_immediately=self._elect_immediately)
         task = asyncio.get_running_loop().create_task(driver.run(), name=f"node {self.node_id}: replica")
+        self._opening = None
         self._running = driver, task
         self._network.drivers[self.node_id] = driver
 
@@ -84,6 +100,11 @@ class ReplicaHost:
 
     async def stop(self) -> None:
         """Stop the replica, without responding to pending requests."""
+        if (opening := self._opening) is not None:
+            self._opening = None
+            await asyncio.wait([opening])
+            if opening.exception() is None:
+                opening.result().close()
         if self._running is None:
             return
         (driver, task), self._running = self._running, None

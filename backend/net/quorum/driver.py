@@ -95,6 +95,7 @@ class Driver:
         self._proposals: deque[tuple[int, int, asyncio.Future[None]]] = deque()
         # Includes proposals that have not been passed to the replica yet.
         self._uncommitted: set[asyncio.Future[None]] = set()
+        self._is_ahead_of_leader = False
         self._stopped = False
 
     @classmethod
@@ -129,6 +130,8 @@ class Driver:
 
     def respond(self, correlation_id: int, response: Response) -> None:
         """Process the response to a request of this replica."""
+        if response.leader_id != UNKNOWN:
+            self._is_ahead_of_leader = response.leader_epoch < self._replica.last_epoch
         self._enqueue(lambda now_ms: self._replica.receive_response(correlation_id, response, now_ms))
 
     def failed(self, correlation_id: int) -> None:
@@ -202,6 +205,7 @@ class Driver:
             leader_epoch=replica.leader_epoch,
             had_contact=contact_ms != NEVER,
             silence_ms=now_ms - max(contact_ms, self._opened_ms),
+            is_ahead_of_leader=self._is_ahead_of_leader,
         )
 
     @property
@@ -227,7 +231,7 @@ class Driver:
         """Run the replica until the task is cancelled.
 
         Raises:
-            OSError: The storage has failed. The process should exit, because the contents of the disk are unknown.
+            StorageError: The storage has failed. The process should exit, because the contents of the disk are unknown.
         """
         try:
             await self._execute(self._replica.start(self._started_ms))

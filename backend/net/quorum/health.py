@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import final
 
 from tidegate.backend.raft.settings import QuorumSettings
+from tidegate.backend.storage.errors import LOST_DATA
 
 
 @final
@@ -16,6 +17,7 @@ class Health:
         leader_epoch: The latest known epoch.
         had_contact: Whether the replica has had contact with a leader since it started.
         silence_ms: The time since the last contact, or since the start if there was none.
+        is_ahead_of_leader: Whether the last leader that responded was in an epoch that the log has already passed.
     """
 
     settings: QuorumSettings
@@ -23,6 +25,7 @@ class Health:
     leader_epoch: int
     had_contact: bool
     silence_ms: int
+    is_ahead_of_leader: bool = False
 
     @property
     def problem(self) -> str | None:
@@ -34,4 +37,6 @@ class Health:
             return None
         duration = f"for {self.silence_ms // 1000} s" if self.had_contact else "since it started"
         cause = f"{settings.majority} of the controllers {list(settings.voters)} must be running and reachable"
+        if self.is_ahead_of_leader:
+            cause = f"it has records of a later epoch than the leader's. {LOST_DATA}"
         return f"node {settings.node_id} has had no contact with a leader {duration}: {cause}"

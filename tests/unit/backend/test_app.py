@@ -1,6 +1,7 @@
 """A cluster in one process: settings, start and stop, logs and exit codes."""
 
 import asyncio
+import errno
 import json
 import logging
 import os
@@ -14,7 +15,7 @@ import aiohttp
 import pytest
 
 from tests.support.kafka.ports import free_ports
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, until
 from tidegate.backend import app
 from tidegate.backend import cluster as backend_cluster
 from tidegate.backend.app import ready_line
@@ -116,11 +117,34 @@ async def test_port_in_use_fails_the_start() -> None:
             await backend.start()
 
 
-async def test_start_timeout_reports_reasons(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backend_cluster, "START_TIMEOUT_S", 0.05)
-    settings = replace(embedded(controllers=3, brokers=1), local=frozenset({1, 3001}))
-    with pytest.raises(StartError, match=r"not ready after 0\.05 s: broker 1 is not serving; .*; see the log"):
-        await Backend(settings).start()
+async def test_broker_waits_for_controllers(monkeypatch, caplog):
+    monkeypatch.setattr(backend_cluster, "PROGRESS_INTERVAL_S", 0.01)
+    caplog.set_level(logging.INFO, "tidegate.app")
+    settings = replace(embedded(brokers=1), controllers={11: ("127.0.0.1", free_port())})
+    broker = Backend(replace(settings, local=frozenset({1})))
+    starting = asyncio.create_task(broker.start())
+    await until(lambda: caplog.text.count("node 1 has had no contact with a leader since it started") > 2)
+    assert "still starting: broker 1 has replayed 0 of 0 records" in caplog.text
+    async with Backend(replace(settings, local=frozenset({11}))):
+        await starting
+        assert broker.broker(1).is_serving
+        await broker.stop()
+
+
+async def test_sigterm_ends_a_start(monkeypatch, caplog):
+    monkeypatch.setattr(backend_cluster, "PROGRESS_INTERVAL_S", 0.01)
+    caplog.set_level(logging.INFO, "tidegate.app")
+    nodes = [
+        {"id": 1, "roles": ["broker"], "listen": f"127.0.0.1:{free_port()}"},
+        {"id": 11, "roles": ["controller"], "controller_listen": f"127.0.0.1:{free_port()}"},
+    ]
+    config = parse_backend(json.dumps({"cluster_id": "c", "nodes": nodes, "local": [1]}), "f", {})
+    lines = []
+    serving = asyncio.create_task(app.serve(config, lines.append))
+    await until(lambda: "still starting" in caplog.text)
+    os.kill(os.getpid(), signal.SIGTERM)
+    assert await asyncio.wait_for(serving, PATIENCE_S) == 0
+    assert lines == []
 
 
 async def test_ipv6_addresses_are_shown_as_clients_take_them() -> None:
@@ -202,6 +226,30 @@ def test_failed_node_exits_with_1(monkeypatch: pytest.MonkeyPatch, caplog: pytes
     config = parse_backend(config_text(free_port(), free_port(), noop_interval_ms="1"), "f", {})
     assert asyncio.run(app.serve(config, fill_disk)) == 1
     assert "node 1: replica: OSError(28, 'No space left on device')" in caplog.text
+
+
+@pytest.mark.parametrize("when", ["starting", "running"])
+def test_full_disk_names_the_remedy(when, tmp_path, monkeypatch, caplog):
+    pwrite = os.pwrite
+    lines = []
+
+    def write(descriptor, data, position):
+        # The first batch with the listener's name is the broker's registration.
+        if lines or (when == "starting" and b"PLAINTEXT" in data):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        return pwrite(descriptor, data, position)
+
+    monkeypatch.setattr(os, "pwrite", write)
+    config = parse_backend(config_text(free_port(), free_port(), noop_interval_ms="1", data_dir=str(tmp_path)), "f", {})
+    if when == "running":
+        assert asyncio.run(app.serve(config, lines.append)) == 1
+    else:
+        with pytest.raises(StartError, match="No space left"):
+            asyncio.run(app.serve(config, lines.append))
+    assert "cannot write: No space left on device. Free some space" in caplog.text
+    assert "unexpected" not in caplog.text
+    monkeypatch.undo()
+    assert asyncio.run(app.serve(config, lambda _: os.kill(os.getpid(), signal.SIGTERM))) == 0
 
 
 async def test_metadata_survives_a_restart(tmp_path: Path) -> None:

@@ -1,0 +1,21 @@
+"""Tells the failures that an operator can repair from our own bugs, and names their cause and remedy."""
+
+from tidegate.backend.net.controller.active_controller import StaleBrokerEpoch
+from tidegate.backend.net.listener.listener import BindError
+from tidegate.backend.raft.replica import TruncationBelowHighWatermark
+from tidegate.backend.storage.errors import LOST_DATA, StorageError
+
+
+def explain(error: BaseException) -> str | None:
+    """The cause and remedy of a failure; None if it is a bug."""
+    match error:
+        case BindError():
+            return f"{error}; free the port or change it in the configuration"
+        case StorageError():
+            return str(error)
+        case TruncationBelowHighWatermark():
+            return f"the leader lacks records that this node knows to be committed ({error}). {LOST_DATA}"
+        case StaleBrokerEpoch():
+            return f"{error}; give each node to only one process with the key `local`"
+        case _:
+            return None

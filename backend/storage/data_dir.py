@@ -1,0 +1,82 @@
+"""The directories of several nodes in `data_dir`, and whether they fit the configuration and each other.
+
+Raft is safe only with fixed voters of which a majority keeps its disks. An edit of the configuration can break both, so
+a process checks what it can see before any of its nodes votes. Only reads.
+"""
+
+import os
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from tidegate.backend.raft.storage import ReplicaStorage
+from tidegate.backend.storage import meta_properties
+from tidegate.backend.storage.disk import FileDisk
+from tidegate.backend.storage.errors import CHANGE_VOTERS, LOST_DATA, CorruptFile, DiskFailed, WrongDirectory
+from tidegate.backend.storage.files import LOG_FOLDER
+from tidegate.backend.storage.quorum_state import read_voters
+
+
+def node_directory(data_dir: Path, node_id: int) -> Path:
+    """The directory of one node."""
+    return data_dir / f"node-{node_id}"
+
+
+def is_node_directory(directory: Path) -> bool:
+    """Whether a node has used this directory."""
+    return os.path.isdir(directory / LOG_FOLDER)
+
+
+def node_directories(data_dir: Path) -> list[Path]:
+    """The directories that nodes have used, including nodes that are no longer configured."""
+    return sorted(filter(is_node_directory, data_dir.glob("node-*"))) if os.path.isdir(data_dir) else []
+
+
+def check_data_dir(data_dir: Path, *, cluster_id: str, voters: Collection[int], local: Collection[int]) -> None:
+    """Check that the stored cluster has the configured voters; `local` are the nodes that this process runs.
+
+    Raises:
+        StorageError: It has other voters, `data_dir` is the directory of a single node, or a file cannot be read.
+    """
+    existing = node_directories(data_dir)
+    if not existing and is_node_directory(data_dir):
+        raise WrongDirectory(f"{data_dir} is the directory of one node. Set data_dir to the directory above it.")
+    for node_id in local:
+        directory = node_directory(data_dir, node_id)
+        if directory in existing:
+            _check_voters(directory, cluster_id, voters)
+        elif node_id in voters:
+            # A controller whose id was changed would begin an empty cluster next to its old directory.
+            for other in existing:
+                with suppress(CorruptFile, DiskFailed):
+                    _check_voters(other, cluster_id, voters)
+
+
+def check_majority(storages: Mapping[int, ReplicaStorage], voters: Collection[int]) -> None:
+    """Check that these nodes cannot elect a leader without records that one of them knows to be committed.
+
+    Raises:
+        WrongDirectory: A majority of the voters lacks such records.
+    """
+    for node_id, storage in storages.items():
+        snapshot = storage.latest_snapshot
+        committed = max(storage.high_watermark, snapshot.end_offset if snapshot else 0)
+        behind = sorted(voter for voter in voters if voter in storages and storages[voter].log_end_offset < committed)
+        if 2 * len(behind) > len(voters):
+            raise WrongDirectory(
+                f"node {node_id} has committed records up to offset {committed - 1}, which the controllers {behind} "
+                f"lack. {LOST_DATA}"
+            )
+
+
+def _check_voters(directory: Path, cluster_id: str, voters: Collection[int]) -> None:
+    owner = meta_properties.load_meta_properties(FileDisk(directory))
+    if owner is None or owner.cluster_id != cluster_id:
+        # Reported when the directory is opened.
+        return
+    stored = read_voters(FileDisk(directory / LOG_FOLDER))
+    if stored and stored != sorted(voters):
+        raise WrongDirectory(
+            f"{directory} belongs to a quorum of the controllers {stored}, but the configuration has {sorted(voters)}. "
+            f"Nothing was changed. Undo the edit, or follow {CHANGE_VOTERS}."
+        )

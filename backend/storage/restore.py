@@ -1,0 +1,125 @@
+"""Creates the directories of a stopped cluster from one log: to restore a backup, or to change the voters.
+
+Every node gets the same log, so whichever voter is elected has all records. The source is only read; its files are
+recovered and checked in memory. The model is `etcdutl snapshot restore`.
+"""
+
+import fcntl
+import shutil
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final, final
+
+from tidegate.backend.raft.effects import ElectionState
+from tidegate.backend.storage.data_dir import is_node_directory, node_directories, node_directory
+from tidegate.backend.storage.disk import FileDisk, read_file, replace_file
+from tidegate.backend.storage.errors import CorruptFile, DiskFailed, WrongDirectory
+from tidegate.backend.storage.files import LOG_FOLDER
+from tidegate.backend.storage.memory import MemoryStorage
+from tidegate.backend.storage.memory_disk import POSITION_MAX, MemoryDisk
+from tidegate.backend.storage.meta_properties import claim, load_meta_properties
+from tidegate.backend.storage.quorum_state import write_election_state
+
+EPOCHS_SKIPPED: Final = 1000
+"""The old cluster has had more elections since a backup. Skipping their epochs keeps the two histories apart."""
+
+
+def restore(
+    source: Path, data_dir: Path, *, cluster_id: str, voters: Collection[int], local: Collection[int]
+) -> tuple[Path, int]:
+    """Create a directory in `data_dir` for each node in `local`; returns the directory used and its last offset.
+
+    Args:
+        source: The directory of any node, or a `data_dir`, whose most recent log is used.
+
+    Raises:
+        StorageError: A node has a directory already, or the source is in use, damaged or of another cluster.
+    """
+    try:
+        for node_id in local:
+            target = node_directory(data_dir, node_id)
+            if target.exists():
+                raise WrongDirectory(f"{target} exists already. Move it away, or set another data_dir.")
+        latest = _latest_copy(source, cluster_id)
+        disk = latest.storage.disk
+        epoch = latest.storage.read_election_state().leader_epoch + EPOCHS_SKIPPED
+        write_election_state(disk, ElectionState(leader_epoch=epoch), sorted(voters))
+        for node_id in local:
+            _write_node(disk, data_dir, cluster_id, node_id)
+    except OSError as error:
+        raise DiskFailed(f"{error.filename}: {error.strerror}") from error
+    except CorruptFile as error:
+        raise WrongDirectory(f"{error.path} is damaged: {error.reason}. Name another node's directory.") from error
+    return latest.directory, latest.storage.log_end_offset - 1
+
+
+@final
+class _Copy:
+    """A node's directory, read into memory and recovered."""
+
+    def __init__(self, directory: Path, cluster_id: str) -> None:
+        _check_unused(directory)
+        owner = load_meta_properties(_in_memory(directory))
+        if owner is None:
+            raise WrongDirectory(f"{directory} has no meta.properties. Copy the whole directory of a node.")
+        if owner.cluster_id != cluster_id:
+            raise WrongDirectory(f"{directory} belongs to cluster {owner.cluster_id}, but cluster_id is {cluster_id}.")
+        self.directory = directory
+        self.storage = MemoryStorage(_in_memory(directory / LOG_FOLDER))
+
+    @property
+    def recency(self) -> tuple[int, int]:
+        """Orders logs as an election does: by their last epoch, then by their end."""
+        storage = self.storage
+        snapshot_epoch = storage.latest_snapshot.epoch if storage.latest_snapshot else 0
+        return storage.epochs[-1].epoch if storage.epochs else snapshot_epoch, storage.log_end_offset
+
+    def lacks_commits_of(self, other: "_Copy") -> bool:
+        """Whether the other log has a committed record that is provably missing here."""
+        end = other.storage.high_watermark
+        if end <= max(self.storage.log_start_offset, other.storage.log_start_offset):
+            return end > self.storage.log_end_offset
+        return self.storage.read(end - 1, end, 1) != other.storage.read(end - 1, end, 1)
+
+
+def _latest_copy(source: Path, cluster_id: str) -> _Copy:
+    directories = [source] if is_node_directory(source) else node_directories(source)
+    copies = [_Copy(directory, cluster_id) for directory in directories]
+    if not any(copy.storage.log_end_offset for copy in copies):
+        raise WrongDirectory(f"{source} has no log. Name a copy of a data_dir, or of one node's directory in it.")
+    latest = max(copies, key=lambda copy: copy.recency)
+    for copy in copies:
+        if latest.lacks_commits_of(copy):
+            raise WrongDirectory(
+                f"{latest.directory} and {copy.directory} have different histories. Name the directory to keep."
+            )
+    return latest
+
+
+def _check_unused(directory: Path) -> None:
+    lock = directory / ".lock"
+    if lock.exists():
+        with lock.open("rb") as file:
+            try:
+                fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except (BlockingIOError, PermissionError):
+                raise WrongDirectory(f"{directory} is in use by another process. Stop that node first.") from None
+
+
+def _in_memory(folder: Path) -> MemoryDisk:
+    disk = MemoryDisk(str(folder))
+    for path in filter(Path.is_file, folder.iterdir()):
+        replace_file(disk, path.name, path.read_bytes())
+    return disk
+
+
+def _write_node(log: MemoryDisk, data_dir: Path, cluster_id: str, node_id: int) -> None:
+    """The directory gets its name last, so that no node starts from half a log."""
+    staging = data_dir / f"restoring-{node_id}"
+    shutil.rmtree(staging, ignore_errors=True)
+    claim(FileDisk(staging), cluster_id=cluster_id, node_id=node_id, is_new=True)
+    target = FileDisk(staging / LOG_FOLDER)
+    for name in log.names():
+        replace_file(target, name, read_file(log, name, POSITION_MAX))
+    staging.rename(node_directory(data_dir, node_id))
+    FileDisk(data_dir).sync()
