@@ -3,18 +3,38 @@
 A record class has the name and the fields of its table in `codec.metadata_records`, so one pair of functions serves all
 of them. Records are written in the latest version, which Kafka 4.4 reads, and read in any version. Knows no batches and
 no offsets.
+
+Nearly all records of a large cluster describe partitions, and differ only in the partition id and topic id at their
+start. So the rest of such a record, its state, is encoded and decoded through a cache.
 """
 
+import struct
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, fields
+from functools import lru_cache
+from operator import attrgetter
 from typing import Any, Final, NamedTuple, get_args, get_type_hints
 
 from tidegate.backend.metadata.image.errors import ReplayError
-from tidegate.backend.metadata.image.records import Record
-from tidegate.codec.metadata_records import METADATA_TABLES, decode_metadata_record, encode_metadata_record
+from tidegate.backend.metadata.image.records import UUID_ZERO, PartitionChangeRecord, PartitionRecord, Record
+from tidegate.codec.metadata_records import (
+    FRAME_VERSION,
+    METADATA_TABLES,
+    decode_metadata_record,
+    encode_metadata_record,
+)
 from tidegate.codec.schema import Record as Table
 
 Body = Mapping[str, Any]
+
+_STATES_MAX: Final = 4096
+_PARTITION_START: Final = struct.Struct(">3si16s")
+"""Frame version, type and version; partition id; topic id."""
+_STATE_NAMES: Final[Mapping[type[Any], tuple[str, ...]]] = {
+    kind: tuple(field.name for field in fields(kind) if field.name not in ("partition_id", "topic_id"))
+    for kind in (PartitionRecord, PartitionChangeRecord)
+}
+_STATE_OF: Final = {kind: attrgetter(*names) for kind, names in _STATE_NAMES.items()}
 
 
 def encode_record(record: Record) -> bytes:
@@ -23,6 +43,25 @@ def encode_record(record: Record) -> bytes:
     Raises:
         CodecError: A field is out of range for its type.
     """
+    if (
+        isinstance(record, PartitionRecord | PartitionChangeRecord)
+        and 0 <= record.partition_id < 2**31
+        and len(record.topic_id) == len(UUID_ZERO)
+    ):
+        kind: type = type(record)
+        prefix, state = _encode_state(kind, _STATE_OF[kind](record))
+        return _PARTITION_START.pack(prefix, record.partition_id, record.topic_id) + state
+    return _encode(record)
+
+
+@lru_cache(maxsize=_STATES_MAX)
+def _encode_state(kind: type[Any], state: tuple[Any, ...]) -> tuple[bytes, bytes]:
+    """The bytes before and after the ids of a partition with this state."""
+    value = _encode(kind(partition_id=0, topic_id=UUID_ZERO, **dict(zip(_STATE_NAMES[kind], state, strict=True))))
+    return _PARTITION_START.unpack_from(value)[0], value[_PARTITION_START.size :]
+
+
+def _encode(record: Record) -> bytes:
     form = _FORMS[type(record).__name__]
     return encode_metadata_record(
         form.table, form.table.versions.last, {name: _plain(getattr(record, name)) for name in form.names}
@@ -36,6 +75,21 @@ def decode_record(value: bytes) -> Record:
         CodecError: The value is malformed.
         ReplayError: The backend does not support this type of record.
     """
+    if len(value) > _PARTITION_START.size:
+        prefix, partition_id, topic_id = _PARTITION_START.unpack_from(value)
+        if (kind := _PARTITION_KINDS.get(prefix)) is not None:
+            state = _decode_state(prefix, value[_PARTITION_START.size :])
+            return kind(partition_id=partition_id, topic_id=topic_id, **state)
+    return _decode(value)
+
+
+@lru_cache(maxsize=_STATES_MAX)
+def _decode_state(prefix: bytes, state: bytes) -> Body:
+    record = _decode(_PARTITION_START.pack(prefix, 0, UUID_ZERO) + state)
+    return {name: getattr(record, name) for name in _STATE_NAMES[type(record)]}
+
+
+def _decode(value: bytes) -> Record:
     read = decode_metadata_record(value)
     form = _FORMS.get(read.table.title)
     if form is None:
@@ -95,3 +149,8 @@ def _reader(hint: Any) -> Callable[[Any], Any] | None:
 
 _TABLES: Final = {table.title: table for table in METADATA_TABLES.values()}
 _FORMS: Final[Mapping[str, _Form]] = {kind.__name__: _form(kind, _TABLES[kind.__name__]) for kind in get_args(Record)}
+_PARTITION_KINDS: Final[Mapping[bytes, Callable[..., Record]]] = {
+    bytes((FRAME_VERSION, _TABLES[kind.__name__].type_id, version)): kind
+    for kind in _STATE_NAMES
+    for version in range(_TABLES[kind.__name__].versions.last + 1)
+}
