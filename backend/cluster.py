@@ -79,7 +79,8 @@ class Backend:
             if settings.runs(node_id)
         }
         self._brokers = {node.node_id: self._broker(node) for node in settings.brokers if settings.runs(node.node_id)}
-        self._failures: list[str] = []
+        # The explanation for each component that has failed.
+        self._failures: dict[str, str] = {}
         self._admin = None if settings.admin is None else Admin(*settings.admin, self._metrics.text, self.reasons)
 
     @property
@@ -135,7 +136,7 @@ class Backend:
         health = self.health()
         not_running = [f"controller {node_id} is not running" for node_id in self._controllers if node_id not in health]
         cut_off = [node.problem for node in health.values() if node.problem is not None]
-        return not_serving + not_running + cut_off + self._failures
+        return not_serving + not_running + cut_off + [f"{component} has failed" for component in self._failures]
 
     async def start(self) -> None:
         """Start all nodes; return when all brokers are serving and have replayed the committed records.
@@ -210,7 +211,8 @@ class Backend:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
         if self._failures:
-            raise StartError(self._failures[0])
+            component, explanation = next(iter(self._failures.items()))
+            raise StartError(f"{component} has failed: {explanation}")
         starting.result()
 
     def _progress(self) -> list[str]:
@@ -323,7 +325,7 @@ class Backend:
             # A consequence: the replica reports its own failure.
             return
         explanation = explain(error)
-        self._failures.append(f"{component} has failed: {explanation or 'see the log'}")
+        self._failures[component] = explanation or "see the log"
         if explanation is None:
             log.error("unexpected, please report: %s: %r", component, error, exc_info=error)
         else:

@@ -82,6 +82,10 @@ class Cluster:
             broker_id, self.epochs[broker_id], controller.image.highest_offset, shutting_down=shutting_down
         )
 
+    def let_session_expire(self, broker_id: int) -> None:
+        """Make the broker's last heartbeat an hour older."""
+        self.controller._active.last_heartbeat_s[broker_id] -= 3600
+
     async def create(self, *names: str, replicas: int = -1, validate_only: bool = False) -> int:
         """Create topics; returns the error code of the first."""
         topic = {"num_partitions": -1, "replication_factor": replicas, "assignments": [], "configs": []}

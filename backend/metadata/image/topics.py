@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from typing import Any, Final, NamedTuple, Self, TypeVar, final
 
 from rpds import HashTrieMap
@@ -67,7 +68,7 @@ class Partition(NamedTuple):
     def merge(self, change: PartitionChangeRecord) -> Partition:
         """The partition after a change; a record with a leader bumps the leader epoch, even for the same leader."""
         changed = change.leader != LEADER_UNCHANGED
-        return self._replace(
+        return Partition(
             replicas=_new_or_old(change.replicas, self.replicas),
             isr=_new_or_old(change.isr, self.isr),
             leader=change.leader if changed else self.leader,
@@ -109,10 +110,13 @@ class Partitions:
     def __len__(self) -> int:
         return len(self.rows)
 
-    def on_broker(self, broker_id: int) -> Iterator[tuple[int, Partition]]:
-        """The partitions with a replica on the broker, with their ids."""
+    def gaining(self, broker_id: int) -> Iterator[tuple[int, Partition]]:
+        """The partitions that may change if the broker returns: it has a replica, and they are not fully healthy."""
         for partition_id, row in enumerate(self.rows):
-            if broker_id in row[0]:
+            replicas, isr, leader, _, _, recovering, removing, adding, _, _, _ = row
+            if broker_id in replicas and (
+                leader == NO_LEADER or len(isr) < len(replicas) or recovering or removing or adding
+            ):
                 yield partition_id, Partition._make(row)
 
     def losing(self, broker_id: int) -> Iterator[tuple[int, Partition]]:
@@ -213,7 +217,7 @@ class TopicsDelta:
             ReplayError: There is no such topic, or the partition id leaves a gap.
         """
         partitions = self._partitions(record.topic_id)
-        partition = tuple(Partition.of(record))
+        partition = _row(Partition.of(record))
         if record.partition_id == len(partitions):
             partitions.append(partition)
         else:
@@ -228,14 +232,16 @@ class TopicsDelta:
         """
         partitions = self._partitions(record.topic_id)
         self._check(record.topic_id, record.partition_id, partitions)
-        partitions[record.partition_id] = tuple(Partition._make(partitions[record.partition_id]).merge(record))
+        partitions[record.partition_id] = _row(Partition._make(partitions[record.partition_id]).merge(record))
 
     def apply(self) -> TopicsImage:
         """The topics after the batch, sharing all unchanged topics with the image before."""
         by_name = self._by_name
         for topic_id, partitions in self._changed.items():
             topic = by_name[self._names[topic_id]]
-            by_name = by_name.insert(topic.name, replace(topic, partitions=Partitions(tuple(partitions))))
+            by_name = by_name.insert(
+                topic.name, Topic(name=topic.name, topic_id=topic_id, partitions=Partitions(tuple(partitions)))
+            )
         return replace(self._image, by_name=by_name, names=self._names, unified=self._unified)
 
     def _name(self, topic_id: Uuid) -> str:
@@ -253,6 +259,12 @@ class TopicsDelta:
     def _check(self, topic_id: Uuid, partition_id: int, partitions: list[tuple[Any, ...]]) -> None:
         if not 0 <= partition_id < len(partitions):
             raise ReplayError(f"topic {self._name(topic_id)} has {len(partitions)} partitions, none is {partition_id}")
+
+
+@lru_cache(maxsize=4096)
+def _row(partition: Partition) -> tuple[Any, ...]:
+    """The stored form of a partition. Equal partitions share it: a cluster has few distinct assignments and epochs."""
+    return tuple(partition)
 
 
 def _has_collision_chars(name: str) -> bool:

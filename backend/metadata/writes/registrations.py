@@ -40,7 +40,7 @@ def register(
     log_dir: Uuid,
     features: tuple[BrokerFeature, ...],
 ) -> RegisterBrokerRecord:
-    """The record that registers a broker, fenced; call `fence` before, for an earlier registration of it.
+    """The record that registers a broker, fenced. Its partitions stay as they are, as after an incomplete `fence`.
 
     It must be appended directly after the image, because the broker epoch is its offset.
     """
@@ -80,7 +80,7 @@ def unfence(image: Image, broker_id: int) -> Iterator[Record]:
     unfencing = BrokerRegistrationChangeRecord(broker_id=broker_id, broker_epoch=broker.broker_epoch, fenced=-1)
     is_active = image.cluster.change(unfencing).is_active
     for topic in image.topics.by_name.values():
-        for partition_id, partition in topic.partitions.on_broker(broker_id):
+        for partition_id, partition in topic.partitions.gaining(broker_id):
             tp = topic.topic_id, partition_id
             if not partition.has_leader and allows_unclean_election(image.configs, topic.name):
                 change = PartitionChangeBuilder(tp, partition, is_active).build(Election.UNCLEAN)

@@ -180,7 +180,6 @@ class Broker:
         run.spawn(run.replay(quorum_access), f"broker {self.node_id}: replay", on_failure)
         self._incarnation_id = new_uuid()
         await self._register(quorum_access.controller)
-        await run.publication.wait_published(self._epoch)
         await self._wait_until_unfenced(run, quorum_access.controller)
         security = self._settings.security
         apis = BrokerApis(
@@ -250,33 +249,41 @@ class Broker:
                 log.warning("broker %d cannot register: %s", self.node_id, error)
 
     async def _wait_until_unfenced(self, run: "_Run", controller: ActiveController) -> None:
-        """Send heartbeats until the broker's own image shows it unfenced."""
-        while True:
-            with contextlib.suppress(ControllerUnavailable):
-                await controller.heartbeat(self.node_id, self._epoch, run.publication.offset, shutting_down=False)
-            shown = run.publication.image.cluster.brokers.get(self.node_id)
-            if shown is not None and shown.broker_epoch == self._epoch and not shown.fenced:
-                return
+        """Send heartbeats until the broker's own image shows it unfenced; they keep its session while it catches up."""
+        publication = run.publication
+        while not self._is_unfenced(publication.image):
+            offset = publication.offset
+            await self._heartbeat(controller, offset)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(HEARTBEAT_INTERVAL_MS / 1000):
-                    await run.publication.wait_published(run.publication.offset + 1)
+                    await publication.wait_published(self._epoch)
+                    # Only a heartbeat that reports the registration as replayed leads to the unfencing.
+                    while offset >= self._epoch and not self._is_unfenced(publication.image):
+                        await publication.wait_published(publication.offset + 1)
+
+    def _is_unfenced(self, image: Image) -> bool:
+        shown = image.cluster.brokers.get(self.node_id)
+        return shown is not None and shown.broker_epoch == self._epoch and not shown.fenced
 
     async def _send_heartbeats(self, run: "_Run", controller: ActiveController) -> None:
-        """Send heartbeats until cancelled.
+        while True:
+            await asyncio.sleep(HEARTBEAT_INTERVAL_MS / 1000)
+            await self._heartbeat(controller, run.publication.offset)
+
+    async def _heartbeat(self, controller: ActiveController, offset: int) -> None:
+        """Send one heartbeat.
 
         Raises:
             StaleBrokerEpoch: Another process has registered with this id.
         """
-        while True:
-            await asyncio.sleep(HEARTBEAT_INTERVAL_MS / 1000)
-            try:
-                await controller.heartbeat(self.node_id, self._epoch, run.publication.offset, shutting_down=False)
-            except ControllerUnavailable as error:
-                log.warning("broker %d: heartbeat: %s", self.node_id, error)
-            except NotRegistered:
-                await self._register(controller)
-            except StaleBrokerEpoch:
-                raise StaleBrokerEpoch(f"another process has registered as broker {self.node_id}") from None
+        try:
+            await controller.heartbeat(self.node_id, self._epoch, offset, shutting_down=False)
+        except ControllerUnavailable as error:
+            log.warning("broker %d: heartbeat: %s", self.node_id, error)
+        except NotRegistered:
+            await self._register(controller)
+        except StaleBrokerEpoch:
+            raise StaleBrokerEpoch(f"another process has registered as broker {self.node_id}") from None
 
 
 @final
@@ -350,6 +357,8 @@ class _Run:
             for item in due:
                 if isinstance(item, Image):
                     image, batches = item, []
+                    if quorum_access.snapshots is not None:
+                        quorum_access.snapshots.loaded(image)
                 else:
                     batches.append(item)
             image = image.apply(*batches)

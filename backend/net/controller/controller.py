@@ -11,9 +11,13 @@ the commit of earlier ones, only their responses do; so many writes share one fs
 A request may create thousands of topics, and fencing a broker changes all of its partitions, a hundred thousand at
 worst. Such changes are committed in several batches, with other work of the event loop in between; otherwise the quorum
 would miss its timeouts and elect another leader. Writes wait meanwhile.
+
+A broker's partitions move when its session expires or it shuts down, not when a new process of it registers. Kafka must
+assume that such a process has lost records; these replicas have none. So a restart costs two records for each broker.
 """
 
 import asyncio
+import contextlib
 import logging
 import time
 import uuid
@@ -50,6 +54,8 @@ SESSION_CHECKS_PER_TIMEOUT: Final = 20
 TOKEN_CHECK_INTERVAL_MS: Final = 3_600_000
 """Kafka's `delegation.token.expiry.check.interval.ms`: how often expired delegation tokens are removed."""
 FETCH_RECORDS_MAX: Final = 1000
+UNFENCE_WAIT_S: Final = 1.0
+"""How long a heartbeat's response waits for the unfencing. The broker must go on sending heartbeats meanwhile."""
 
 _BrokerChange: TypeAlias = Callable[[Image, int], Iterator[Record]]
 
@@ -154,6 +160,8 @@ class Controller:
 
     async def register(self, registration: Registration) -> int:
         """Implements `ActiveController`."""
+        # The broker is alive, even if its request has to wait behind a long change.
+        self._require_active().last_heartbeat_s[registration.broker_id] = _now_s()
         async with self._changing:
             active = self._require_active()
             before = active.image.cluster.brokers.get(registration.broker_id)
@@ -161,7 +169,9 @@ class Controller:
                 # The same process repeats its request, because it has not received the response.
                 await self._commit(active, ())
                 return before.broker_epoch
-            await self._propose_all(active, registrations.fence(active.image, registration.broker_id))
+            if before is not None and before.fenced and before.broker_epoch > active.start_offset:
+                # A broker that keeps failing during its start renews its session forever, but must not stay a leader.
+                await self._propose_all(active, registrations.fence(active.image, registration.broker_id))
             record = registrations.register(
                 active.image,
                 broker_id=registration.broker_id,
@@ -185,7 +195,9 @@ class Controller:
         else:
             active.last_heartbeat_s[broker_id] = _now_s()
             if broker.fenced and image_offset >= broker_epoch:
-                await self._change_broker(active, registrations.unfence, broker)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(UNFENCE_WAIT_S):
+                        await self._change_broker(active, registrations.unfence, broker)
         return active.registration(broker_id, broker_epoch).fenced
 
     async def describe(self) -> QuorumState:
@@ -214,17 +226,14 @@ class Controller:
     async def _run_active(self) -> None:
         """Process writes until the replica no longer leads; then drop all uncommitted changes."""
         epoch = self._leader.leader_epoch
-        active = _Active(leader_epoch=epoch, image=self._committed)
-        # Restart the session timeout of every broker that was alive under the previous leader.
-        active.last_heartbeat_s = {broker.broker_id: _now_s() for broker in self._committed.cluster.alive()}
+        active = _Active(leader_epoch=epoch, start_offset=self._committed.highest_offset, image=self._committed)
+        # Fenced brokers get a session too: they may still lead partitions, if the previous controller has failed during
+        # their fencing or their restart.
+        active.last_heartbeat_s = {broker.broker_id: _now_s() for broker in self._committed.cluster.registered()}
         log.info("controller is active in epoch %d at offset %d", epoch, self._committed.highest_offset)
         try:
             if not active.image.features:
                 await self._commit(active, self._bootstrap_records())
-            for broker in active.image.cluster.registered():
-                if broker.fenced:
-                    # The controller before may have failed while it fenced or unfenced this one.
-                    await self._propose_all(active, registrations.fence(active.image, broker.broker_id))
             self._active = active
             tasks = [asyncio.ensure_future(self._fence_expired_sessions(active))]
             if self._noop_interval_ms:
@@ -257,20 +266,24 @@ class Controller:
 
     async def _fence_expired_sessions(self, active: "_Active") -> None:
         timeout_s = self._session_timeout_ms / 1000
-        checked_s = _now_s()
         while True:
+            before_s = _now_s()
             await asyncio.sleep(timeout_s / SESSION_CHECKS_PER_TIMEOUT)
-            now_s, before_s = _now_s(), checked_s
-            checked_s = now_s
+            now_s = _now_s()
             if now_s - before_s > timeout_s / 2:
                 # This process was suspended, and its brokers with it; or their heartbeats have yet to be read.
                 active.last_heartbeat_s = dict.fromkeys(active.last_heartbeat_s, now_s)
-            expired = [broker_id for broker_id, at_s in active.last_heartbeat_s.items() if now_s - at_s > timeout_s]
-            for broker_id in expired:
-                del active.last_heartbeat_s[broker_id]
-                if (broker := active.image.cluster.brokers.get(broker_id)) is not None:
-                    log.warning("broker %d fenced: no heartbeat for %d ms", broker_id, self._session_timeout_ms)
-                    await self._change_broker(active, registrations.fence, broker)
+            for broker_id in list(active.last_heartbeat_s):
+                # Looked up only now, because a broker may have come back while another one was being fenced.
+                if now_s - active.last_heartbeat_s.get(broker_id, now_s) > timeout_s:
+                    await self._expire_session(active, broker_id)
+
+    async def _expire_session(self, active: "_Active", broker_id: int) -> None:
+        del active.last_heartbeat_s[broker_id]
+        if (broker := active.image.cluster.brokers.get(broker_id)) is not None:
+            if not broker.fenced:
+                log.warning("broker %d fenced: no heartbeat for %d ms", broker_id, self._session_timeout_ms)
+            await self._change_broker(active, registrations.fence, broker)
 
     async def _remove_expired_tokens(self, active: "_Active") -> None:
         while True:
@@ -340,12 +353,14 @@ class _Active:
     """The state of an active controller.
 
     Attributes:
+        start_offset: The last offset of the log when it became active.
         image: The image with all uncommitted changes.
         last_commit: Completes when the latest proposal is committed; None before the first.
         last_heartbeat_s: Event loop time of each broker's last heartbeat.
     """
 
     leader_epoch: int
+    start_offset: int
     image: Image
     last_commit: "asyncio.Future[None] | None" = None
     last_heartbeat_s: dict[int, float] = field(default_factory=dict)

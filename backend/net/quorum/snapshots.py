@@ -31,6 +31,9 @@ class SnapshotGenerator:
     def loaded(self, image: Image) -> None:
         """Note that `image` was loaded from a snapshot."""
         self._last_offset = image.highest_offset
+        # An estimate from the kinds of records that make a snapshot large.
+        partitions = sum(len(topic.partitions) for topic in image.topics.by_name.values())
+        self._last_records = len(image.topics.by_name) + partitions + len(image.acls.by_id)
 
     def applied(self, image: Image) -> None:
         """Write a snapshot of the committed `image` if enough records were added since the last one."""

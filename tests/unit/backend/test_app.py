@@ -21,7 +21,7 @@ from tidegate.backend import cluster as backend_cluster
 from tidegate.backend.app import ready_line
 from tidegate.backend.cluster import Backend, StartError
 from tidegate.backend.cluster_settings import embedded
-from tidegate.backend.metadata.image.records import TopicRecord
+from tidegate.backend.metadata.image.records import NoOpRecord, TopicRecord
 from tidegate.backend.settings_from_config import settings_of
 from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.config.load import load_backend, parse_backend
@@ -264,6 +264,19 @@ async def test_metadata_survives_a_restart(tmp_path: Path) -> None:
         assert backend.controllers[1].epoch > epoch
     with pytest.raises(StartError, match=r"meta\.properties.* c\b.*another"):
         await Backend(settings_of(parse_backend(text.replace("cluster_id: c", "cluster_id: another"), "f", {}))).start()
+
+
+async def test_restart_writes_no_snapshot(tmp_path, monkeypatch):
+    monkeypatch.setattr("tidegate.backend.net.quorum.snapshots.SNAPSHOT_RECORDS", 20)
+    settings = replace(embedded(controllers=1, brokers=1, noop_interval_ms=0), data_dir=tmp_path)
+    async with Backend(settings) as backend:
+        await backend.controller.append([TopicRecord(name=f"t{n}", topic_id=bytes([n] * 16)) for n in range(1, 100)])
+        await until(lambda: len(list(tmp_path.rglob("*.checkpoint"))) == 2)
+    before = set(tmp_path.rglob("*.checkpoint*"))
+    async with Backend(settings) as backend:
+        for _ in range(40):
+            await backend.controller.append([NoOpRecord()])
+    assert set(tmp_path.rglob("*.checkpoint*")) == before
 
 
 async def test_corrupt_file_is_reported_at_start(tmp_path: Path) -> None:

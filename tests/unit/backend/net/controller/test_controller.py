@@ -147,9 +147,28 @@ async def test_late_heartbeat_unfences_no_new_registration(cluster: Cluster) -> 
     assert cluster.controller.image.cluster.brokers[1].fenced
 
 
-async def test_reregistered_broker_loses_leadership(cluster: Cluster) -> None:
+async def test_restart_changes_no_partition(cluster):
     await cluster.open(1, 2)
     await cluster.create("both", replicas=2)
+    before = cluster.controller.image
+    await cluster.open(1, 2)
+    assert cluster.controller.image.highest_offset == before.highest_offset + 4
+    assert cluster.controller.image.topics == before.topics
+    assert len(cluster.controller.image.cluster.alive()) == 2
+
+
+async def test_failed_restart_moves_leaders(cluster):
+    await cluster.open(1, 2)
+    await cluster.create("both", replicas=2)
+    await cluster.register(1)
+    cluster.let_session_expire(1)
+    await until(lambda: cluster.leaders("both") == [2, 2])
+
+
+async def test_crash_loop_moves_leaders(cluster):
+    await cluster.open(1, 2)
+    await cluster.create("both", replicas=2)
+    await cluster.register(1)
     await cluster.register(1)
     assert cluster.controller.image.cluster.brokers[1].broker_epoch == cluster.epochs[1]
     assert cluster.leaders("both") == [2, 2]

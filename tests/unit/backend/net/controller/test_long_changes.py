@@ -94,4 +94,16 @@ async def test_next_controller_completes_a_fencing(cluster: Cluster) -> None:
     cluster.quorum.driver.resign()
     await until(lambda: cluster.controller._active not in (None, former))
     assert cluster.controller.image.cluster.brokers[1].fenced
-    assert cluster.leaders("both") == [2, 2]
+    cluster.let_session_expire(1)
+    await until(lambda: cluster.leaders("both") == [2, 2])
+
+
+async def test_heartbeat_returns_while_unfencing(cluster, monkeypatch):
+    await cluster.open(1, 2)
+    await cluster.create(*"abcdefghij", replicas=2)
+    await cluster.heartbeat(1, shutting_down=True)
+    await cluster.register(1)
+    monkeypatch.setattr(write, "RECORDS_PER_BATCH", 1)
+    monkeypatch.setattr("tidegate.backend.net.controller.controller.UNFENCE_WAIT_S", 0)
+    assert await cluster.heartbeat(1)
+    await until(lambda: not cluster.controller.image.cluster.brokers[1].fenced)
