@@ -8,8 +8,9 @@ from functools import cache
 from typing import Any
 
 from tidegate.codec.decoding import struct_decoder
-from tidegate.codec.encoding import struct_encoder
+from tidegate.codec.encoding import piecewise_struct_encoder, struct_encoder
 from tidegate.codec.errors import CodecError
+from tidegate.codec.pausing import Pausing
 from tidegate.codec.schema import Table
 
 
@@ -55,6 +56,26 @@ def encoder(table: Table, version: int) -> Callable[[Mapping[str, Any]], bytes]:
             encode_body(value, out)
         except (TypeError, AttributeError) as error:
             raise CodecError(0, table.title, f"a value of the wrong type: {error}") from error
+        return bytes(out)
+
+    return encode
+
+
+@cache
+def piecewise_encoder(table: Table, version: int) -> Callable[[Mapping[str, Any]], Pausing[bytes]]:
+    """Like `encoder`, with a pause after each element of an array of structs.
+
+    Such an array may be an iterator, so that the elements of a long message are never in memory all at once.
+
+    Raises:
+        CodecError: The table does not describe this version.
+    """
+    check_version(table, version)
+    encode_body = piecewise_struct_encoder(table.body, version, table.is_flexible(version), "")
+
+    def encode(value: Mapping[str, Any]) -> Pausing[bytes]:
+        out = bytearray()
+        yield from encode_body(value, out) or ()
         return bytes(out)
 
     return encode

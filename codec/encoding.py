@@ -6,18 +6,21 @@ connection if a broker does not.
 """
 
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from tidegate.codec.decoding import UNKNOWN_TAGS, join
 from tidegate.codec.errors import CodecError
 from tidegate.codec.layout import FORMAT, fixed_format, runs
+from tidegate.codec.pausing import Pausing
 from tidegate.codec.primitives import encode_utf8, write_unsigned_varint
 from tidegate.codec.schema import Array, Default, Field, Scalar, Struct
 from tidegate.codec.tags import write_tag_section
 
 Encode = Callable[[Any, bytearray], None]
 """Appends the bytes of a value."""
+EncodePiecewise = Callable[[Any, bytearray], Pausing[None] | None]
+"""Appends the bytes of a value at once, or returns the work that does so."""
 
 _INT16: Final = struct.Struct(">h")
 _INT32: Final = struct.Struct(">i")
@@ -26,21 +29,65 @@ _NOTHING: Final[Mapping[str, Any]] = {}
 
 def struct_encoder(of: Struct, version: int, flexible: bool, path: str) -> Encode:
     """A closure that encodes a mapping with the struct's fields of this version."""
-    steps: list[Encode] = []
-    for run in runs(of.untagged(version)):
-        if fixed_format(run[0]) is not None:
-            steps.append(_run_step(run, path))
-        else:
-            steps.append(_named(run[0], field_encoder(run[0], version, flexible, path)))
-    if flexible:
-        steps.append(_tags_step(of, version, path))
-    todo = tuple(steps)
+    todo = tuple(step for _, step in _steps(of, version, flexible, path))
 
     def encode(value: Mapping[str, Any], out: bytearray) -> None:
         for step in todo:
             step(value, out)
 
     return encode
+
+
+def piecewise_struct_encoder(of: Struct, version: int, flexible: bool, path: str) -> EncodePiecewise:
+    """Like `struct_encoder`, but pauses after each element of an array of structs, which may be any iterable."""
+    arrays = {
+        field.name: _piecewise_array_step(field, field.type.element, version, flexible, join(path, field.name))
+        for field in of.untagged(version)
+        if isinstance(field.type, Array) and isinstance(field.type.element, Struct)
+    }
+    if not arrays:
+        return struct_encoder(of, version, flexible, path)
+    todo = tuple(arrays.get(name, step) for name, step in _steps(of, version, flexible, path))
+
+    def encode(value: Mapping[str, Any], out: bytearray) -> Pausing[None]:
+        for step in todo:
+            if work := step(value, out):
+                yield from work
+
+    return encode
+
+
+def _steps(of: Struct, version: int, flexible: bool, path: str) -> Iterator[tuple[str, Encode]]:
+    """The steps that encode a struct, each with the name of its first field."""
+    for run in runs(of.untagged(version)):
+        if fixed_format(run[0]) is not None:
+            yield run[0].name, _run_step(run, path)
+        else:
+            yield run[0].name, _named(run[0], field_encoder(run[0], version, flexible, path))
+    if flexible:
+        yield UNKNOWN_TAGS, _tags_step(of, version, path)
+
+
+def _piecewise_array_step(field: Field, of: Struct, version: int, flexible: bool, path: str) -> EncodePiecewise:
+    write_count = _length_writer(flexible, _INT32, path)
+    encode_element = piecewise_struct_encoder(of, version, flexible, path)
+
+    def step(value: Mapping[str, Any], out: bytearray) -> Pausing[None]:
+        elements = value.get(field.name, field.default)
+        if elements is None:
+            _check_null(field.nullable_in(version), path)
+            out += write_count(-1)
+            return
+        start = len(out)
+        count = 0
+        for element in elements:
+            count += 1
+            if work := encode_element(element, out):
+                yield from work
+            yield
+        out[start:start] = write_count(count)
+
+    return step
 
 
 def field_encoder(field: Field, version: int, flexible: bool, path: str) -> Encode:
@@ -193,6 +240,9 @@ def _tags_step(of: Struct, version: int, path: str) -> Encode:
     path = join(path, UNKNOWN_TAGS)
 
     def step(value: Mapping[str, Any], out: bytearray) -> None:
+        if not known and UNKNOWN_TAGS not in value:
+            out.append(0)
+            return
         entries: dict[int, bytes] = {}
         for tag, name, encode, default in known:
             if name in value:

@@ -22,7 +22,13 @@ _ELEMENT_BYTES: Final = 16
 
 
 def read_piecewise(
-    buffer: bytes, offset: int, table: Table, version: int, on_element: Callable[[Any], None] | None = None
+    buffer: bytes,
+    offset: int,
+    table: Table,
+    version: int,
+    on_element: Callable[[Any], None] | None = None,
+    *,
+    elements_max: int = ELEMENTS_MAX,
 ) -> Pausing[tuple[dict[str, Any], int]]:
     """Read the body that starts at `offset`.
 
@@ -32,6 +38,7 @@ def read_piecewise(
         table: Table of the message.
         version: API version.
         on_element: Called with each element of the body's arrays, decoded; None to keep the arrays.
+        elements_max: The limit for one array.
 
     Returns:
         The fields, and the offset after the body. The value of an array that is not kept is the offset after it.
@@ -39,7 +46,7 @@ def read_piecewise(
     Raises:
         CodecError: The body is malformed, or the table does not describe this version.
     """
-    return _read(buffer, offset, fields_of(table, version), Pace(offset), count(), on_element)
+    return _read(buffer, offset, fields_of(table, version), Pace(offset), count(), on_element, elements_max)
 
 
 def _read(
@@ -49,14 +56,15 @@ def _read(
     pace: Pace,
     numbers: Iterator[int],
     on_element: Callable[[Any], None] | None,
+    elements_max: int,
 ) -> Pausing[tuple[dict[str, Any], int]]:
     """Read a struct; `numbers` counts the elements of all arrays of the message."""
     value: dict[str, Any] = {}
     for name, part in fields.items():
         is_array = isinstance(part.field.type, Array)
         length, start = part.read_count(buffer, offset) if is_array else (0, offset)
-        if length > ELEMENTS_MAX:
-            raise CodecError(offset, name, f"{length} elements; the limit is {ELEMENTS_MAX}")
+        if length > elements_max:
+            raise CodecError(offset, name, f"{length} elements; the limit is {elements_max}")
         if length <= 0:
             value[name], offset = part.decode(buffer, offset)
         else:
@@ -64,7 +72,7 @@ def _read(
             take, is_long = on_element or value[name].append, _has_long_arrays(part)
             for _ in range(length):
                 if is_long:
-                    element, offset = yield from _read(buffer, offset, part.element, pace, numbers, None)
+                    element, offset = yield from _read(buffer, offset, part.element, pace, numbers, None, elements_max)
                 else:
                     element, offset = part.decode_element(buffer, offset)
                 take(element)

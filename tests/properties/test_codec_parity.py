@@ -7,9 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.message_values import every_record, every_table, messages
-from tidegate.codec.compiled import decoder, encoder
+from tidegate.codec.compiled import decoder, encoder, piecewise_encoder
 from tidegate.codec.constructs import build, parse
 from tidegate.codec.errors import CodecError, Truncated
+from tidegate.codec.pausing import finish
 from tidegate.codec.schema import Table
 from tidegate.codec.skipping import skip, skip_program
 
@@ -24,6 +25,7 @@ def test_both_versions_encode_and_decode_equally(case: tuple[Table, int, dict[st
     message, version, value = case
     body = encoder(message, version)(value)
     assert build(message, version, value) == body
+    assert finish(piecewise_encoder(message, version)(value)) == body
     assert decoder(message, version)(body, 0) == (value, len(body))
     assert parse(message, version, body) == value
 

@@ -24,6 +24,7 @@ from tidegate.backend.metadata.image.tokens import TokenSettings
 from tidegate.backend.metadata.reads.dispatch import Reader, handle_read
 from tidegate.backend.metadata.writes.dispatch import WRITES, WriteContext, WriteRequest, decide
 from tidegate.backend.metadata.writes.features import METADATA_VERSION, SUPPORTED
+from tidegate.backend.net.listener.encoding import encode_body
 from tidegate.codec import decode_request, decode_response, encode_request, encode_response
 from tidegate.codec.pausing import finish
 
@@ -65,6 +66,12 @@ ELR: Final[tuple[Record, ...]] = (
     ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="1"),
 )
 """The additional records of a new Kafka 4.4 cluster, which has eligible leader replicas (KIP-966)."""
+
+
+def read(api_key: int, api_version: int, request: dict[str, Any], reader: Reader) -> dict[str, Any]:
+    """The response to a read, as a client decodes it."""
+    response = finish(handle_read(api_key, api_version, request, reader))
+    return decode_response(api_key, api_version, finish(encode_body(api_key, api_version, response)))
 
 
 class MemoryBackend:
@@ -114,7 +121,7 @@ class MemoryBackend:
                 tokens=self._tokens,
                 static_configs=STATIC_CONFIGS,
             )
-            response = handle_read(api_key, api_version, request, reader)
+            return read(api_key, api_version, request, reader)
         return decode_response(api_key, api_version, encode_response(api_key, api_version, response))
 
     def _write(self, api_key: int, api_version: int, body: dict[str, Any], client: Client) -> WriteRequest:

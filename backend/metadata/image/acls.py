@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final, Self, final
 
@@ -10,6 +11,8 @@ from rpds import HashTrieMap
 
 from tidegate.backend.metadata.image.errors import ReplayError
 from tidegate.backend.metadata.image.records import AccessControlEntryRecord, RemoveAccessControlEntryRecord, Uuid
+from tidegate.backend.metadata.image.sorting import sort
+from tidegate.codec.pausing import Pausing
 
 WILDCARD: Final = "*"
 
@@ -137,10 +140,11 @@ class AclsImage:
         """No ACLs."""
         return cls(by_id=HashTrieMap(), ids=HashTrieMap(), by_pattern=HashTrieMap(), prefix_lengths=HashTrieMap())
 
-    def matching(self, acl_filter: AclFilter) -> list[tuple[Uuid, StandardAcl]]:
+    def matching(self, acl_filter: AclFilter) -> Pausing[Iterator[tuple[Uuid, StandardAcl]]]:
         """The ACLs that a filter selects, sorted."""
-        found = [(acl_id, acl) for acl_id, acl in self.by_id.items() if acl_filter.matches(acl)]
-        return sorted(found, key=lambda item: sort_key(item[1]))
+        return sort(
+            self.by_id.items(), key=lambda item: sort_key(item[1]), where=lambda item: acl_filter.matches(item[1])
+        )
 
     def of_resource(self, resource_type: int, name: str) -> list[StandardAcl]:
         """The ACLs that apply to a resource: those for its name, for a prefix of it, and for `*`."""

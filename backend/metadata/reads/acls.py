@@ -9,9 +9,10 @@ from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.image.acls import StandardAcl
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 
-def describe_acls(request: Mapping[str, Any], reader: Reader) -> Body:
+def describe_acls(request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """DescribeAcls (29): the ACLs that a filter selects, grouped by resource."""
     acl_filter = filter_of(request)
     error = filter_error(acl_filter)
@@ -22,8 +23,9 @@ def describe_acls(request: Mapping[str, Any], reader: Reader) -> Body:
             "error_message": error.message,
             "resources": [],
         }
-    selected = (acl for _, acl in reader.effective_image.acls.matching(acl_filter))
-    resources = [
+    matching = yield from reader.effective_image.acls.matching(acl_filter)
+    selected = (acl for _, acl in matching)
+    resources = (
         {
             "resource_type": resource_type,
             "resource_name": name,
@@ -31,7 +33,7 @@ def describe_acls(request: Mapping[str, Any], reader: Reader) -> Body:
             "acls": [_described(acl) for acl in acls],
         }
         for (resource_type, name, pattern_type), acls in groupby(selected, key=_resource)
-    ]
+    )
     return {
         "throttle_time_ms": 0,
         "error_code": ErrorCode.NONE.value,

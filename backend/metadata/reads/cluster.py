@@ -11,8 +11,10 @@ from tidegate.backend.metadata.access.authorizer import (
 )
 from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.image.cluster import endpoint
+from tidegate.backend.metadata.image.sorting import sort
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 BROKERS: Final = 1
 CONTROLLERS: Final = 2
@@ -63,23 +65,20 @@ def cluster_operations(request: Mapping[str, Any], reader: Reader) -> int:
     return access.operations(ResourceType.CLUSTER, CLUSTER_NAME) if allowed else 0
 
 
-def describe_log_dirs(request: Mapping[str, Any], reader: Reader) -> Body:
+def describe_log_dirs(request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """DescribeLogDirs (35): the replicas that the image assigns to this broker, all of size 0."""
     by_name = reader.image.topics.by_name
-    if request["topics"] is None:
-        requested = {name: range(len(topic.partitions)) for name, topic in by_name.items()}
-    else:
-        requested = {topic["topic"]: topic["partitions"] for topic in request["topics"]}
-    topics: list[Body] = []
-    for name in sorted(requested.keys() & by_name.keys()):
+    requested = {topic["topic"]: topic["partitions"] for topic in request["topics"] or ()}
+    names = yield from sort(by_name if request["topics"] is None else requested, where=lambda name: name in by_name)
+    hosted: dict[str, tuple[int, ...]] = {}
+    for name in names:
         partitions = by_name[name].partitions
-        replicas = [
-            _replica(index)
-            for index in sorted(set(requested[name]))
-            if 0 <= index < len(partitions) and reader.node_id in partitions[index].replicas
-        ]
-        if replicas:
-            topics.append({"name": name, "partitions": replicas})
+        indexes = sorted(set(requested[name])) if requested else range(len(partitions))
+        hosted[name] = tuple(
+            index for index in indexes if 0 <= index < len(partitions) and reader.node_id in partitions[index].replicas
+        )
+        yield
+    topics = ({"name": name, "partitions": map(_replica, indexes)} for name, indexes in hosted.items() if indexes)
     result = {
         "error_code": ErrorCode.NONE.value,
         "log_dir": reader.log_dir,

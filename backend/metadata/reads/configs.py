@@ -6,6 +6,7 @@ Errors and messages are those of Kafka 4.4.
 
 import re
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any, Final
 
 from tidegate.backend.metadata.access.authorizer import AclOperation
@@ -18,9 +19,11 @@ from tidegate.backend.metadata.configs.topic import Synonym, effective_configs
 from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.image.configs import ConfigResourceType
 from tidegate.backend.metadata.image.errors import ApiError
+from tidegate.backend.metadata.image.sorting import sort
 from tidegate.backend.metadata.image.topic_names import validate_topic_name
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 UNEXPECTED_REQUEST: Final = (
     "This most likely occurs because of a request being malformed by the client library or the message was sent to an "
@@ -32,46 +35,41 @@ _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,10}")
 def describe_configs(request: Mapping[str, Any], reader: Reader) -> Body:
     """DescribeConfigs (32); as in Kafka, one unknown resource type fails all resources of the request."""
     resources: list[Mapping[str, Any]] = request["resources"]
-    all_known = all(ConfigResourceType.of(resource["resource_type"]) in _DESCRIBE for resource in resources)
-    results = []
-    for resource in resources:
-        code, message, configs = ErrorCode.NONE, "", list[Body]()
-        try:
-            if not all_known:
-                raise ApiError(ErrorCode.INVALID_REQUEST, UNEXPECTED_REQUEST)
-            error = config_authorization_error(reader.access, AclOperation.DESCRIBE_CONFIGS, resource)
-            if error is not None:
-                raise error
-            describe = _DESCRIBE[ConfigResourceType.of(resource["resource_type"])]
-            configs = _selected(describe(resource["resource_name"], reader), resource["configuration_keys"])
-        except ApiError as error:
-            code, message = error.code, error.message or ""
-        if not request["include_synonyms"]:
-            configs = [{**config, "synonyms": []} for config in configs]
-        results.append(
-            {
-                "error_code": code.value,
-                "error_message": message,
-                "resource_type": resource["resource_type"],
-                "resource_name": resource["resource_name"],
-                "configs": configs,
-            }
-        )
-    return {"throttle_time_ms": 0, "results": results}
+    types = {resource["resource_type"] for resource in resources}
+    all_known = all(ConfigResourceType.of(number) in _DESCRIBE for number in types)
+    result = partial(_result, reader=reader, all_known=all_known, include_synonyms=request["include_synonyms"])
+    return {"throttle_time_ms": 0, "results": map(result, resources)}
 
 
-def list_config_resources(api_version: int, request: Mapping[str, Any], reader: Reader) -> Body:
+def _result(resource: Mapping[str, Any], *, reader: Reader, all_known: bool, include_synonyms: bool) -> Body:
+    result = {"resource_type": resource["resource_type"], "resource_name": resource["resource_name"]}
+    try:
+        if not all_known:
+            raise ApiError(ErrorCode.INVALID_REQUEST, UNEXPECTED_REQUEST)
+        error = config_authorization_error(reader.access, AclOperation.DESCRIBE_CONFIGS, resource)
+        if error is not None:
+            raise error
+        describe = _DESCRIBE[ConfigResourceType.of(resource["resource_type"])]
+        configs = _selected(describe(resource["resource_name"], reader), resource["configuration_keys"])
+    except ApiError as error:
+        return {**result, "error_code": error.code.value, "error_message": error.message or "", "configs": []}
+    if not include_synonyms:
+        configs = [{**config, "synonyms": []} for config in configs]
+    return {**result, "error_code": ErrorCode.NONE.value, "error_message": "", "configs": configs}
+
+
+def list_config_resources(api_version: int, request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """ListConfigResources (74); v0 lists client metrics only, and an empty request lists all types."""
     requested = request["resource_types"] if api_version >= 1 else [ConfigResourceType.CLIENT_METRICS]
     types = [ConfigResourceType.of(number) for number in requested] or list(_LISTED)
     if ConfigResourceType.UNKNOWN in types:
         return {"throttle_time_ms": 0, "error_code": ErrorCode.UNSUPPORTED_VERSION.value, "config_resources": []}
-    resources = [
-        {"resource_name": name, "resource_type": resource_type.value}
-        for resource_type in _LISTED
-        if resource_type in types
-        for name in _names(resource_type, reader)
-    ]
+    resources = []
+    for resource_type in _LISTED:
+        if resource_type in types:
+            for name in (yield from _names(resource_type, reader)):
+                resources.append({"resource_name": name, "resource_type": resource_type.value})
+                yield
     return {"throttle_time_ms": 0, "error_code": ErrorCode.NONE.value, "config_resources": resources}
 
 
@@ -84,15 +82,19 @@ _LISTED: Final = (
 )
 
 
-def _names(resource_type: ConfigResourceType, reader: Reader) -> list[str]:
+def _names(resource_type: ConfigResourceType, reader: Reader) -> Pausing[Iterable[str]]:
     match resource_type:
         case ConfigResourceType.TOPIC:
-            return sorted(reader.image.topics.by_name)
+            return (yield from sort(reader.image.topics.by_name))
         case ConfigResourceType.BROKER | ConfigResourceType.BROKER_LOGGER:
             return [str(broker.broker_id) for broker in reader.image.cluster.registered()]
         case _:
-            resources = reader.image.configs.resources
-            return sorted(resource.resource_name for resource in resources if resource.resource_type == resource_type)
+            resources = yield from sort(
+                reader.image.configs.resources,
+                key=lambda resource: resource.resource_name,
+                where=lambda resource: resource.resource_type == resource_type,
+            )
+            return (resource.resource_name for resource in resources)
 
 
 def _topic(name: str, reader: Reader) -> list[Body]:

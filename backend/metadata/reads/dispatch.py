@@ -2,6 +2,10 @@
 
 Handlers are pure functions: the response depends only on the arguments, and its lists are sorted. The caller decides
 which image is recent enough.
+
+No read may stop the event loop, however large the cluster. So a handler pauses while it selects and sorts, and returns
+an iterator for each array that grows with the cluster. The elements are built as `codec.compiled.piecewise_encoder`
+reads them; the image is immutable, so they all show the same offset.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,11 +24,12 @@ from tidegate.backend.metadata.reads.scram import describe_user_scram_credential
 from tidegate.backend.metadata.reads.tokens import describe_delegation_token
 from tidegate.backend.metadata.reads.topics import describe_topic_partitions, metadata
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.pausing import Pausing
 
 __all__ = ["READS", "Reader", "handle_read"]
 
 
-def handle_read(api_key: int, api_version: int, request: Mapping[str, Any], reader: Reader) -> Body:
+def handle_read(api_key: int, api_version: int, request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """The response to a read.
 
     Args:
@@ -38,10 +43,11 @@ def handle_read(api_key: int, api_version: int, request: Mapping[str, Any], read
     """
     handler = _HANDLERS[api_key]
     error = cluster_authorization_error(api_key, api_version, request, reader.access)
-    return handler(api_version, request, reader) if error is None else error
+    response = handler(api_version, request, reader) if error is None else error
+    return response if isinstance(response, dict) else (yield from response)
 
 
-_HANDLERS: Final[dict[int, Callable[[int, Mapping[str, Any], Reader], Body]]] = {
+_HANDLERS: Final[dict[int, Callable[[int, Mapping[str, Any], Reader], Body | Pausing[Body]]]] = {
     ApiKey.METADATA: metadata,
     ApiKey.LIST_OFFSETS: lambda _, request, reader: list_offsets(request, reader),
     ApiKey.INIT_PRODUCER_ID: lambda _version, _request, _reader: init_producer_id(),

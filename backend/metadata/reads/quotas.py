@@ -6,15 +6,17 @@ from typing import Any, Final
 from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.image.errors import ApiError
 from tidegate.backend.metadata.image.quotas import CLIENT_ID, IP, USER, QuotaEntity
+from tidegate.backend.metadata.image.sorting import sort
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 EXACT: Final = 0
 DEFAULT: Final = 1
 SPECIFIED: Final = 2
 
 
-def describe_client_quotas(request: Mapping[str, Any], reader: Reader) -> Body:
+def describe_client_quotas(request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """DescribeClientQuotas (48): the quotas of the entities that a filter selects."""
     try:
         exact, any_name = _parsed(request["components"])
@@ -27,14 +29,16 @@ def describe_client_quotas(request: Mapping[str, Any], reader: Reader) -> Body:
         }
     strict: bool = request["strict"]
     entities = reader.image.client_quotas.entities
-    selected = [entity for entity in entities if _matches(dict(entity), exact, any_name, strict)]
-    entries = [
+    selected = yield from sort(
+        entities, key=_sort_key, where=lambda entity: _matches(dict(entity), exact, any_name, strict)
+    )
+    entries = (
         {
             "entity": [{"entity_type": entity_type, "entity_name": name} for entity_type, name in entity],
             "values": [{"key": key, "value": value} for key, value in sorted(entities[entity].items())],
         }
-        for entity in sorted(selected, key=_sort_key)
-    ]
+        for entity in selected
+    )
     return {"throttle_time_ms": 0, "error_code": ErrorCode.NONE.value, "error_message": "", "entries": entries}
 
 

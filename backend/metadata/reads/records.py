@@ -33,12 +33,12 @@ def init_producer_id() -> Body:
 
 def list_offsets(request: Mapping[str, Any], reader: Reader) -> Body:
     """ListOffsets (2): each partition that this broker leads is empty."""
-    return {
-        "topics": [
-            {"name": topic["name"], "partitions": [_offset(topic["name"], at, reader) for at in topic["partitions"]]}
-            for topic in request["topics"]
-        ]
-    }
+    return {"topics": (_offsets(topic, reader) for topic in request["topics"])}
+
+
+def _offsets(topic: Mapping[str, Any], reader: Reader) -> Body:
+    name = topic["name"]
+    return {"name": name, "partitions": (_offset(name, asked, reader) for asked in topic["partitions"])}
 
 
 def _offset(name: str, asked: Mapping[str, Any], reader: Reader) -> Body:

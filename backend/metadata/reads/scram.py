@@ -5,19 +5,22 @@ from collections.abc import Mapping
 from typing import Any
 
 from tidegate.backend.metadata.error_responses import Body
+from tidegate.backend.metadata.image.sorting import sort
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 
-def describe_user_scram_credentials(request: Mapping[str, Any], reader: Reader) -> Body:
+def describe_user_scram_credentials(request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """DescribeUserScramCredentials (50): mechanisms and iterations of users; null and an empty list mean all users."""
     users = reader.image.scram.users
-    counts = Counter(user["name"] for user in request["users"] or ()) or dict.fromkeys(users, 1)
+    counts = Counter(user["name"] for user in request["users"] or ())
+    names = yield from sort(counts or users)
     return {
         "throttle_time_ms": 0,
         "error_code": ErrorCode.NONE.value,
         "error_message": "",
-        "results": [_result(user, counts[user], reader) for user in sorted(counts)],
+        "results": (_result(user, counts[user], reader) for user in names),
     }
 
 

@@ -1,17 +1,19 @@
 """DescribeDelegationToken (41): the delegation tokens that are in effect on the broker."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from tidegate.backend.metadata.access.authorizer import Access, AclOperation, ResourceType
 from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.image.records import DelegationTokenRecord
+from tidegate.backend.metadata.image.sorting import sort
 from tidegate.backend.metadata.image.tokens import TokenSettings
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 
-def describe_delegation_token(request: Mapping[str, Any], reader: Reader) -> Body:
+def describe_delegation_token(request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """DescribeDelegationToken (41): the tokens of the requested principals that the client may describe."""
     if not reader.client.can_request_tokens:
         return _response(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, [])
@@ -19,12 +21,16 @@ def describe_delegation_token(request: Mapping[str, Any], reader: Reader) -> Bod
     if settings is None:
         return _response(ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED, [])
     owners = None if request["owners"] is None else {_principal(owner) for owner in request["owners"]}
-    tokens = (reader.effective_image.tokens.by_id[token_id] for token_id in sorted(reader.effective_image.tokens.by_id))
-    described = [_described(token, settings) for token in tokens if _is_selected(token, owners, reader.access)]
+    tokens = yield from sort(
+        reader.effective_image.tokens.by_id.values(),
+        key=lambda token: token.token_id,
+        where=lambda token: _is_selected(token, owners, reader.access),
+    )
+    described = (_described(token, settings) for token in tokens)
     return _response(ErrorCode.NONE, described)
 
 
-def _response(code: ErrorCode, tokens: list[Body]) -> Body:
+def _response(code: ErrorCode, tokens: Iterable[Body]) -> Body:
     return {"error_code": code.value, "tokens": tokens, "throttle_time_ms": 0}
 
 

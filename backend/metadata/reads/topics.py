@@ -4,8 +4,10 @@ Topics are sorted by name, brokers by id. Metadata never creates a topic: `allow
 a Kafka broker with `auto.create.topics.enable=false`.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
+from itertools import chain
 from typing import Any, Final, Self, final
 
 from tidegate.backend.metadata.access.authorizer import (
@@ -17,11 +19,13 @@ from tidegate.backend.metadata.access.authorizer import (
 from tidegate.backend.metadata.error_responses import Body
 from tidegate.backend.metadata.image.cluster import endpoint
 from tidegate.backend.metadata.image.records import NO_LEADER, UUID_ZERO, Uuid
+from tidegate.backend.metadata.image.sorting import sort
 from tidegate.backend.metadata.image.topic_names import is_valid_topic_name
 from tidegate.backend.metadata.image.topics import INTERNAL_TOPICS, Partition, Topic
 from tidegate.backend.metadata.reads.cluster import cluster_operations, controller_id
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 PARTITIONS_PER_RESPONSE_MAX: Final = 2000
 """Kafka's `max.request.partition.size.limit`."""
@@ -30,7 +34,7 @@ _UNAUTHORIZED: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 _WITHOUT_OPERATIONS: Final = (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-def metadata(api_version: int, request: Mapping[str, Any], reader: Reader) -> Body:
+def metadata(api_version: int, request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """Metadata (3), all versions."""
     requested = request["topics"]
     all_topics = requested is None or (api_version == 0 and not requested)
@@ -38,11 +42,11 @@ def metadata(api_version: int, request: Mapping[str, Any], reader: Reader) -> Bo
     if code is not ErrorCode.NONE:
         return _error_response(code, requested)
     view = _View.of(api_version, reader)
-    topics = _all_topics(reader, view) if all_topics else _requested_topics(api_version, requested, reader, view)
+    topics = yield from (
+        _all_topics(reader, view) if all_topics else _requested_topics(api_version, requested, reader, view)
+    )
     if request.get("include_topic_authorized_operations"):
-        for topic in topics:
-            if topic["error_code"] not in _WITHOUT_OPERATIONS:
-                topic["topic_authorized_operations"] = reader.access.operations(ResourceType.TOPIC, topic["name"])
+        topics = map(partial(_with_operations, reader.access), topics)
     alive = reader.image.cluster.alive()
     brokers = [
         {"node_id": broker.broker_id, "host": point.host, "port": point.port, "rack": broker.rack}
@@ -58,6 +62,12 @@ def metadata(api_version: int, request: Mapping[str, Any], reader: Reader) -> Bo
         "cluster_authorized_operations": cluster_operations(request, reader),
         "error_code": ErrorCode.NONE.value,
     }
+
+
+def _with_operations(access: Access, topic: Body) -> Body:
+    if topic["error_code"] not in _WITHOUT_OPERATIONS:
+        topic["topic_authorized_operations"] = access.operations(ResourceType.TOPIC, topic["name"])
+    return topic
 
 
 def _request_error(api_version: int, requested: Iterable[Mapping[str, Any]]) -> ErrorCode:
@@ -115,15 +125,15 @@ class _View:
         return [i for i in partition.replicas if i not in self.reachable]
 
 
-def _all_topics(reader: Reader, view: _View) -> list[Body]:
+def _all_topics(reader: Reader, view: _View) -> Pausing[Iterator[Body]]:
     by_name = reader.image.topics.by_name
-    access = reader.access
-    return [_topic(by_name[name], view) for name in sorted(by_name) if _may_describe(access, name)]
+    names = yield from sort(by_name, where=partial(_may_describe, reader.access))
+    return (_topic(by_name[name], view) for name in names)
 
 
 def _requested_topics(
     api_version: int, requested: Iterable[Mapping[str, Any]], reader: Reader, view: _View
-) -> list[Body]:
+) -> Pausing[Iterator[Body]]:
     """The requested topics. As in Kafka, a request with any topic id ignores the topics requested by name.
 
     The result of a topic that the client may not describe has only the name or the id of the request.
@@ -131,29 +141,30 @@ def _requested_topics(
     topics = reader.image.topics
     access = reader.access
     ids = {topic["topic_id"] for topic in requested if topic.get("topic_id", UUID_ZERO) != UUID_ZERO}
-    if api_version >= 12 and ids:
-        names = sorted(topics.names[topic_id] for topic_id in ids if topic_id in topics.names)
-        unknown = [_no_topic(ErrorCode.UNKNOWN_TOPIC_ID, None, i) for i in sorted(ids) if i not in topics.names]
-        unauthorized = [
-            {**_no_topic(_UNAUTHORIZED, None, topics.by_name[name].topic_id), "is_internal": False}
-            for name in names
-            if not _may_describe(access, name)
-        ]
-        described = [_topic(topics.by_name[name], view) for name in names if _may_describe(access, name)]
-        return unknown + unauthorized + described
-    described = []
+    found: list[Topic] = []
     errors: list[Body] = []
-    for name in sorted({topic["name"] for topic in requested}):
+    if api_version >= 12 and ids:
+        unknown = yield from sort(ids, where=lambda topic_id: topic_id not in topics.names)
+        for name in (yield from sort(topics.names[topic_id] for topic_id in ids if topic_id in topics.names)):
+            if _may_describe(access, name):
+                found.append(topics.by_name[name])
+            else:
+                errors.append({**_no_topic(_UNAUTHORIZED, None, topics.by_name[name].topic_id), "is_internal": False})
+            yield
+        missing = (_no_topic(ErrorCode.UNKNOWN_TOPIC_ID, None, topic_id) for topic_id in unknown)
+        return chain(missing, errors, (_topic(topic, view) for topic in found))
+    for name in (yield from sort({topic["name"] for topic in requested})):
         topic = topics.by_name.get(name)
         if not _may_describe(access, name):
             errors.append({**_no_topic(_UNAUTHORIZED, name, UUID_ZERO), "is_internal": False})
         elif topic is not None:
-            described.append(_topic(topic, view))
+            found.append(topic)
         else:
             valid = is_valid_topic_name(name)
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if valid else ErrorCode.INVALID_TOPIC_EXCEPTION
             errors.append(_no_topic(code, name, UUID_ZERO))
-    return described + errors
+        yield
+    return chain((_topic(topic, view) for topic in found), errors)
 
 
 def _may_describe(access: Access, name: str) -> bool:
@@ -177,7 +188,7 @@ def _topic(topic: Topic, view: _View) -> Body:
         "name": topic.name,
         "topic_id": topic.topic_id,
         "is_internal": topic.name in INTERNAL_TOPICS,
-        "partitions": [_partition(index, partition, view) for index, partition in enumerate(topic.partitions)],
+        "partitions": (_partition(index, partition, view) for index, partition in enumerate(topic.partitions)),
         "topic_authorized_operations": AUTHORIZED_OPERATIONS_OMITTED,
     }
 
@@ -202,7 +213,7 @@ def _partition(index: int, partition: Partition, view: _View) -> Body:
     }
 
 
-def describe_topic_partitions(api_version: int, request: Mapping[str, Any], reader: Reader) -> Body:
+def describe_topic_partitions(api_version: int, request: Mapping[str, Any], reader: Reader) -> Pausing[Body]:
     """DescribeTopicPartitions (75), with paging; a cursor that does not match the topics fails the whole request."""
     requested = {topic["name"] for topic in request["topics"]}
     cursor = request["cursor"]
@@ -216,12 +227,14 @@ def describe_topic_partitions(api_version: int, request: Mapping[str, Any], read
     first = 0 if cursor is None else cursor["partition_index"]
     limit = max(min(PARTITIONS_PER_RESPONSE_MAX, request["response_partition_limit"]), 1)
     access = reader.access
-    selected = sorted(name for name in (requested or reader.image.topics.by_name) if name >= start)
-    names = [name for name in selected if _may_describe(access, name)]
+    names = yield from sort(requested or reader.image.topics.by_name, where=lambda name: name >= start)
     view = _View.of(api_version, reader)
     described: list[Body] = []
     next_cursor: Body | None = None
     for name in names:
+        yield
+        if not _may_describe(access, name):
+            continue
         if limit == 0:
             next_cursor = {"topic_name": name, "partition_index": 0}
             break
@@ -235,12 +248,9 @@ def describe_topic_partitions(api_version: int, request: Mapping[str, Any], read
         if page.stop < len(topic.partitions):
             next_cursor = {"topic_name": name, "partition_index": page.stop}
             break
-    unauthorized = [
-        {**_no_topic(_UNAUTHORIZED, name, UUID_ZERO), "is_internal": False}
-        for name in selected
-        if requested and not _may_describe(access, name)
-    ]
-    return {"throttle_time_ms": 0, "topics": described + unauthorized, "next_cursor": next_cursor}
+    denied = yield from sort(requested, where=lambda name: name >= start and not _may_describe(access, name))
+    unauthorized = ({**_no_topic(_UNAUTHORIZED, name, UUID_ZERO), "is_internal": False} for name in denied)
+    return {"throttle_time_ms": 0, "topics": chain(described, unauthorized), "next_cursor": next_cursor}
 
 
 def _unknown(name: str, access: Access) -> Body:
@@ -261,7 +271,7 @@ def _described(topic: Topic, indexes: range, view: _View, access: Access) -> Bod
         "name": topic.name,
         "topic_id": topic.topic_id,
         "is_internal": topic.name in INTERNAL_TOPICS,
-        "partitions": [_described_partition(index, topic.partitions[index], view) for index in indexes],
+        "partitions": (_described_partition(index, topic.partitions[index], view) for index in indexes),
         "topic_authorized_operations": access.operations(ResourceType.TOPIC, topic.name),
     }
 

@@ -13,6 +13,7 @@ from tidegate.backend.metadata.image.records import AccessControlEntryRecord, Re
 from tidegate.backend.metadata.writes.write import ControllerResult, WriteContext, WriteRequest, error_fields
 from tidegate.codec.acl_names import OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 
 def create_acls(request: WriteRequest, image: Image, context: WriteContext) -> ControllerResult:
@@ -36,16 +37,20 @@ def create_acls(request: WriteRequest, image: Image, context: WriteContext) -> C
     return ControllerResult(records=tuple(records.values()), response={"throttle_time_ms": 0, "results": results})
 
 
-def delete_acls(request: WriteRequest, image: Image) -> ControllerResult:
+def delete_acls(request: WriteRequest, image: Image) -> Pausing[ControllerResult]:
     """DeleteAcls (31); an ACL that several filters select is in all their results, and deleted once."""
     removals: dict[Uuid, RemoveAccessControlEntryRecord] = {}
     results: list[Body] = []
     for fields in request.body["filters"]:
         acl_filter = filter_of(fields)
         error = filter_error(acl_filter)
-        matching = [] if error is not None else image.acls.matching(acl_filter)
-        removals |= {acl_id: RemoveAccessControlEntryRecord(id=acl_id) for acl_id, _ in matching}
-        results.append({**error_fields(error), "matching_acls": [_deleted(acl) for _, acl in matching]})
+        deleted = []
+        if error is None:
+            for acl_id, acl in (yield from image.acls.matching(acl_filter)):
+                removals[acl_id] = RemoveAccessControlEntryRecord(id=acl_id)
+                deleted.append(_deleted(acl))
+                yield
+        results.append({**error_fields(error), "matching_acls": deleted})
     response = {"throttle_time_ms": 0, "filter_results": results}
     return ControllerResult(records=tuple(removals.values()), response=response)
 

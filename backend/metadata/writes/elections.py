@@ -11,6 +11,7 @@ from tidegate.backend.metadata.image.topics import Partition, TopicIdPartition
 from tidegate.backend.metadata.writes.partition_changes import Election, PartitionChangeBuilder, with_alter_partition
 from tidegate.backend.metadata.writes.write import ControllerResult, WriteRequest, error_fields
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 _ELECTIONS: Final = {0: Election.PREFERRED, 1: Election.UNCLEAN}
 _NOT_NEEDED: Final = ApiError(ErrorCode.ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
@@ -22,7 +23,7 @@ _FAILED: Final = {
 }
 
 
-def elect_leaders(request: WriteRequest, image: Image) -> ControllerResult:
+def elect_leaders(request: WriteRequest, image: Image) -> Pausing[ControllerResult]:
     """ElectLeaders (43); null means all partitions, and omits those that need no election from the response."""
     election = _ELECTIONS.get(request.body.get("election_type", 0))
     if election is None:
@@ -30,13 +31,15 @@ def elect_leaders(request: WriteRequest, image: Image) -> ControllerResult:
     records: list[PartitionChangeRecord] = []
     results: dict[str, list[Body]] = {}
     for name, index in _requested(request.body["topic_partitions"], image, results):
+        yield
         error = None
         try:
             tp, partition = _partition(image, name, index)
             change = _elected(tp, partition, election, image)
             records += with_alter_partition(tp, partition, change, image.cluster.is_active)
         except ApiError as api_error:
-            error = api_error
+            # The errors are constants, and each `raise` would add to their traceback forever.
+            error = api_error.with_traceback(None)
         if error is _NOT_NEEDED and request.body["topic_partitions"] is None:
             continue
         results[name].append({"partition_id": index, **error_fields(error)})

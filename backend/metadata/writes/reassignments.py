@@ -11,6 +11,7 @@ from tidegate.backend.metadata.error_responses import Body, error_response
 from tidegate.backend.metadata.image.errors import ApiError
 from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import PartitionChangeRecord
+from tidegate.backend.metadata.image.sorting import sort
 from tidegate.backend.metadata.image.topics import Partition, Topic, TopicIdPartition
 from tidegate.backend.metadata.writes.partition_changes import (
     Election,
@@ -27,6 +28,7 @@ from tidegate.backend.metadata.writes.write import (
     error_fields,
 )
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.pausing import Pausing
 
 _EMPTY_RESPONSE: Final = {"throttle_time_ms": 0, "error_code": ErrorCode.NONE.value, "responses": []}
 
@@ -60,22 +62,24 @@ def alter_partition_reassignments(request: WriteRequest, image: Image) -> Contro
     return ControllerResult(records=tuple(reassignments.records), response=response)
 
 
-def list_partition_reassignments(request: WriteRequest, image: Image) -> ControllerResult:
+def list_partition_reassignments(request: WriteRequest, image: Image) -> Pausing[ControllerResult]:
     """ListPartitionReassignments (46): the reassignments in progress; null means all topics.
 
     A read that the controller serves, as in Kafka.
     """
     by_name = image.topics.by_name
     if request.body["topics"] is None:
-        requested = [(name, range(len(by_name[name].partitions))) for name in sorted(by_name)]
+        names = yield from sort(by_name)
+        requested = ((name, range(len(by_name[name].partitions))) for name in names)
     else:
-        requested = [(topic["name"], topic["partition_indexes"]) for topic in request.body["topics"]]
+        requested = ((topic["name"], topic["partition_indexes"]) for topic in request.body["topics"])
     topics: list[Body] = []
     for name, indexes in requested:
         topic = by_name.get(name)
         partitions = [] if topic is None else _reassigning(topic, indexes)
         if partitions:
             topics.append({"name": name, "partitions": partitions})
+        yield
     return ControllerResult(records=(), response={"throttle_time_ms": 0, **error_fields(None), "topics": topics})
 
 

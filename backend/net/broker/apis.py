@@ -38,15 +38,15 @@ from tidegate.backend.net.broker.state_check import (
 from tidegate.backend.net.controller.active_controller import ActiveController
 from tidegate.backend.net.controller.channel import ControllerUnavailable
 from tidegate.backend.net.listener.api_versions import api_versions, unsupported_api_versions
-from tidegate.backend.net.listener.encoding import encode_body
+from tidegate.backend.net.listener.encoding import decode_body, encode_body
 from tidegate.backend.net.listener.listener import CloseWithoutResponse, ResetWithoutResponse
 from tidegate.backend.net.listener.node_info import NodeInfo, reader_for
 from tidegate.backend.net.listener.security import NO_SECURITY, Security
 from tidegate.backend.net.listener.supported_apis import SUPPORTED_APIS, HandledBy, api_version_ranges
 from tidegate.backend.net.quorum.describe_quorum import describe_quorum
+from tidegate.backend.net.quorum.turns import in_turns
 from tidegate.backend.raft.interfaces import HighWatermarkUnconfirmed, Observer
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.compiled import decoder
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import (
@@ -56,7 +56,7 @@ from tidegate.codec.headers import (
     peek_request,
     read_request_header,
 )
-from tidegate.codec.registry import request_table
+from tidegate.codec.pausing import Pausing
 from tidegate.codec.software import Software
 from tidegate.codec.timeouts import ClusterFacts, ends_by_reset, timeout_response
 
@@ -65,7 +65,7 @@ log = logging.getLogger("tidegate.broker")
 NO_OFFSET: Final = -1
 
 Body = Mapping[str, Any]
-Read = Callable[[int, int, Body, Reader], dict[str, Any]]
+Read = Callable[[int, int, Body, Reader], Pausing[dict[str, Any]]]
 
 
 @final
@@ -104,6 +104,7 @@ class BrokerApis:
         self._read = read
         self._is_topic_coming = is_topic_coming
         self._missing_topics = missing_topics or MissingTopics()
+        self._long_requests = asyncio.Lock()
         self._explained: set[int] = set()
 
     def check_version(self, api_key: int, api_version: int) -> None:
@@ -146,8 +147,7 @@ class BrokerApis:
             return unsupported_api_versions(correlation_id)
         self.check_version(api_key, api_version)
         header, at = read_request_header(payload)
-        # As in Kafka, ignore bytes after the body: librdkafka's Metadata request has three.
-        request, _ = decoder(request_table(api_key), api_version)(payload, at)
+        request = await in_turns(decode_body(api_key, api_version, payload, at), self._long_requests)
         arrival = asyncio.get_running_loop().time()
         offset = NO_OFFSET
         error = await self._wait_for_state(header, arrival)
@@ -160,7 +160,7 @@ class BrokerApis:
                 response, offset = await self._respond(header, request, client, software)
             except ControllerUnavailable as timeout:
                 response = error_response(api_key, api_version, request, ErrorCode.REQUEST_TIMED_OUT, str(timeout))
-        body = encode_body(api_key, api_version, response)
+        body = await in_turns(encode_body(api_key, api_version, response), self._long_requests)
         # Only after the body is built: see step 4 of the module.
         position = ConsistencyState(
             cluster_id=self._node_info.cluster_id, consistency_token=max(self._publication.offset, offset)
@@ -250,7 +250,8 @@ class BrokerApis:
         """The response body, and the committed offset that it reflects if the leader reported one."""
         match SUPPORTED_APIS[header.api_key].handled_by:
             case HandledBy.IMAGE:
-                return self._from_image(header, request, client, software), NO_OFFSET
+                reading = self._from_image(header, request, client, software)
+                return await in_turns(reading, self._long_requests), NO_OFFSET
             case HandledBy.NOBODY:
                 return self._refuse(header, request, software), NO_OFFSET
             case HandledBy.CONTROLLER:
@@ -276,25 +277,27 @@ class BrokerApis:
                 image = self._publication.image
                 return api_versions(header.api_version, request, api_version_ranges(), image), NO_OFFSET
 
-    def _from_image(self, header: RequestHeader, request: Body, client: Client, software: Software) -> dict[str, Any]:
-        response = self._read(header.api_key, header.api_version, request, self._reader(client))
+    def _from_image(
+        self, header: RequestHeader, request: Body, client: Client, software: Software
+    ) -> Pausing[dict[str, Any]]:
+        response = yield from self._read(header.api_key, header.api_version, request, self._reader(client))
         if header.api_key == ApiKey.FIND_COORDINATOR:
             self._explain(header.api_key, "has refused a client of a group or transaction")
         elif header.api_key == ApiKey.METADATA and request.get("allow_auto_topic_creation"):
-            for topic in response["topics"]:
-                self._note_missing(topic, header.client_id, software)
+            response["topics"] = (self._note_missing(topic, header.client_id, software) for topic in response["topics"])
         return response
 
-    def _note_missing(self, topic: dict[str, Any], client_id: str | None, software: Software) -> None:
-        """Explain why a client waits for a topic in vain; see `missing_topics`."""
+    def _note_missing(self, topic: dict[str, Any], client_id: str | None, software: Software) -> Body:
+        """Explain why a client waits for a topic in vain (see `missing_topics`); returns the topic's result."""
         if topic["error_code"] != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            return
+            return topic
         name = topic["name"]
         now_ms = asyncio.get_running_loop().time() * 1000
         if self._missing_topics.is_overdue(client_id, name, now_ms) and not self._is_topic_coming(name):
             self._explain(ApiKey.METADATA, f"does not create the missing topic {name}, which a client keeps asking for")
             if self._missing_topics.refuses:
                 topic["error_code"] = final_error(ErrorCode.INVALID_TOPIC_EXCEPTION, client_id, software)
+        return topic
 
     def _refuse(self, header: RequestHeader, request: Body, software: Software) -> dict[str, Any]:
         """The response to Produce or Fetch.

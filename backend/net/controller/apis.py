@@ -10,6 +10,7 @@ trusted: Kafka's ClusterAction on the cluster. Kafka's tools send the others wit
 the principal of their certificate. Knows the replica and the controller; no socket.
 """
 
+import asyncio
 from collections.abc import Mapping
 from typing import Any, Final, final
 
@@ -26,7 +27,7 @@ from tidegate.backend.net.controller.envelope import broker_of, unwrap, wrap_res
 from tidegate.backend.net.controller.peers import Network
 from tidegate.backend.net.controller.registration_wire import read_registration
 from tidegate.backend.net.listener.api_versions import MAX_VERSION, MIN_VERSION, api_versions, unsupported_api_versions
-from tidegate.backend.net.listener.encoding import encode_body
+from tidegate.backend.net.listener.encoding import decode_body, encode_body
 from tidegate.backend.net.listener.listener import (
     FRAME_BYTES_MAX,
     CloseAfterResponse,
@@ -40,9 +41,9 @@ from tidegate.backend.net.quorum.describe_quorum import describe_quorum
 from tidegate.backend.net.quorum.driver import Driver, ReplicaStopped
 from tidegate.backend.net.quorum.requests import ACCEPTED_VERSIONS, InvalidRequest, read_request, top_level_error
 from tidegate.backend.net.quorum.responses import response_body
+from tidegate.backend.net.quorum.turns import in_turns
 from tidegate.backend.raft.interfaces import NotLeader
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.compiled import decoder
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import (
     RequestHeader,
@@ -51,7 +52,7 @@ from tidegate.codec.headers import (
     peek_request,
     read_request_header,
 )
-from tidegate.codec.registry import request_table
+from tidegate.codec.pausing import Pausing, finish
 
 Body = Mapping[str, Any]
 
@@ -108,6 +109,7 @@ class ControllerApis:
         self._driver = driver
         self._controller = controller
         self._security = security
+        self._long_requests = asyncio.Lock()
 
     async def handle(self, payload: bytes, client: Client, *, is_node: bool) -> bytes:
         """Handle one request; returns the payload of the response.
@@ -135,10 +137,10 @@ class ControllerApis:
             reason = f"{ApiKey(api_key).name} of {client.principal}, who is not a node; see quorum.allowed_subjects"
             raise CloseAfterResponse(error, reason)
         header, at = read_request_header(payload)
-        request, _ = decoder(request_table(api_key), api_version)(payload, at)
+        request = await in_turns(decode_body(api_key, api_version, payload, at), self._long_requests)
         refused = None if is_node else self._authorization_error(header, request, client)
         response = await self._respond(header, request, client) if refused is None else refused
-        return _encode(api_key, api_version, correlation_id, response)
+        return await in_turns(_encode(api_key, api_version, correlation_id, response), self._long_requests)
 
     def _authorization_error(self, header: RequestHeader, request: Body, client: Client) -> Body | None:
         """The response to a client without the required permission on the cluster; None if the request may proceed."""
@@ -156,7 +158,7 @@ class ControllerApis:
         if api_key in WRITES:
             return await self._write(header, request, client)
         if api_key in READS:
-            return handle_read(api_key, api_version, request, self._reader(client))
+            return await in_turns(handle_read(api_key, api_version, request, self._reader(client)), self._long_requests)
         match api_key:
             case ApiKey.DESCRIBE_QUORUM:
                 return await self._describe_quorum(api_version, request)
@@ -288,12 +290,12 @@ def _unauthorized(api_key: int, api_version: int, correlation_id: int) -> bytes:
         body = top_level_error(api_key, code)
     elif api_key == ApiKey.ENVELOPE:
         body = {"response_data": None, "error_code": code}
-    return _encode(api_key, api_version, correlation_id, body)
+    return finish(_encode(api_key, api_version, correlation_id, body))
 
 
-def _encode(api_key: int, api_version: int, correlation_id: int, body: Body) -> bytes:
+def _encode(api_key: int, api_version: int, correlation_id: int, body: Body) -> Pausing[bytes]:
     header = ResponseHeader(correlation_id=correlation_id)
-    return encode_response_header(header, api_key, api_version) + encode_body(api_key, api_version, body)
+    return encode_response_header(header, api_key, api_version) + (yield from encode_body(api_key, api_version, body))
 
 
 _SUPPORTED_VERSIONS: Final = [

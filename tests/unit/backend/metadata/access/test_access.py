@@ -6,11 +6,11 @@ import itertools
 import pytest
 import scramp
 
-from tests.support.memory_backend import MemoryBackend
+from tests.support.memory_backend import MemoryBackend, read
 from tidegate.backend.metadata.access.client import Client
 from tidegate.backend.metadata.image.acls import ANY, AclFilter, StandardAcl
 from tidegate.backend.metadata.image.records import ClientQuotaRecord, UserScramCredentialRecord
-from tidegate.backend.metadata.reads.dispatch import Reader, handle_read
+from tidegate.backend.metadata.reads.dispatch import Reader
 from tidegate.backend.metadata.writes.dispatch import WriteContext, WriteRequest, decide
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import finish
@@ -86,7 +86,7 @@ def test_describe_acls_reads_the_effective_image() -> None:
     backend.ask(ApiKey.CREATE_ACLS, 3, {"creations": [ACL]})
     for effective, count in ((before, 0), (backend.image, 1)):
         reader = Reader(image=backend.image, effective_image=effective, node_id=1)
-        assert len(handle_read(ApiKey.DESCRIBE_ACLS, 3, ALL, reader)["resources"]) == count
+        assert len(read(ApiKey.DESCRIBE_ACLS, 3, ALL, reader)["resources"]) == count
 
 
 def test_duplicate_acls_are_stored_once() -> None:

@@ -1,6 +1,6 @@
 """Round trips of records through their encoding, and of images through snapshots."""
 
-from dataclasses import fields
+from dataclasses import asdict, fields, replace
 from typing import Final, get_args
 
 import pytest
@@ -134,6 +134,17 @@ CHANGES: Final[tuple[Record, ...]] = (
 @pytest.mark.parametrize("record", [*STATE, *CHANGES], ids=lambda record: type(record).__name__)
 def test_record_round_trip(record: Record) -> None:
     assert decode_record(encode_record(record)) == record
+
+
+def test_cached_states_keep_their_ids():
+    for record in (*STATE, *CHANGES):
+        if isinstance(record, PartitionRecord | PartitionChangeRecord):
+            table = TABLES[type(record).__name__]
+            for each in (record, replace(record, partition_id=70_000, topic_id=b"x" * 16), replace(record, leader=9)):
+                assert encode_record(each) == encode_metadata_record(table, table.versions.last, asdict(each))
+                assert decode_record(encode_record(each)) == each
+            with pytest.raises(CodecError):
+                encode_record(replace(record, topic_id=b"short"))
 
 
 def test_round_trip_covers_every_record_type() -> None:

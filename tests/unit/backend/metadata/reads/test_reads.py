@@ -5,14 +5,14 @@ from typing import Any
 
 import pytest
 
-from tests.support.memory_backend import LISTENER, MemoryBackend, broker
+from tests.support.memory_backend import LISTENER, MemoryBackend, broker, read
 from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import (
     BrokerEndpoint,
     BrokerRegistrationChangeRecord,
     PartitionChangeRecord,
 )
-from tidegate.backend.metadata.reads.dispatch import READS, Reader, handle_read
+from tidegate.backend.metadata.reads.dispatch import READS, Reader
 from tidegate.backend.metadata.writes.dispatch import WRITES
 from tidegate.codec.api_keys import ApiKey
 
@@ -40,7 +40,7 @@ def fence(backend: MemoryBackend, broker_id: int) -> None:
 
 def partition(version: int, by: Reader) -> dict[str, Any]:
     body = {"topics": [{"name": "t", "topic_id": bytes(16)}], "allow_auto_topic_creation": False}
-    described: dict[str, Any] = handle_read(ApiKey.METADATA, version, body, by)["topics"][0]["partitions"][0]
+    described: dict[str, Any] = read(ApiKey.METADATA, version, body, by)["topics"][0]["partitions"][0]
     return described
 
 
@@ -53,7 +53,8 @@ def test_reads_include_all_gated_apis_and_no_writes() -> None:
 def test_fenced_leader_is_not_available(backend: MemoryBackend, version: int, code: int) -> None:
     fence(backend, 2)
     described = partition(version, reader(backend.image))
-    assert (described["error_code"], described["leader_id"], described["offline_replicas"]) == (code, -1, [2])
+    assert (described["error_code"], described["leader_id"]) == (code, -1)
+    assert described.get("offline_replicas") == ([2] if version >= 5 else None)
     assert described["replica_nodes"] == [2, 1, 3]
 
 
@@ -76,26 +77,26 @@ def test_metadata_v0_omits_unreachable_replicas(backend: MemoryBackend) -> None:
 def test_endpoints_are_those_of_the_clients_listener(backend: MemoryBackend) -> None:
     point = BrokerEndpoint(name="SASL", host="inside", port=9093, security_protocol=2)
     backend.commit([replace(broker(1), end_points=(point, *broker(1).end_points))])
-    sasl = handle_read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image, listener_name="SASL"))
+    sasl = read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image, listener_name="SASL"))
     assert [(node["node_id"], node["host"]) for node in sasl["brokers"]] == [(1, "inside")]
     assert sasl["topics"][0]["partitions"][0]["error_code"] == 72
-    plain = handle_read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image))
+    plain = read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image))
     assert [node["host"] for node in plain["brokers"]] == ["host-1", "host-2", "host-3"]
 
 
 def test_controller_id_is_the_responding_broker_unless_fenced(backend: MemoryBackend) -> None:
-    assert handle_read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image, node_id=3))["controller_id"] == 3
+    assert read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image, node_id=3))["controller_id"] == 3
     fence(backend, 3)
-    assert handle_read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image, node_id=3))["controller_id"] == 1
+    assert read(ApiKey.METADATA, 12, ALL_TOPICS, reader(backend.image, node_id=3))["controller_id"] == 1
     empty = reader(Image.empty("cluster"))
-    assert handle_read(ApiKey.METADATA, 12, ALL_TOPICS, empty)["controller_id"] == -1
+    assert read(ApiKey.METADATA, 12, ALL_TOPICS, empty)["controller_id"] == -1
 
 
 def test_describe_cluster_includes_fenced_brokers_on_request(backend: MemoryBackend) -> None:
     fence(backend, 2)
     for fenced, expected in ((False, [(1, False), (3, False)]), (True, [(1, False), (2, True), (3, False)])):
         body = {"include_cluster_authorized_operations": False, "endpoint_type": 1, "include_fenced_brokers": fenced}
-        described = handle_read(ApiKey.DESCRIBE_CLUSTER, 2, body, reader(backend.image))
+        described = read(ApiKey.DESCRIBE_CLUSTER, 2, body, reader(backend.image))
         assert [(row["broker_id"], row["is_fenced"]) for row in described["brokers"]] == expected
 
 

@@ -141,8 +141,8 @@ def state_at(token: int) -> ConsistencyState:
 
 
 async def test_position_is_read_after_building_the_response() -> None:
-    def read_then_publish(api_key: int, api_version: int, request: Mapping[str, Any], reader: Reader) -> dict[str, Any]:
-        body = handle_read(api_key, api_version, request, reader)
+    def read_then_publish(api_key: int, api_version: int, request: Mapping[str, Any], reader: Reader) -> Any:
+        body = yield from handle_read(api_key, api_version, request, reader)
         server.publish(9, TOPIC)
         return body
 
@@ -317,7 +317,8 @@ async def test_malformed_request_raises_codec_error() -> None:
 
 
 async def test_unencodable_response_closes_connection() -> None:
-    def read(api_key: int, api_version: int, request: Mapping[str, Any], reader: Reader) -> dict[str, Any]:
+    def read(api_key: int, api_version: int, request: Mapping[str, Any], reader: Reader) -> Any:
+        yield
         return {"error_code": 0, "error_message": "x" * 40_000}
 
     with pytest.raises(CloseWithoutResponse, match="the response cannot be encoded: "):
