@@ -23,6 +23,7 @@ from tests.benchmarks import (
     new_connections,
     proxy_cost,
     quorum,
+    scale,
     slowest_broker,
     starts,
     tls_memory,
@@ -88,6 +89,10 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "leader": Benchmark(
         title="how long the active controller is away from the quorum",
         run=lambda quick: leader_turns.main(["--partitions", "10000" if quick else "1000000"]),
+    ),
+    "scale": Benchmark(
+        title="a large backend: creating, listing and restarting, beside Kafka if Java is installed",
+        run=lambda quick: scale.main(["--topics", "20"] if quick else []),
     ),
     "starts": Benchmark(
         title="starts with a long metadata log", run=lambda quick: starts.main(["--quick"] if quick else [])

@@ -68,6 +68,11 @@ def resident_mb(pid: int) -> float:
     return pages * os.sysconf("SC_PAGE_SIZE") / 1e6
 
 
+def peak_mb(pid: int) -> float:
+    """Returns the largest resident memory of a process so far, in MB."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
+
+
 def clients_max() -> int:
     """Raises the limit of open files; returns how many clients that allows a sidecar, at two sockets each."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)

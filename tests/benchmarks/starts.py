@@ -72,9 +72,9 @@ def size_of(folder: Path) -> int:
     return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
 
 
-async def create_topics(cluster: KafkaCluster, topics: int) -> Address:
-    """Creates topics on a broker that exists only for the controller; returns the controller's address."""
-    (controller,) = cluster.controllers.values()
+async def register_broker(cluster: KafkaCluster, broker_id: int) -> None:
+    """Registers and unfences a broker that exists only for the controller."""
+    controller = cluster.controllers[cluster.active_controller()]
     async with await StateClient.open(controller) as client:
         versions = await client.ask(
             ApiKey.API_VERSIONS, 4, {"client_software_name": "tidegate", "client_software_version": "1"}
@@ -88,7 +88,7 @@ async def create_topics(cluster: KafkaCluster, topics: int) -> Address:
             for feature in versions.body["supported_features"]
         ]
         registration = {
-            "broker_id": BROKER_ID,
+            "broker_id": broker_id,
             "cluster_id": cluster.cluster_id,
             "incarnation_id": uuid.uuid4().bytes,
             "listeners": [{"name": "PLAINTEXT", "host": "127.0.0.1", "port": 1, "security_protocol": 0}],
@@ -100,7 +100,7 @@ async def create_topics(cluster: KafkaCluster, topics: int) -> Address:
         }
         epoch = (await client.ask(ApiKey.BROKER_REGISTRATION, 4, registration)).body["broker_epoch"]
         heartbeat = {
-            "broker_id": BROKER_ID,
+            "broker_id": broker_id,
             "broker_epoch": epoch,
             "current_metadata_offset": epoch,
             "want_fence": False,
@@ -109,6 +109,13 @@ async def create_topics(cluster: KafkaCluster, topics: int) -> Address:
         }
         while (await client.ask(ApiKey.BROKER_HEARTBEAT, 1, heartbeat)).body["is_fenced"]:  # noqa: ASYNC110 -- it takes a second
             await asyncio.sleep(0.1)
+
+
+async def create_topics(cluster: KafkaCluster, topics: int) -> Address:
+    """Creates topics on such a broker; returns the controller's address."""
+    await register_broker(cluster, BROKER_ID)
+    (controller,) = cluster.controllers.values()
+    async with await StateClient.open(controller) as client:
         assignments = [{"partition_index": index, "broker_ids": [BROKER_ID]} for index in range(PARTITIONS)]
         for number in range(topics):
             topic = {

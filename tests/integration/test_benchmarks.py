@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.benchmarks import exchanges, peers
+from tests.benchmarks import exchanges, peers, scale
 from tests.benchmarks.routes import sidecar
 from tests.support.kafka.ports import free_ports
 from tests.support.programs import program
@@ -17,3 +17,7 @@ def test_the_sidecar_accepts_the_stub_broker() -> None:
         found = peers.load(route.port, exchanges.heartbeat(), connections=1, in_flight=1, seconds=0.1)
     assert found is not None
     assert found.responses > 0
+
+
+def test_scale_restarts_the_backend():
+    assert scale.measure("backend", scale.backend(is_one_process=True), topics=20).elections >= 1

@@ -82,6 +82,10 @@ class BackendProcesses:
         process = self._running.get(node_id)
         return process is not None and process.poll() is None
 
+    def pid(self, node_id: int) -> int:
+        """The process id of a running node."""
+        return self._running[node_id].pid
+
     def start(self, *node_ids: int) -> None:
         """Start nodes."""
         for node_id in node_ids:
@@ -109,13 +113,13 @@ class BackendProcesses:
         process.send_signal(signal.SIGTERM)
         return process.wait(END_TIMEOUT_S)
 
-    def wait_ready(self, *node_ids: int) -> None:
+    def wait_ready(self, *node_ids: int, timeout_s: float = START_TIMEOUT_S) -> None:
         """Wait for the ready line of these nodes since their last start.
 
         Raises:
             NodeFailed: A node has exited, or is not ready in time.
         """
-        deadline = time.monotonic() + START_TIMEOUT_S
+        deadline = time.monotonic() + timeout_s
         for node_id in node_ids:
             while READY not in self.log(node_id)[self._log_start[node_id] :]:
                 if not self.is_running(node_id) or time.monotonic() > deadline:
