@@ -1,6 +1,7 @@
 # The backend of compose.yaml: three controllers and three brokers in one process. Broker 3 lags by half a second, to
 # show what the sidecar does. All keys: docs/backend.md.
 cluster_id: dGlkZWdhdGUtY29tcG9zZQ
+data_dir: /var/lib/tidegate
 
 nodes:
   - {id: 101, roles: [controller], controller_listen: "127.0.0.1:9101"}

@@ -104,6 +104,8 @@ services:
   backend:
     <<: *tidegate
     command: [backend, --config, /etc/tidegate/backend.yaml]
+    # `docker compose down --volumes` erases the cluster.
+    volumes: [".:/etc/tidegate:ro", "backend-data:/var/lib/tidegate:rw"]
     depends_on:
       tidegate-image: {condition: service_started}
 
@@ -195,6 +197,9 @@ services:
       <<: *kafka-environment
       KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-3:9092
+
+volumes:
+  backend-data:
 
 networks:
   default:

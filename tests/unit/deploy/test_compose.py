@@ -38,6 +38,8 @@ def mounts(service: dict[str, Any]) -> dict[str, Path]:
     found = {}
     for volume in service["volumes"]:
         source, target, mode = volume.split(":")
+        if source == "backend-data":
+            continue
         assert mode == "ro"
         place = DEPLOY / source
         assert place.exists()
@@ -194,8 +196,14 @@ def test_one_service_builds_each_image_for_all_that_run_it(services: dict[str, d
 def test_what_is_reloaded_is_mounted_with_its_folder(services: dict[str, dict[str, Any]]) -> None:
     """The mount of a single file stays with the old one when that is replaced. Grafana reads these at its start."""
     volumes = [volume.split(":") for service in services.values() for volume in service.get("volumes", ())]
-    alone = [target for source, target, _ in volumes if not (DEPLOY / source).is_dir()]
+    alone = [target for source, target, _ in volumes if (DEPLOY / source).is_file()]
     assert all(target.startswith("/etc/grafana/provisioning/") for target in alone)
+
+
+def test_backend_keeps_its_data(services):
+    data_dir = load_backend(mounted(services["backend"])).data_dir
+    assert f"backend-data:{data_dir}:rw" in services["backend"]["volumes"]
+    assert "backend-data" in yaml.safe_load((DEPLOY / "compose.yaml").read_text())["volumes"]
 
 
 def test_prometheus_scrapes_the_backend_and_every_sidecar(
