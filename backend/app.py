@@ -18,6 +18,7 @@ from tidegate.backend.storage.errors import StorageError
 from tidegate.backend.storage.restore import restore
 from tidegate.config.backend import BackendConfig
 from tidegate.config.faults import ConfigError
+from tidegate.daemon_thread import run_in_daemon_thread
 
 log = logging.getLogger("tidegate.app")
 
@@ -46,7 +47,8 @@ async def serve(config: BackendConfig, on_ready: Callable[[str], None]) -> int:
     stopping = asyncio.Event()
     loop.set_exception_handler(_unexpected)
     backend = Backend(settings_of(config))
-    loop.add_signal_handler(signal.SIGHUP, renew_tls, backend, config)
+    reloading = asyncio.Event()
+    loop.add_signal_handler(signal.SIGHUP, reloading.set)
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, stopping.set)
 
@@ -55,8 +57,13 @@ async def serve(config: BackendConfig, on_ready: Callable[[str], None]) -> int:
         on_ready(ready_line(backend))
         await backend.failed.wait()
 
+    async def reload_on_signal() -> None:
+        while await reloading.wait():
+            reloading.clear()
+            await renew_tls(backend, config)
+
     try:
-        await _first_of(run_nodes(), stopping.wait())
+        await _first_of(run_nodes(), reload_on_signal(), stopping.wait())
         return FAILED if backend.failed.is_set() else DONE
     finally:
         await backend.stop()
@@ -64,10 +71,12 @@ async def serve(config: BackendConfig, on_ready: Callable[[str], None]) -> int:
             loop.remove_signal_handler(signum)
 
 
-def renew_tls(backend: Backend, config: BackendConfig) -> None:
+async def renew_tls(backend: Backend, config: BackendConfig) -> None:
     """Reload the certificate files and log the result. If a file cannot be used, the old certificates stay in use."""
+    # A file on a hung mount must not stop the nodes.
+    reading = run_in_daemon_thread("certificates", lambda: (tls_of(config.security), node_tls_of(config.quorum)))
     try:
-        listeners, nodes = tls_of(config.security), node_tls_of(config.quorum)
+        listeners, nodes = await asyncio.wrap_future(reading)
     except ConfigError as error:
         for fault in error.faults:
             log.error("reload failed, the previous configuration stays in use: %s", fault)

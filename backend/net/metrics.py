@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final, Protocol, final
 
 from prometheus_client import CollectorRegistry, Histogram, generate_latest
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from tidegate.backend.net.broker.node import Broker
 from tidegate.backend.net.quorum.health import Health
+from tidegate.stderr_queue import dropped_lines
 
 SYNC_BUCKETS_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 
@@ -64,10 +65,13 @@ class _ClusterCollector(Collector):
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
-    def collect(self) -> Iterator[GaugeMetricFamily]:
+    def collect(self) -> Iterator[Metric]:
         head = GaugeMetricFamily("tidegate_backend_head_offset", "Offset of the last committed metadata record.")
         head.add_metric([], self._cluster.head_offset)
         yield head
+        yield CounterMetricFamily(
+            "tidegate_backend_log_lines_dropped", "Log lines lost because standard error was not read.", dropped_lines()
+        )
         health = self._cluster.health()
         yield from self._of_quorum(health)
         yield from self._of_brokers(health)

@@ -185,6 +185,7 @@ async def test_admin_listener_serves_health_and_metrics() -> None:
             offset = backend.broker(1).publication.offset
             assert f'tidegate_backend_broker_visible_offset{{node_id="1"}} {offset:.1f}' in text.splitlines()
             assert 'tidegate_backend_broker_serving{node_id="1"} 1.0' in text.splitlines()
+            assert "tidegate_backend_log_lines_dropped_total " in text
             await backend.broker(1).stop()
             status, text = await get("/readyz")
             assert (status, json.loads(text)["reasons"]) == (503, ["broker 1 is not serving"])
@@ -204,16 +205,14 @@ def test_sigterm_exits_with_0() -> None:
     assert lines[0].startswith("tidegate backend ready: bootstrap 127.0.0.1:")
 
 
-def test_sighup_does_not_stop_the_process(caplog: pytest.LogCaptureFixture) -> None:
-    def reload_and_stop(line: str) -> None:
-        os.kill(os.getpid(), signal.SIGHUP)
-        os.kill(os.getpid(), signal.SIGTERM)
-
-    with caplog.at_level(logging.INFO, "tidegate.app"):
-        assert (
-            asyncio.run(app.serve(parse_backend(config_text(free_port(), free_port()), "f", {}), reload_and_stop)) == 0
-        )
-    assert "reloaded (SIGHUP): no certificates are configured" in caplog.text
+async def test_sighup_does_not_stop_the_process(caplog):
+    caplog.set_level(logging.INFO, "tidegate.app")
+    config = parse_backend(config_text(free_port(), free_port()), "f", {})
+    serving = asyncio.create_task(app.serve(config, lambda _: os.kill(os.getpid(), signal.SIGHUP)))
+    await until(lambda: "reloaded (SIGHUP): no certificates are configured" in caplog.text)
+    assert not serving.done()
+    os.kill(os.getpid(), signal.SIGTERM)
+    assert await serving == 0
 
 
 def test_failed_node_exits_with_1(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:

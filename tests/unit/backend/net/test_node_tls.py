@@ -191,7 +191,7 @@ async def test_nodes_connect_with_mutual_tls(
         controllers = await stack.enter_async_context(Backend(settings_of(config)))
         brokers = await stack.enter_async_context(Backend(settings_of(processes.config("[1]"))))
         before = controllers.network.tls
-        app.renew_tls(controllers, config)
+        await app.renew_tls(controllers, config)
         assert "new connections use the new certificates" in caplog.text
         assert controllers.network.tls is not before
         async with await StateClient.open(brokers.broker(1).address) as client:

@@ -290,11 +290,11 @@ async def test_certificates_are_reloaded_unless_invalid(authority: Authority, ca
         for old, new in ((broker.cert_file, other.cert_file), (broker.key_file, other.key_file)):
             old.write_bytes(new.read_bytes())
         assert await serial() == before
-        app.renew_tls(cluster, config)
+        await app.renew_tls(cluster, config)
         after = await serial()
         assert after != before
         broker.key_file.write_text("no key")
-        app.renew_tls(cluster, config)
+        await app.renew_tls(cluster, config)
         assert await serial() == after
         assert "reload failed, the previous configuration stays in use: " in caplog.text
         await cluster.broker(1).stop()
