@@ -17,6 +17,7 @@ Sources: Kafka's RequestHeader.json and ResponseHeader.json; for the tagged fiel
 
 import struct
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Final, final
 
 from tidegate.codec.consistency_state import CONSISTENCY_STATE_TAG, ConsistencyState, encode_state, read_state
@@ -30,6 +31,7 @@ _CORRELATION_ID: Final = struct.Struct(">i")
 _unpack_request_start = _REQUEST_START.unpack_from
 _INT16: Final = struct.Struct(">h")
 _CLIENT_ID_AT: Final = 8
+_LONE_STATE: Final = bytes((1, CONSISTENCY_STATE_TAG))
 _REQUEST_TAGS: Final = "request_header.tags"
 _RESPONSE_TAGS: Final = "response_header.tags"
 
@@ -238,6 +240,8 @@ def strip_response(payload: bytes, api_key: int, api_version: int) -> bytes:
     Raises:
         CodecError: The header is malformed.
     """
+    if end := _end_of_lone_state(payload, api_key, api_version):
+        return b"".join((payload[:4], b"\0", memoryview(payload)[end:]))
     section = _response_tags(payload, api_key, api_version)
     return payload if section is None else with_tag(payload, section, CONSISTENCY_STATE_TAG, None)
 
@@ -248,7 +252,24 @@ def response_state(payload: bytes, api_key: int, api_version: int) -> Consistenc
     Raises:
         CodecError: The header is malformed, or the state is.
     """
+    if end := _end_of_lone_state(payload, api_key, api_version):
+        return _lone_state(payload[4:end])
     return read_state(payload, _response_tags(payload, api_key, api_version))
+
+
+def _end_of_lone_state(payload: bytes, api_key: int, api_version: int) -> int:
+    """Where a response header ends whose only tagged field is a state with a size of one byte; 0 for other headers."""
+    if len(payload) < 7 or not payload.startswith(_LONE_STATE, 4) or payload[6] >= 0x80:
+        return 0
+    end = 7 + payload[6]
+    return end if end <= len(payload) and response_header_version(api_key, api_version) else 0
+
+
+@lru_cache(64)
+def _lone_state(tags: bytes) -> ConsistencyState | None:
+    """Cached, because a broker repeats its state until the next record of the metadata log."""
+    header = bytes(4) + tags
+    return read_state(header, read_tag_section(header, 4, _RESPONSE_TAGS))
 
 
 def _pack(form: struct.Struct, name: str, *values: int) -> bytes:
