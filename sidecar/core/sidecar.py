@@ -102,12 +102,12 @@ class Sidecar:
         self.sessions = Sessions(sessions_max, session_idle_ms)
         self.connections: dict[int, ClientConnection] = {}
         self.gate = Gate(settings, self.cluster, self.sessions, self.turn, self.connections.values())
-        self.fast_path = FastPath(
-            self.gate.requirements, self.gate.uses, self.cluster, self.sessions, self.turn, self.gate.recent
-        )
+        self.fast_path = FastPath(self.gate, self.cluster, self.sessions, self.turn)
         self._clients_of: Counter[NodeId] = Counter()
         self._wanted_probes = self.gate.wanted_probes()
         self._promised_nothing = False
+        self._busy: set[NodeId] = set()
+        self._busy_checked_ms = float("-inf")
         self._last_id = 0
         self._forget_ms = float("-inf")
 
@@ -169,7 +169,7 @@ class Sidecar:
         if is_quiet and gate.wanted_probes() == self._wanted_probes:
             turn.next_seq()
             return turn.actions
-        self._reset_overdue_probes()
+        self._check_overdue_probes()
         if cluster.has_no_offsets != self._promised_nothing:
             # Positions have ended or returned, and without them nothing is recorded: all sessions start again.
             self._promised_nothing = cluster.has_no_offsets
@@ -183,7 +183,7 @@ class Sidecar:
             return turn.actions
         gate.run(is_tick=isinstance(event, Tick))
         self._want_probes()
-        probe_ms = self.probes.send()
+        probe_ms = min(self.probes.send(), cluster.response_times.wakeup_ms())
         turn.wakeup_ms = min(gate.wakeup_ms(), probe_ms, self._forget_ms + FORGET_INTERVAL_MS)
         return turn.actions
 
@@ -247,6 +247,7 @@ class Sidecar:
                 if (closed := gate.channels.closed(event)) is not None:
                     gate.channel_lost(closed)
             case Tick():
+                self._check_busy_brokers()
                 if self.turn.now_ms >= self._forget_ms + FORGET_INTERVAL_MS:
                     self._forget_ms = self.turn.now_ms
                     self.sessions.forget_idle(self.turn.now_ms)
@@ -266,7 +267,7 @@ class Sidecar:
         channel = exchange.channel or exchange.connection.upstream
         if exchange.connection.closed or channel is None:
             return
-        self.gate.channels.response_received(channel)
+        self.gate.channels.response_received(channel, self.turn.now_ms)
         no_brokers_anywhere = event.rejection is Rejection.NO_BROKERS and self.cluster.has_no_offsets
         if event.rejection is not None and not no_brokers_anywhere:
             self._rejected(exchange, channel, event.rejection)
@@ -276,6 +277,7 @@ class Sidecar:
         broker, session = view.brokers.get(channel.node_id), exchange.connection.session
         if exchange.kind is Kind.READ and broker is not None and session is not None:
             self.gate.recent.answered(exchange, session.bound, broker, self.turn.now_ms)
+            self.gate.slow_brokers.read_answered(exchange, channel)
         exchange.new_topics = event.new_topics
         if event.creates:
             self.gate.create_topics(exchange, event.topic_errors or {})
@@ -314,15 +316,15 @@ class Sidecar:
 
     def _rejected(self, exchange: Exchange, channel: Channel, rejection: Rejection) -> None:
         """Discards what contradicts the broker's response, and reroutes the read."""
+        before = self.cluster.view
         if rejection is Rejection.NO_BROKERS:
             self.cluster.lists_no_brokers(channel.node_id)
         else:
             if rejection is Rejection.FOREIGN:
                 self.cluster.members.doubt_cluster_id()
             channel.position = UNKNOWN_OFFSET
-            before = self.cluster.view
             self.cluster.invalidate(channel.node_id)
-            self._broker_changed(before, channel.node_id)
+        self._broker_changed(before, channel.node_id)
         self.gate.rejected(exchange, rejection)
 
     def _upstream_opened(self, event: UpstreamOpened) -> None:
@@ -389,13 +391,24 @@ class Sidecar:
         for channel in lost:
             self.gate.channel_lost(channel)
 
-    def _reset_overdue_probes(self) -> None:
-        """Closes all connections to brokers that do not respond to a probe, except for those of clients."""
+    def _check_overdue_probes(self) -> None:
+        """Avoids a broker whose probe is overdue. At the timeout, closes the sidecar's own connections to it."""
+        before = self.cluster.view
+        for node_id in self.cluster.mark_overdue():
+            self._broker_changed(before, node_id)
         for event in self.probes.timed_out():
             lost = self.gate.channels.remove([event.node_id])
             self._cluster_event(event)
             for channel in lost:
                 self.gate.channel_lost(channel)
+
+    def _check_busy_brokers(self) -> None:
+        """Probes the brokers that had reads in flight at two checks in a row: a hung broker sends no slow response."""
+        if self.probes.can_idle and self.turn.now_ms >= self._busy_checked_ms + SUSPECT_MS:
+            busy = {node_id for node_id, load in self.cluster.loads.items() if load.reads}
+            self.probes.check(busy & self._busy)
+            self._busy = busy
+            self._busy_checked_ms = self.turn.now_ms
 
     def _want_probes(self) -> None:
         """Tells the schedule what sessions and requests need."""
@@ -403,7 +416,8 @@ class Sidecar:
         if probes.can_idle:
             if gate.channels.silent_since_ms + SUSPECT_MS <= self.turn.now_ms:
                 probes.check(channel.node_id for channel in gate.channels.silent_for(SUSPECT_MS, self.turn.now_ms))
-            probes.select_pace(self.sessions.promised, gate.given_up.node_ids)
+            held_since_ms = next((held.since_ms for held in gate.held.values()), float("inf"))
+            probes.select_pace(self.sessions.promised, gate.given_up.node_ids, held_since_ms)
             self.sessions.promised.clear()
         node_ids, head = self._wanted_probes = gate.wanted_probes()
         if cluster.has_no_offsets:

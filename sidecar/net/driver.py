@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final, NamedTuple, assert_never
 
 from tidegate.codec import CodecError
-from tidegate.codec.headers import stamp_request
 from tidegate.codec.tagless_clients import TaglessClients
 from tidegate.codec.timeouts import ClusterFacts
 from tidegate.config.sidecar import SidecarConfig
@@ -31,6 +30,7 @@ from tidegate.sidecar.core.cluster.actions import (
 from tidegate.sidecar.core.cluster.guarantee import obstacle_of
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap, without_stand_ins
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges import lifecycle
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
@@ -383,16 +383,20 @@ class Driver:
         client = self._clients.get(exchange.connection)
         if client is None:
             return
-        payload = payload_to_send(exchange.request, exchange.correlation_id, read_only=action.read_only)
-        if exchange.stamp is not None:
-            payload = stamp_request(payload, exchange.stamp)
+        payload = payload_to_send(
+            exchange.request, exchange.correlation_id, read_only=action.read_only, stamp=exchange.stamp
+        )
         if channel is exchange.connection.upstream:
             if exchange.request.api_key in LOGIN_KEYS:
                 self.identities.request_sent(exchange.connection, exchange.request)
             client.send_upstream(payload)
         else:
-            received = partial(self.responses.received_routed, exchange, exchange.sent, channel, client.listener.ports)
-            self.broker_pool.relay(channel.node_id, channel.identity, payload, received)
+            self.send_routed(client, exchange, channel, payload)
+
+    def send_routed(self, client: ClientHandle, exchange: Exchange, channel: Channel, payload: bytes) -> None:
+        """Sends a client's read on one of the sidecar's own channels, which replaces the correlation id."""
+        received = partial(self.responses.received_routed, exchange, exchange.sent, channel, client.listener.ports)
+        self.broker_pool.relay(channel.node_id, channel.identity, payload, received)
 
     def _refuse(self, action: Refuse) -> None:
         exchange = action.exchange

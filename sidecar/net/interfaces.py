@@ -75,6 +75,8 @@ class UpstreamOwner(Protocol):
 class ClientHandle(UpstreamOwner, Protocol):
     """A client connection, as the driver sees it."""
 
+    relay: Relay
+
     def send_upstream(self, payload: bytes) -> None:
         """Sends one request to the client's own broker."""
 
@@ -189,7 +191,9 @@ class ResponseHandler(Protocol):
 
     budget: ResponseBudget
 
-    def deliver_fast(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float, relay: Relay) -> bool:
+    def deliver_fast(
+        self, client: ClientHandle, exchange: Exchange, payload: bytes, now_ms: float, state: ConsistencyState | None
+    ) -> bool:
         """Delivers a response through the client's relay if it can take the fast path; returns whether it could."""
 
     def received(self, exchange: Exchange, payload: bytes, ports: NodePorts) -> None:

@@ -75,6 +75,7 @@ class Node:
         process: None while it is down.
         address: counts how often the node has changed its address.
         fenced: whether it is fenced while it starts.
+        slow_ms: by how much all its responses are delayed.
     """
 
     def __init__(
@@ -90,6 +91,7 @@ class Node:
     ) -> None:
         self.node_id = node_id
         self.address = 0
+        self.slow_ms = 0.0
         self.fenced = fenced
         self.process: Process | None = Process(node_id, clock, log.committed)
         self._clock = clock
@@ -132,6 +134,7 @@ class Node:
     def heal(self) -> None:
         """Ends all faults: from now on the lag is small."""
         self._lag, self._apply, self._steady_ms, self._paused_until_ms = (0, 2), (0, 1), None, 0.0
+        self.slow_ms = 0.0
         if self.process is None:
             self.start(self._log.committed, 0.0)
         else:

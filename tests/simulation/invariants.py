@@ -160,6 +160,8 @@ def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
         decision = decide(gate.channels.candidates(exchange, bound, held.follows), cluster.view, cluster.loads, NEVER)
         # What a connection has told of its broker wakes nothing: the next probe tells the same.
         channel = decision.channel if isinstance(decision, Forward) else None
+        if channel is not None and gate.slow_brokers.worth_waiting_for(exchange, bound, channel):
+            continue
         if channel is not None and is_fresh(
             exchange.request, bound, cluster.view.brokers[channel.node_id], replace(channel, position=-1)
         ):
@@ -229,7 +231,10 @@ def loads_are_correct(driver: "Driver", _event: Event) -> None:
             len(exchange.response) for exchange in client.connection.exchanges if exchange.response is not None
         ):
             raise Violation("loads_are_correct", f"{client.name}: {client.connection.waiting_bytes} bytes wait")
+    reads = Counter(read.channel.load for connection in driver.clients for read in connection._reads_sent)
     for load in loads | set(truth):
+        if load.reads != reads[load]:
+            raise Violation("loads_are_correct", f"{load.reads} reads in flight, should be {reads[load]}")
         if load.in_flight != truth[load]:
             raise Violation("loads_are_correct", f"{load.in_flight} in flight, should be {truth[load]}")
 

@@ -147,7 +147,8 @@ class Link:
         if self._broken:
             return
         self._busy = False
-        self._in_ms = max(self._in_ms, self._clock.now_ms + self._network.response_delay_ms(slow=self._slow))
+        delay_ms = self._network.response_delay_ms(slow=self._slow) + self._node.slow_ms
+        self._in_ms = max(self._in_ms, self._clock.now_ms + delay_ms)
         self._clock.at(self._in_ms, self._deliver, response, then)
         self._next()
 

@@ -49,6 +49,7 @@ class Scenario:
         throttled: how often a response to a routed read has a throttle time.
         fenced: a restarted broker lists no brokers until it has caught up with what was committed then.
         write_barrier: what responses to writes wait for.
+        slow_ms: by how much the responses of broker 2 are delayed, from some moment on.
         own_token: responses to writes have the position of the broker, not the offset of the write.
     """
 
@@ -92,6 +93,7 @@ class Scenario:
     throttled: float
     fenced: bool
     write_barrier: Barrier
+    slow_ms: float
 
     @property
     def fresh(self) -> bool:
@@ -142,6 +144,7 @@ def scenario_of(seed: int) -> Scenario:
         stall_limit_ms=random.choice((None, 20, 100)),
         **_responses(Random(f"answers {seed}")),
         write_barrier=_barrier_of(Random(f"write barrier {seed}")),
+        slow_ms=Random(f"slow {seed}").choice((0, 0, 0, 0, 30, 100)),
     )
 
 

@@ -44,6 +44,7 @@ COUNTS_MIN: Final = {
     "uses checked": 30,
     "held for first use": 30,
     "held for broker position": 20,
+    "held for slow broker": 2,
     "recreations checked": 3,
     "repeated reads": 20,
     "writes checked": 100,

@@ -133,6 +133,9 @@ class World:
         if self._noop_ms is not None:
             clock.after(random.uniform(0, self._noop_ms), self._noop)
         self.application.start()
+        if scenario.slow_ms and 2 in self.nodes:
+            share = random.choice((0.0, random.random()))
+            clock.after(share * scenario.duration_ms / 2, setattr, self.nodes[2], "slow_ms", scenario.slow_ms)
         if self.refused and scenario.refused == "until":
             clock.after(scenario.duration_ms / 2, self._grant)
         for _ in range(scenario.faults):
@@ -367,6 +370,7 @@ class World:
             and self.cluster_id == self._replaced_cluster_id
             and head is not None
             and head.probe_sent > self._replaced_seq
+            and not self.driver.core.cluster.doubts_log
         ):
             self.log_replaced = False
             self.driver.before.epoch = UNKNOWN_EPOCH

@@ -1,2 +1,2 @@
 cdef class Load:
-    cdef public Py_ssize_t in_flight
+    cdef public Py_ssize_t in_flight, reads

@@ -38,6 +38,7 @@ from tidegate.sidecar.core.cluster.offset_validator import OffsetValidator
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.cluster.probes.position_probes import PositionProbes
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
+from tidegate.sidecar.core.cluster.response_times import ResponseTimes
 from tidegate.sidecar.core.cluster.roster import Roster, changes_roster
 from tidegate.sidecar.core.cluster.support import TRANSITIONS, ClusterSupport, Observation
 from tidegate.sidecar.core.cluster.tentative import witnesses
@@ -88,12 +89,15 @@ class Cluster:
         self.probe_settings = probe_settings
         self.position_probes = PositionProbes(probe_settings)
         self.head_tracker = HeadTracker(turn, probe_settings)
+        self.response_times = ResponseTimes()
         self.delays = Delays()
         self._lags = Lags()
         self._turn = turn
         self._brokers: dict[NodeId, Broker] = {}
         self._revisions: dict[NodeId, int] = {}
         self._highest_offsets: dict[NodeId, Offset] = {}
+        # When a broker came back with less than it had before, and the highest position of any broker until then.
+        self._fall: tuple[Seq, Offset] | None = None
 
     def handle(self, event: ClusterEvent) -> Change:
         """Takes an event of the sidecar's own connections. One about a broker that is gone changes nothing."""
@@ -175,6 +179,11 @@ class Cluster:
         return self.head_is_refused and not self.has_no_offsets
 
     @property
+    def doubts_log(self) -> bool:
+        """Whether a position has fallen, and no head has shown yet whether the log was recreated."""
+        return self._fall is not None and not self.head_is_refused
+
+    @property
     def highest_position(self) -> Offset:
         """The highest position of any broker; -1 when unknown."""
         return max((broker.visible for broker in self.view.brokers.values()), default=UNKNOWN_OFFSET)
@@ -215,6 +224,7 @@ class Cluster:
         broker = self.view.brokers.get(node_id)
         if broker is None or broker.incarnation != process:
             return
+        self._highest_offsets[node_id] = max(offset, self._highest_offsets.get(node_id, offset))
         self.position_probes.position_reported(node_id, sent_ms)
         self._put(positions.reported(broker, sent=sent, learned=self._turn.seq, offset=offset))
         self._position_learned(node_id, sent_ms)
@@ -236,6 +246,7 @@ class Cluster:
         if is_another_cluster := self.members.described(event):
             gone += self._remove(list(self._brokers))
             self.view = View()
+            self._forget_log()
         # A fenced broker that responds to probes still serves its clients.
         gone += self._remove([n for n in self.members.missing_from(event.brokers) if not self._brokers[n].up])
         added = self._add(event.brokers)
@@ -262,9 +273,16 @@ class Cluster:
         for node_id in node_ids:
             self.members.remove(node_id, brokers.pop(node_id).incarnation)
             self.position_probes.closed(node_id)
-            for part in (self.obstacles, self.validator, self.head_tracker, self._lags, self.delays):
+            for part in (
+                self.obstacles,
+                self.validator,
+                self.head_tracker,
+                self._lags,
+                self.delays,
+                self.response_times,
+            ):
                 part.forget(node_id)
-            for known in (self.loads, self.probed_ms, self._highest_offsets, self._revisions):
+            for known in (self.loads, self.probed_ms, self._revisions):
                 known.pop(node_id, None)
         self._brokers, self.roster = brokers, Roster(brokers)
         self.view = replace(self.view, brokers=MappingProxyType(brokers))
@@ -282,6 +300,7 @@ class Cluster:
 
     def _probe_closed(self, event: ProbeClosed) -> None:
         self.position_probes.closed(event.node_id)
+        self.response_times.forget(event.node_id)
         self.head_tracker.lost(event.node_id)
         self.head_tracker.tentative.found_down(event.node_id, self._turn.now_ms)
         self.obstacles.refused_logins.pop(event.node_id, None)
@@ -290,6 +309,7 @@ class Cluster:
     def _login_refused(self, event: LoginRefused) -> None:
         if (broker := self._brokers.get(event.node_id)) is not None:
             self.position_probes.closed(event.node_id)
+            self.response_times.forget(event.node_id)
             self.head_tracker.lost(event.node_id)
             self.obstacles.refused_logins[event.node_id] = event.reason
             self._put(replace(positions.without_position(broker), throttled=False))
@@ -298,9 +318,17 @@ class Cluster:
         """A broker that mutes the probe connection is not down."""
         until_ms, broker = self._turn.now_ms + event.delay_ms, self._brokers.get(event.node_id)
         self.position_probes.mute(event.node_id, until_ms)
+        self.response_times.probe_delayed(event.node_id)
         if broker is not None and event.throttled and event.delay_ms >= THROTTLE_MS_MIN:
             self.obstacles.throttled_until_ms[event.node_id] = until_ms + LINGER_MS
             self._put(replace(broker, throttled=True))
+
+    def mark_overdue(self) -> list[NodeId]:
+        """Marks the brokers whose probes have become overdue as overloaded, and returns these brokers."""
+        node_ids = self.response_times.mark_overdue(self._turn.now_ms)
+        for node_id in node_ids:
+            self._put(self._brokers[node_id])
+        return node_ids
 
     # Positions
 
@@ -308,7 +336,7 @@ class Cluster:
         """Returns whether a position belongs to a recreated log, where DescribeQuorum is refused; ask before `handle`.
 
         A restarted broker serves no client before it has read its own registration, whose offset is higher than any
-        position that it had before.
+        position that it had before. Where there is a head, the next head decides instead, see `doubts_log`.
         """
         if (broker := self._brokers.get(event.node_id)) is None:
             return False
@@ -317,10 +345,12 @@ class Cluster:
         has_fallen = broker.visible == UNKNOWN_OFFSET < offset < highest
         # While no broker is live, as after all were formatted, this one's earlier refusal counts.
         if has_fallen and self.head_tracker.are_refused(self.roster.live or [event.node_id]):
-            self._highest_offsets.clear()
+            self._forget_log()
             self.view = replace(self.view, head=None)
             self._log_recreation()
             return True
+        if has_fallen and self._fall is None:
+            self._fall = self._turn.seq, max(self._highest_offsets.values())
         self._highest_offsets[event.node_id] = max(highest, offset)
         return False
 
@@ -328,6 +358,9 @@ class Cluster:
         node_id, before, obstacles = event.node_id, self.view, self.obstacles
         if not self.position_probes.answered(node_id, event.sent):
             return Change()
+        self.response_times.probe_answered(node_id, self._turn.now_ms)
+        if (interval_ms := self.response_times.second_probe_ms(node_id, self._turn.now_ms)) is not None:
+            self.position_probes.measure(node_id, interval_ms)
         obstacles.refused_logins.pop(node_id, None)
         if not event.is_misdirected:
             obstacles.misdirected.discard(node_id)
@@ -396,6 +429,12 @@ class Cluster:
         if verdict not in (Verdict.CONFIRMED, Verdict.TENTATIVE, Verdict.REGRESSED):
             return Change()
         is_another_log = verdict is Verdict.REGRESSED
+        if self._fall is not None and verdict is Verdict.CONFIRMED:
+            fallen, highest = self._fall
+            if event.sent > fallen:
+                # The last head of an idle sidecar is old, so the new log may have passed that head already.
+                is_another_log = event.response.high_watermark - 1 < highest
+                self._fall = None
         sent = NEVER if verdict is Verdict.TENTATIVE else event.sent
         self._set_head(heads.advanced(None if is_another_log else self.view.head, event.response, sent))
         self._lags.head(self.view.head, self.head_ms)
@@ -409,6 +448,7 @@ class Cluster:
         if verdict is Verdict.TENTATIVE:
             self._prove_tentative_head()
         if is_another_log:
+            self._forget_log()
             self._log_recreation()
         return Change(brokers=former + above, voids_offsets=is_another_log or bool(above), has_head=True)
 
@@ -445,12 +485,18 @@ class Cluster:
     def _set_head(self, head: Head | None) -> None:
         self.view, self.head_ms = replace(self.view, head=head), self._turn.now_ms
 
+    def _forget_log(self) -> None:
+        self._highest_offsets.clear()
+        self._fall = None
+
     def _log_recreation(self) -> None:
         self._turn.add(LogMessage("warning", f"{Verdict.REGRESSED.value}: all sessions start again"))
 
     # The view
 
     def _put(self, broker: Broker) -> None:
+        if (overloaded := broker.node_id in self.response_times.overloaded) != broker.overloaded:
+            broker = replace(broker, overloaded=overloaded)
         known = self._brokers.get(broker.node_id)
         if known is not None and broker.visible > known.visible:
             self.position_probes.moved(broker.node_id)

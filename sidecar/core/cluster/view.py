@@ -29,6 +29,7 @@ class Broker:
         versions: the supported API versions, API key to (lowest, highest); empty until known.
         positions: False if its position cannot be found out; `guarantee.obstacle_of` says why.
         throttled: its probes have lately taken longer than reads should wait for them, with a quota or without.
+        overloaded: its probes take much longer than those of the quickest broker, see `response_times`.
         lists_no_brokers: at this position its Metadata responses list no broker, as those of fenced brokers may.
         resolved_address: the IP address and port that its probe connection is connected to.
     """
@@ -45,6 +46,7 @@ class Broker:
     versions: Mapping[int, tuple[int, int]] = field(default_factory=lambda: MappingProxyType({}))
     positions: bool = True
     throttled: bool = False
+    overloaded: bool = False
     lists_no_brokers: bool = False
     resolved_address: str = ""
 
@@ -52,6 +54,11 @@ class Broker:
     def responds(self) -> bool:
         """Whether the sidecar's own requests get a response soon."""
         return self.up and not self.throttled
+
+    @property
+    def is_avoided(self) -> bool:
+        """Whether reads go to other brokers if they can. A broker that hangs is down, but keeps its connections."""
+        return self.overloaded or not self.up
 
     def was_below(self, offset: Offset, since: Seq) -> bool:
         """Returns whether its present or its former position is below ``offset``, by a probe sent after ``since``."""
@@ -87,6 +94,11 @@ class Head:
     leader_epoch: int
     probe_sent: Seq
     is_tentative: bool = False
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether a leader has passed the lease check, so that no broker had more when the probe was sent."""
+        return self.leader_epoch >= 0 and not self.is_tentative
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

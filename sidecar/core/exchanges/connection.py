@@ -195,27 +195,33 @@ class ClientConnection:
         reads = self._reads_sent
         if self._queue or self._writes_sent:
             return False
-        # A read that was forwarded has passed this check for those before it.
-        return not reads or (
-            not reads[-1].may_be_resent if reads[-1].state is FORWARDED else _all_on(self.upstream, reads)
-        )
+        if not reads:
+            return True
+        last = reads[-1]
+        if last.state is FORWARDED:
+            # The last read has passed this check for the reads before it.
+            return last.channel is self.upstream and not last.may_be_resent
+        return _all_on(self.upstream, reads)
 
-    def send_read_upstream(
-        self, request: Request, correlation_id: int, arrived: Seq, now_ms: float, process: int, incarnation: int
-    ) -> None:
-        """Adds a gated read that is sent upstream at once; requires `can_follow_upstream`."""
-        assert self.upstream is not None, "the upstream connection is open"
+    def send_read(
+        self, request: Request, correlation_id: int, arrived: Seq, now_ms: float, channel: Channel
+    ) -> Exchange:
+        """Adds a gated read that is sent at once: upstream if it `can_follow_upstream`, or with nothing in flight."""
         if self.relayed.count:
             self._track_relayed()
         exchange = Exchange(self, request, correlation_id, arrived, now_ms, FORWARDED)
         exchange.eligible_ms = exchange.sent_ms = now_ms
         exchange.sent = arrived
-        exchange.channel = self.upstream
-        exchange.process, exchange.incarnation = process, incarnation
-        self.upstream.load.in_flight += 1
+        exchange.channel = channel
+        channel.load.in_flight += 1
+        channel.load.reads += 1
         self.exchanges.append(exchange)
         self._reads_sent.append(exchange)
-        self.upstream_in_flight.append(exchange)
+        if channel is self.upstream:
+            self.upstream_in_flight.append(exchange)
+        else:
+            self.waiting_request_bytes += len(request.payload)
+        return exchange
 
     def eligible(self) -> tuple[Exchange, Channel | None] | None:
         """Returns the next exchange that may be sent, and the channel that it must be sent on (None: any)."""
@@ -237,7 +243,7 @@ class ClientConnection:
     def sent(self, exchange: Exchange, channel: Channel, now_ms: float) -> None:
         """Records that the exchange at the front of the queue is sent on ``channel`` now."""
         self._dequeue(exchange)
-        at_once = exchange.kind is Kind.READ and channel is self.upstream and exchange.sent == exchange.arrived
+        at_once = exchange.kind is Kind.READ and exchange.sent == exchange.arrived
         exchange.enter(FORWARDED if at_once else SENT)
         exchange.channel = channel
         exchange.sent_ms = now_ms
@@ -246,6 +252,7 @@ class ClientConnection:
             for read in self._reads_sent:
                 read.overtaken |= read.arrived > exchange.arrived
             self._reads_sent.append(exchange)
+            channel.load.reads += 1
         else:
             self._writes_sent += 1
         if channel is self.upstream:
@@ -301,18 +308,25 @@ class ClientConnection:
             self.upstream.load.in_flight -= 1
 
     def is_only_waiting_for(self, exchange: Exchange) -> bool:
-        """Returns whether a read took the fast path, its response is next to deliver, and nothing is queued."""
-        return (
-            exchange.state is FORWARDED
-            and not exchange.overtaken
-            and self.exchanges[0] is exchange is self.upstream_in_flight[0]
-            and not (self._queue or self.closed)
-        )
+        """Returns whether a read was sent at once, and its response is next to deliver and lets nothing else go on."""
+        if exchange.state is not FORWARDED or exchange.overtaken or self._queue or self.closed:
+            return False
+        if exchange.channel is self.upstream:
+            return self.exchanges[0] is exchange is self.upstream_in_flight[0]
+        return len(self.exchanges) == 1
 
     def read_completed(self, exchange: Exchange) -> None:
         """Removes a read that it `is_only_waiting_for`: its response was delivered."""
-        self.forwarded(exchange)
+        channel = exchange.channel
+        assert channel is not None, "the read was sent"
+        if channel is self.upstream:
+            self.forwarded(exchange)
+        else:
+            self.delivered(exchange)
+            channel.load.in_flight -= 1
+            self.waiting_request_bytes -= len(exchange.request.payload)
         self._reads_sent.remove(exchange)
+        channel.load.reads -= 1
 
     def settle(self, exchange: Exchange) -> None:
         """The broker has responded to a read or write, so that others may become eligible."""
@@ -324,6 +338,7 @@ class ClientConnection:
             self.waiting_request_bytes -= len(exchange.request.payload)
         if exchange.kind is Kind.READ:
             self._reads_sent.remove(exchange)
+            exchange.channel.load.reads -= 1
         else:
             self._writes_sent -= 1
 
@@ -379,7 +394,9 @@ class ClientConnection:
         if self.upstream is not None:
             self.upstream.load.in_flight -= len(self.upstream_in_flight)
         for read in self._reads_sent:
-            if read.channel is not None and read.channel is not self.upstream:
+            assert read.channel is not None, "the read was sent"
+            read.channel.load.reads -= 1
+            if read.channel is not self.upstream:
                 read.channel.load.in_flight -= 1
 
     def requeue(self, exchange: Exchange, now_ms: float) -> None:

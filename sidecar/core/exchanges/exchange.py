@@ -71,7 +71,7 @@ class State(IntEnum):
     QUEUED = auto()
     """A gated request that has not been sent: it is held, or behind one that is."""
     FORWARDED = auto()
-    """A plain request or a read that went upstream when it arrived; its response may take the fast path."""
+    """A plain request or a read that was sent when it arrived; its response may take the fast path."""
     SENT = auto()
     """Any other request that is with a broker, until the gate accepts or drops its response."""
     SETTLED = auto()

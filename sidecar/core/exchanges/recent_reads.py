@@ -31,7 +31,7 @@ class RecentRead:
         offset: the metadata offset that it required; -1: none, or not known yet.
         why: where that came from.
         write: the acknowledged write behind it, if ``why`` is one.
-        brokers: all brokers as they were known then; of a read on the fast path only the client's own.
+        brokers: all brokers as they were known then; of a read on the fast path only the broker that answered.
         decision: forward (to the client's own broker), route (to another one), unproven (to one that may be behind),
             error, close.
         node_id: where it was sent; None: nowhere.
@@ -53,8 +53,8 @@ class RecentRead:
     answered_ms: float | None = None
 
 
-_Direct = tuple[float, float, int, int, str, Offset, WaitReason, AcknowledgedWrite | None, Broker]
-"""Sent and answered at, API key and version, client id, what the session required and why, and the broker."""
+_Direct = tuple[float, float, int, int, str, Offset, WaitReason, AcknowledgedWrite | None, Broker, str]
+"""Sent and answered at, API key and version, client id, what the session required and why, broker, decision."""
 
 
 class RecentReads:
@@ -120,6 +120,7 @@ class RecentReads:
                 session.why,
                 session.write,
                 broker,
+                "forward" if exchange.channel is exchange.connection.upstream else "route",
             )
         )
 
@@ -137,10 +138,10 @@ class RecentReads:
                 why=None if offset == UNKNOWN_OFFSET else why,
                 write=write if why is WaitReason.OWN_WRITE else None,
                 brokers={broker.node_id: broker},
-                decision="forward",
+                decision=kind,
                 node_id=broker.node_id,
                 answered_ms=answered_ms,
             )
-            for sent_ms, answered_ms, api_key, api_version, client_id, offset, why, write, broker in self._direct
+            for sent_ms, answered_ms, api_key, api_version, client_id, offset, why, write, broker, kind in self._direct
         ]
         return sorted((*self._decided, *direct), key=lambda read: -read.decided_ms)

@@ -57,6 +57,8 @@ def _requirement(read: RecentRead) -> str:
     """Returns the bound, as the object of "waited 41 ms" if the read was held."""
     if read.held_why is WaitReason.CONNECTING:
         return "for a connection to its broker"
+    if read.held_why is WaitReason.SLOW_BROKER:
+        return "for a broker that is not overloaded"
     if read.why is None:
         return "required nothing"
     bound = "the end of the metadata log" if read.offset == UNKNOWN_OFFSET else f"offset {_number(read.offset)}"
@@ -86,7 +88,8 @@ def _positions(brokers: Mapping[NodeId, Broker], chosen: NodeId | None) -> str:
 def _position(broker: Broker) -> str:
     if not broker.up:
         return "down"
-    return "at an unknown offset" if broker.visible == UNKNOWN_OFFSET else f"at {_number(broker.visible)}"
+    position = "at an unknown offset" if broker.visible == UNKNOWN_OFFSET else f"at {_number(broker.visible)}"
+    return f"{position} and overloaded" if broker.overloaded else position
 
 
 def _outcome(read: RecentRead) -> str:

@@ -11,8 +11,9 @@ from typing import Any, Final
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
+from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.fields import fields_of
-from tidegate.codec.headers import client_id_of, peek_request, request_body_offset, request_state
+from tidegate.codec.headers import client_id_of, peek_request, request_body_offset, request_state, stamp_request
 from tidegate.codec.pausing import Pausing, finish
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table
@@ -146,12 +147,20 @@ def request_body(request: Request) -> dict[str, Any]:
     return decoder(request_table(request.api_key), request.api_version)(request.payload, start)[0]
 
 
-def payload_to_send(request: Request, correlation_id: int, *, read_only: bool) -> bytes:
+def payload_to_send(
+    request: Request, correlation_id: int, *, read_only: bool, stamp: ConsistencyState | None = None
+) -> bytes:
     """Returns the payload of a gated request with this correlation id.
 
     Args:
         read_only: turn topic creation off; the response then has the version `read_only_version`.
+        stamp: the ConsistencyState for the header; None leaves the header as the client wrote it.
     """
+    payload = _unstamped_payload(request, correlation_id, read_only=read_only)
+    return payload if stamp is None else stamp_request(payload, stamp)
+
+
+def _unstamped_payload(request: Request, correlation_id: int, *, read_only: bool) -> bytes:
     payload, correlation = memoryview(request.payload), correlation_id.to_bytes(4, "big", signed=True)
     if not read_only:
         return b"".join((payload[:4], correlation, payload[8:]))

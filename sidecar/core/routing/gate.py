@@ -37,7 +37,7 @@ from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.write_outcomes import write_outcome
 from tidegate.sidecar.core.routing.held_responses import HeldResponse, held_responses
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Purgatory
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NO_BROKERS, NOTHING, Purgatory
 from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.core.routing.reads.decide import Candidates, Forward, Hold, decide
 from tidegate.sidecar.core.routing.reads.fallback import Fallback
@@ -45,6 +45,7 @@ from tidegate.sidecar.core.routing.reads.held_reads import HeldRead, explain, re
 from tidegate.sidecar.core.routing.reads.position_waits import hold_for_position
 from tidegate.sidecar.core.routing.reads.prevented_reads import PreventedReads
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.slow_brokers import QuickerBrokers, SlowBrokers
 from tidegate.sidecar.core.routing.reads.stalls import Stalls
 from tidegate.sidecar.core.routing.reads.topic_creation import TopicCreation
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
@@ -61,6 +62,7 @@ from tidegate.sidecar.core.sessions.bounds import GONE, Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
 
 _NO_BROKER: Final = Hold(open_channel=None, is_visible=False)
+_NOT_OPTIONAL: Final = QuickerBrokers(NO_BROKERS, NEVER_MS)
 
 
 class Gate:
@@ -83,6 +85,7 @@ class Gate:
         self.held: dict[Exchange, HeldRead] = self.purgatory.of_kind(HeldRead)
         self.stalls = Stalls(settings.stall_limit_ms)
         self.channels = Channels(cluster, turn)
+        self.slow_brokers = SlowBrokers(self.purgatory, self.channels)
         self.checks = BrokerChecks(self.purgatory, self.channels)
         self.given_up = GivenUpBrokers(self.purgatory)
         pending, known = PendingWrites(self.checks, self.given_up), KnownTopics()
@@ -266,10 +269,16 @@ class Gate:
             return False
         candidates = self.channels.candidates(exchange, bound, follows)
         decision = decide(candidates, cluster.view, cluster.loads, self._turn.seq)
-        own, is_sent = cluster.view.brokers.get(connection.node_id), isinstance(decision, Forward)
-        self.prevented.decided(exchange, bound, own, is_sent=is_sent)
+        quicker = None
+        if isinstance(decision, Forward):
+            quicker = self.slow_brokers.worth_waiting_for(exchange, bound, decision.channel)
+        own = cluster.view.brokers.get(connection.node_id)
+        self.prevented.decided(exchange, bound, own, is_sent=isinstance(decision, Forward) and quicker is None)
         if decision.open_channel is not None and connection.identity is not None:
             self.channels.open(decision.open_channel, connection.identity)
+        if quicker is not None:
+            self._hold(exchange, bound, follows, candidates, Hold(decision.open_channel, is_visible=False), quicker)
+            return False
         if not isinstance(decision, Forward):
             if (upstream := self._fallback.channel_if_offset_unknown(exchange, bound, follows)) is not None:
                 self._send_unproven(exchange, upstream, bound, Outcome.STALE)
@@ -286,6 +295,7 @@ class Gate:
         channel = decision.channel
         exchange.stamp = self.requirements.stamp(exchange, bound, channel)
         self._send(exchange, channel, "forward" if channel is connection.upstream else "route", bound, held_why)
+        self.slow_brokers.read_sent(exchange, bound, channel)
         return True
 
     def resume(self, connection: ClientConnection) -> None:
@@ -454,6 +464,11 @@ class Gate:
                 self.stalls.end(connection)
             return
         if (held := self.held.get(exchange)) is not None:
+            if held.quicker:
+                # The read needs no fallback, because an overloaded broker has caught up.
+                exchange.stalled = True
+                self._advance(connection)
+                return
             channel = self._fallback.channel_after_stall(exchange, held.bound, held.follows, stall_is_over=is_over)
             if channel is connection.upstream and not (is_over or self._yields_at_once(held)):
                 return
@@ -573,14 +588,19 @@ class Gate:
         follows: Channel | None,
         candidates: Candidates | None = None,
         decision: Hold = _NO_BROKER,
+        quicker: QuickerBrokers = _NOT_OPTIONAL,
     ) -> None:
         """Holds a read, or goes on holding it."""
         held = self.held.get(exchange) or self._begin_hold(exchange, bound, follows)
         if held is not None:
             held.bound, held.follows, held.is_visible = bound, follows, decision.is_visible
+            held.quicker = quicker.node_ids
+            if held.quicker and held.since_ms == self._turn.now_ms:
+                held.why = WaitReason.SLOW_BROKER
             self._expire_early(held)
             awaited = held.awaited(self._cluster.view, candidates, decision.open_channel)
-            self.purgatory.watch(held, awaited, self.channels.avoids_congestion_until_ms(exchange) or NEVER_MS)
+            retry_ms = min(quicker.until_ms, self.channels.avoids_congestion_until_ms(exchange) or NEVER_MS)
+            self.purgatory.watch(held, awaited, retry_ms)
             self._check_stall(held)
 
     def _begin_hold(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> HeldRead | None:

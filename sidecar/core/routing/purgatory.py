@@ -448,6 +448,7 @@ def _condition(broker: Broker) -> tuple[object, ...]:
         broker.up,
         broker.positions,
         broker.throttled,
+        broker.overloaded,
         broker.lists_no_brokers,
         broker.resolved_address,
         broker.versions,

@@ -7,10 +7,10 @@ sent after it resolves it for all reads that wait.
 Pure values; knows nothing of when probes are sent.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import Final
+from typing import Final, Self
 
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Channel, Head, View
@@ -25,6 +25,7 @@ class WaitReason(Enum):
     LOST_BROKER = "lost broker"
     EARLIER_READ = "earlier read"
     BROKER_BEHIND = "broker behind"
+    SLOW_BROKER = "slow broker"
     NOT_EFFECTIVE = "not effective"
     CONNECTING = "connecting"
     CLIENT_STATE = "client state"
@@ -62,14 +63,24 @@ class AfterBroker:
     """``after(b, s)``: at least what this incarnation of the broker had at ``seq``.
 
     Never changed, but not frozen: one is created for every response, and freezing would triple the cost.
+
+    Attributes:
+        offset: any other broker satisfies the promise from this offset on; -1 while no such offset is known.
     """
 
     incarnation: int
     seq: Seq
+    offset: Offset = UNKNOWN_OFFSET
 
     def resolved_by(self, broker: Broker) -> bool:
         """Returns whether the same incarnation was probed after the promise was made."""
         return self.incarnation == broker.incarnation and self.seq < broker.probe_sent
+
+    def limited_to(self, head: Head) -> Self:
+        """Returns the promise with the offset of the first head that was asked for after the promise was made."""
+        if self.offset == UNKNOWN_OFFSET and self.seq < head.probe_sent:
+            return replace(self, offset=head.offset)
+        return self
 
 
 @dataclass(slots=True)
@@ -78,12 +89,7 @@ class AfterEffective(AfterBroker):
 
     It stays a promise when it is resolved: the same process always satisfies it, while an offset would have to be
     known to be effective there, which takes the next record of the log.
-
-    Attributes:
-        offset: what is required of all other brokers; -1 until the next probe.
     """
-
-    offset: Offset = UNKNOWN_OFFSET
 
 
 @dataclass(eq=False, slots=True)
@@ -240,10 +246,7 @@ class Bound:
                 self.head_best_effort, self.lost = NEVER, UNKNOWN_OFFSET
             # The head includes all that any broker had before its probe was sent.
             self.brokers = {node_id: p for node_id, p in self.brokers.items() if p.seq >= head.probe_sent}
-            self.effective_brokers = {
-                node_id: replace(p, offset=head.offset) if p.offset == UNKNOWN_OFFSET and p.seq < head.probe_sent else p
-                for node_id, p in self.effective_brokers.items()
-            }
+            self.effective_brokers = {node_id: p.limited_to(head) for node_id, p in self.effective_brokers.items()}
         if NEVER < self.head_effective < head.probe_sent:
             self.effective = max(self.effective, head.offset)
             self.head_effective = NEVER
@@ -258,9 +261,22 @@ class Bound:
     def resolve(self, view: View) -> None:
         """Resolves the promises that were made before the probes of this view were sent."""
         for node_id in self.to_probe & view.brokers.keys():
-            self.resolve_broker(view.brokers[node_id])
+            broker = view.brokers[node_id]
+            self.resolve_broker(broker)
+            if broker.overloaded and view.head is not None and view.head.is_confirmed:
+                self._limit_to_head(node_id, view.head)
         if view.head is not None:
             self.resolve_head(view.head)
+
+    def _limit_to_head(self, node_id: NodeId, head: Head) -> None:
+        """Lets any broker that has this head satisfy the earlier promises on a broker whose probes are slow.
+
+        The promises stay, because the slow broker still satisfies them, and its probe may yield a lower offset.
+        """
+        if (shown := self.brokers.get(node_id)) is not None:
+            self.brokers[node_id] = shown.limited_to(head)
+        if (effective := self.effective_brokers.get(node_id)) is not None:
+            self.effective_brokers[node_id] = effective.limited_to(head)
 
     def fall_back_to_highest_offset(self, offset: Offset) -> None:
         """The head is unavailable: requires the highest position instead, except for acknowledged writes."""
@@ -275,7 +291,7 @@ class Bound:
             if self.client_token > self.visible:
                 self.visible, self.why = self.client_token, WaitReason.CLIENT_STATE
             self.applied, self.client_token_since = max(self.applied, self.client_token), NEVER
-        elif self.client_token_since < head.probe_sent and head.leader_epoch >= 0 and not head.is_tentative:
+        elif self.client_token_since < head.probe_sent and head.is_confirmed:
             self.unreachable = True
 
     def broker_changed(self, before: Broker, broker: Broker) -> None:
@@ -287,7 +303,7 @@ class Bound:
         """Resolves the earlier promises on this incarnation of ``broker`` with its position."""
         promise = self.brokers.get(broker.node_id)
         if promise is not None and promise.resolved_by(broker):
-            self.at_least(broker.visible)
+            self.at_least(broker.visible if promise.offset == UNKNOWN_OFFSET else min(broker.visible, promise.offset))
             del self.brokers[broker.node_id]
         from_effective = self.effective_brokers.get(broker.node_id)
         if (
@@ -348,6 +364,11 @@ class Bound:
         }
 
     @property
+    def promises(self) -> list[tuple[NodeId, AfterBroker]]:
+        """The promises on brokers, of both kinds."""
+        return [*self.brokers.items(), *self.effective_brokers.items()]
+
+    @property
     def head_promised(self) -> Seq:
         """The latest unresolved promise on the head, of any kind; `NEVER` if there is none."""
         return max(self.head, self.head_best_effort, self.head_effective, self.client_token_since)
@@ -366,10 +387,7 @@ def is_visible(bound: Bound, broker: Broker, channel: Channel) -> bool:
     if bound.head_promised or broker.lists_no_brokers:
         return False
     covered = position_covers(broker, channel)
-    for node_id, promise in bound.brokers.items():
-        if not (covered and node_id == broker.node_id and promise.incarnation == broker.incarnation):
-            return False
-    elsewhere = _effective_elsewhere(bound, broker, covered=covered)
+    elsewhere = shown_elsewhere(bound.promises, broker, covered=covered)
     if elsewhere is None:
         return False
     shown = channel.position if broker.positions else UNKNOWN_OFFSET
@@ -391,15 +409,19 @@ def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool
     if covered and required != UNKNOWN_OFFSET and bound.is_effective_on(broker):
         required = UNKNOWN_OFFSET
     if effective:
-        elsewhere = None if is_local else _effective_elsewhere(bound, broker, covered=covered)
+        elsewhere = None if is_local else shown_elsewhere(bound.effective_brokers.items(), broker, covered=covered)
         required = max(required, bound.applied, elsewhere or UNKNOWN_OFFSET)
     return required == UNKNOWN_OFFSET or (covered and broker.effective >= required)
 
 
-def _effective_elsewhere(bound: Bound, broker: Broker, *, covered: bool) -> Offset | None:
-    """Returns the highest offset that was effective on other processes when they responded; None while unknown."""
+def shown_elsewhere(promises: Iterable[tuple[NodeId, AfterBroker]], broker: Broker, *, covered: bool) -> Offset | None:
+    """Returns the offset that ``broker`` needs for the promises on other processes; None while that is unknown.
+
+    Args:
+        covered: the connection leads to the process that was probed, see `position_covers`.
+    """
     highest = UNKNOWN_OFFSET
-    for node_id, promise in bound.effective_brokers.items():
+    for node_id, promise in promises:
         if covered and node_id == broker.node_id and promise.incarnation == broker.incarnation:
             continue
         if promise.offset == UNKNOWN_OFFSET:

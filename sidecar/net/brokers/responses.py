@@ -27,7 +27,7 @@ from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Reques
 from tidegate.sidecar.core.messages.addresses import NodePorts, PortsExhausted, rewrite_endpoints
 from tidegate.sidecar.core.messages.assignments import reveals_metadata
 from tidegate.sidecar.core.messages.requests import read_only_version
-from tidegate.sidecar.core.messages.response_cache import ResponseCache
+from tidegate.sidecar.core.messages.response_cache import RESPONSE_BYTES_MAX, ResponseCache
 from tidegate.sidecar.core.messages.responses import (
     RewrittenResponse,
     addresses_of,
@@ -48,7 +48,6 @@ from tidegate.sidecar.net.admin.timings import note_queued
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
-from tidegate.sidecar.net.relay import Relay
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim, ResponseBudget
 
 log = logging.getLogger("tidegate.sidecar")
@@ -71,24 +70,46 @@ class Responses:
         self._topics_revision = 0
         self._driver = driver
 
-    def deliver_fast(self, exchange: Exchange, payload: bytes, ports: NodePorts, now_ms: float, relay: Relay) -> bool:
+    def deliver_fast(
+        self, client: ClientHandle, exchange: Exchange, payload: bytes, now_ms: float, state: ConsistencyState | None
+    ) -> bool:
         """Delivers a response through the client's relay if it can take the fast path; returns whether it could.
 
         Args:
-            exchange: the next on its upstream connection, without a ConsistencyState.
+            exchange: the next on its upstream connection.
+            state: the ConsistencyState in the header, if the caller has looked for one.
         """
-        driver, request = self._driver, exchange.request
-        if request.kind is not _READ:
-            if (ready := self._fast_plain(exchange, payload, now_ms)) is not None:
-                relay.respond(ready)
+        if exchange.kind is not _READ:
+            ready = self._fast_plain(exchange, payload, now_ms) if state is None else None
+            if ready is not None:
+                client.relay.respond(ready)
             return ready is not None
-        ready = self.cache.find(ports, request, payload) if request.api_key in READ_HERE else payload
-        if ready is None or (route := driver.core.fast_path.route_of_response(exchange, now_ms)) is None:
+        return self._deliver_read(client, exchange, payload, now_ms, state)
+
+    def _deliver_read(
+        self, client: ClientHandle, exchange: Exchange, payload: bytes, now_ms: float, state: ConsistencyState | None
+    ) -> bool:
+        """The same for the response to a gated read from any broker."""
+        driver = self._driver
+        request = exchange.request
+        if request.api_key in READ_HERE and len(payload) > RESPONSE_BYTES_MAX:
             return False
-        relay.respond_early(ready)
-        driver.core.fast_path.delivered(route, exchange, now_ms)
+        state = state or state_in(payload, request.api_key, request.api_version)
+        if (route := driver.core.fast_path.route_of_response(exchange, now_ms, state)) is None:
+            return False
+        if state is not None and not client.gets_state:
+            payload = strip_response(payload, request.api_key, request.api_version)
+        if request.api_key in READ_HERE:
+            # The cache has no response that refuses a stamp.
+            ready = self.cache.find(client.listener.ports, request, payload)
+        else:
+            ready = payload if exchange.stamp is None or _accepts_stamp(request, payload) else None
+        if ready is None:
+            return False
+        client.relay.respond_early(ready)
+        driver.core.fast_path.delivered(route, exchange, now_ms, state)
         driver.timings.forwarded(exchange, now_ms)
-        if driver.audit is not None and (client := driver.client_of(exchange.connection)) is not None:
+        if driver.audit is not None:
             driver.audit.answered(client, exchange, payload, version_sent(exchange))
         return True
 
@@ -159,11 +180,20 @@ class Responses:
         if not exchange.connection.closed and exchange.sent == sent:
             # Otherwise the read timed out and was sent to another broker.
             payload = with_response_correlation_id(payload, exchange.correlation_id)
-            yield from self._handle(exchange, payload, ports)
+            if not self._deliver_routed(exchange, payload):
+                yield from self._handle(exchange, payload, ports)
         with contextlib.suppress(CodecError):
             # The broker mutes the sidecar's channel for this time, and not the client's connection.
             if (yield from throttle_time_ms(payload, api_key, api_version)) > 0:
                 self._driver.handle(ChannelThrottled(channel))
+
+    def _deliver_routed(self, exchange: Exchange, payload: bytes) -> bool:
+        """Delivers a response from another broker if it can take the fast path; returns whether it could."""
+        client = self._driver.client_of(exchange.connection)
+        # A client that is paused or closing has to hear of every response.
+        if client is None or client.relay.watched or client.closing():
+            return False
+        return self._deliver_read(client, exchange, payload, self._driver.now_ms(), None)
 
     def _handle(self, exchange: Exchange, payload: bytes, ports: NodePorts) -> Pausing[None]:
         driver, connection, request = self._driver, exchange.connection, exchange.request
@@ -251,7 +281,8 @@ class Responses:
             return replace(reading, lists_no_brokers=True)
         if (new_topics := (yield from self._new_topics(request, reading.payload))) is not None:
             return replace(reading, new_topics=new_topics)
-        if request.kind is Kind.READ and not exchange.is_repeated:
+        # A response to the client's own ConsistencyState may be a refusal, which only that client may get.
+        if request.kind is Kind.READ and not exchange.is_repeated and request.state is None:
             self.cache.keep(ports, request, payload, reading.payload, complete=complete)
         return reading
 
@@ -284,6 +315,14 @@ class Responses:
             why = f"listener {client.listener.name} has no node port for any of the brokers; widen its node_ports"
             log_throttle.log(log, logging.ERROR, f"client {client.peer} closed: {why}", why)
             client.close("no_node_port")
+
+
+def _accepts_stamp(request: Request, payload: bytes) -> bool:
+    """Returns False if a response refuses the stamp or is malformed; the full path deals with both."""
+    try:
+        return rejection_in(payload, request.api_key, request.api_version) is None
+    except CodecError:
+        return False
 
 
 def version_sent(exchange: Exchange) -> int:

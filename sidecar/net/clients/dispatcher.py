@@ -15,7 +15,7 @@ from tidegate.codec import CodecError, Truncated
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.frames import SIZE_BYTES, explain_prefix, frame
-from tidegate.codec.headers import client_id_of, peek_request, strip_response
+from tidegate.codec.headers import client_id_of, peek_request, strip_response, with_request_correlation_id
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing, finish
 from tidegate.codec.software import software_of
 from tidegate.codec.walk import WALKED
@@ -36,6 +36,7 @@ from tidegate.sidecar.core.messages.named import named_by_use
 from tidegate.sidecar.core.messages.raw_tokens import is_challenge, is_request, is_response, pass_tokens, takes_tokens
 from tidegate.sidecar.core.messages.requests import CLIENT_ID_CHARS_MAX, payload_to_send, read_request
 from tidegate.sidecar.core.messages.versions import unsupported_api_versions
+from tidegate.sidecar.core.routing.reads.fast_path import Route
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
@@ -155,8 +156,13 @@ class Dispatcher:
             else:
                 driver.handle(RequestReceived(connection, request, correlation_id))
             return False
-        if received is None or request.topics_end:
-            received = frame(payload_to_send(request, correlation_id, read_only=request.topics_end > 0))
+        if not route.is_upstream:
+            exchange = fast_path.sent(route, request, correlation_id, now_ms)
+            driver.send_routed(self._client, exchange, route.channel, _payload_on(route, request))
+            driver.counters.requests[request.api_key, "route"] += 1
+            return True
+        if received is None or request.topics_end or route.stamp is not None:
+            received = frame(with_request_correlation_id(_payload_on(route, request), correlation_id))
         self._relay.send_early(received)
         fast_path.sent(route, request, correlation_id, now_ms)
         driver.counters.requests[request.api_key, "forward"] += 1
@@ -349,8 +355,8 @@ class Dispatcher:
         exchange = self._exchange_of(correlation_id)
         request = exchange.request
         may_have_state = relay.looks_for_state and can_carry(request.api_key, request.api_version)
-        has_state = may_have_state and self._look_for_state(request, payload) is not None
-        if not has_state and responses.deliver_fast(exchange, payload, client.listener.ports, now_ms, relay):
+        state = self._look_for_state(request, payload) if may_have_state else None
+        if responses.deliver_fast(client, exchange, payload, now_ms, state):
             if self._connection.waiting_bytes:
                 client.deliver()
             return
@@ -449,3 +455,10 @@ class Dispatcher:
         state = state_in(payload, request.api_key, request.api_version)
         self._relay.looks_for_state = state is not None and not self._client.gets_state
         return state
+
+
+def _payload_on(route: Route, request: Request) -> bytes:
+    """Returns a read as it is sent on its route, with any correlation id."""
+    if not route.payload:
+        route.payload = payload_to_send(request, 0, read_only=request.topics_end > 0, stamp=route.stamp)
+    return route.payload

@@ -199,12 +199,14 @@ class HeadTracker:
         """Returns whether a head counted that was requested through this broker after that event."""
         return self._confirmed_through.get(node_id, NEVER) > since
 
-    def probe(self, live: Collection[NodeId]) -> None:
-        """Sends the requests that are due."""
+    def probe(self, live: Collection[NodeId], overloaded: Collection[NodeId] = ()) -> None:
+        """Sends the requests that are due, if possible through a broker that is not overloaded."""
         now_ms, seq = self._turn.now_ms, self._turn.seq
         while self._due_ms(live) <= now_ms:
             free = sorted(n for n in live if n not in self._in_flight and self._refused.get(n, now_ms) <= now_ms)
-            via = self._preferred if self._preferred in free else free[self._attempts % len(free)]
+            # After a failure every broker gets its turn: the quick brokers may be cut off from the leader.
+            quick = [n for n in free if n not in overloaded or self.problem is not None] or free
+            via = self._preferred if self._preferred in free else quick[self._attempts % len(quick)]
             forwarders = self.tentative.forwarders if self.expects_tentative else ()
             if needed := self._wanted_through.union(forwarders).intersection(free):
                 via = min(needed, key=lambda node_id: self._confirmed_through.get(node_id, NEVER))

@@ -36,6 +36,8 @@ class _Probe:
         idle_ms: when the next is due while the sidecar is idle.
         is_requested: the next is due after the active interval.
         is_advanced: the same, but it takes the place of the next idle one.
+        measured_ms: like ``sent_ms``, but reads that carry the position do not count.
+        measure_ms: when a probe that `PositionProbes.measure` has ordered is due; infinite if none was ordered.
     """
 
     __slots__ = (
@@ -44,6 +46,8 @@ class _Probe:
         "in_flight",
         "is_advanced",
         "is_requested",
+        "measure_ms",
+        "measured_ms",
         "muted_until_ms",
         "not_before_ms",
         "sent",
@@ -56,6 +60,8 @@ class _Probe:
         self.in_flight = self.is_requested = self.is_advanced = False
         self.sent: Seq = NEVER
         self.sent_ms = float("-inf")
+        self.measured_ms = float("-inf")
+        self.measure_ms = float("inf")
         self.awaited_since_ms: float | None = None
         self.muted_until_ms = self.not_before_ms = self.idle_ms = float("-inf")
 
@@ -156,6 +162,18 @@ class PositionProbes:
             probe.is_advanced = True
             self._plan(node_id)
 
+    def measure(self, node_id: NodeId, interval_ms: float) -> None:
+        """Probes a broker once, ``interval_ms`` after its last probe. No response to a read replaces this probe."""
+        if (probe := self._probes.get(node_id)) is not None:
+            due_ms = probe.measured_ms + max(interval_ms, self._settings.min_interval_ms)
+            if due_ms < probe.measure_ms:
+                probe.measure_ms = due_ms
+                self._plan(node_id)
+
+    def will_measure(self, node_id: NodeId) -> bool:
+        """Returns whether `measure` has ordered a probe that has not been sent yet."""
+        return node_id in self._probes and self._probes[node_id].measure_ms != float("inf")
+
     def moved(self, node_id: NodeId) -> None:
         """The broker has shown something new, or no request waits for it any more."""
         if (probe := self._probes.get(node_id)) is not None:
@@ -196,6 +214,8 @@ class PositionProbes:
         for node_id in due:
             probe = self._probes[node_id]
             probe.in_flight, probe.sent, probe.sent_ms = True, seq, now_ms
+            probe.measured_ms = now_ms
+            probe.measure_ms = float("inf")
             self._plan_idle(node_id, probe)
             if probe.awaited_since_ms is None and node_id in self._wanted:
                 probe.awaited_since_ms = now_ms
@@ -230,7 +250,8 @@ class PositionProbes:
         probe.is_requested = probe.is_advanced = False
 
     def _unwanted_due_ms(self, probe: _Probe) -> float:
-        due_ms, sent_ms = probe.idle_ms, probe.sent_ms
+        due_ms = min(probe.idle_ms, probe.measure_ms)
+        sent_ms = probe.sent_ms
         if self._is_active or probe.is_requested or probe.is_advanced:
             due_ms = min(due_ms, sent_ms + self._settings.active_interval_ms)
         if self._bursts is None or not 1 < len(self._probes) <= BROKERS_MAX:

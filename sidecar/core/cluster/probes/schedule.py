@@ -75,12 +75,13 @@ class ProbeSchedule:
             self._turn.add(ResetProbe(node_id))
             yield ProbeClosed(node_id, "timeout")
 
-    def select_pace(self, promised: Iterable[NodeId], given_up: Collection[NodeId]) -> None:
+    def select_pace(self, promised: Iterable[NodeId], given_up: Collection[NodeId], held_since_ms: float = inf) -> None:
         """Selects the active or the idle pace, and brings single probes forward; only needed if it `can_idle`.
 
         Args:
             promised: the brokers with new promises. The later one is resolved, the more it requires.
             given_up: the brokers that writes do not wait for. Only a recent head tells that one has caught up.
+            held_since_ms: since when the oldest read is held. Only a head tells that its offset is of a former log.
         """
         cluster, head, now_ms = self.cluster, self._head, self._turn.now_ms
         for node_id in self._to_check:
@@ -91,6 +92,7 @@ class ProbeSchedule:
         for node_id in promised:
             self._positions.advance(node_id, now_ms)
         head.is_active = self._is_looked_at or any(node_id in cluster.roster.live for node_id in given_up)
+        head.is_active |= now_ms >= held_since_ms + ACTIVE_MS
         # A position shows a lag only if it is probed after the head.
         follows_head = head.is_active and self._has_recent_head
         # Without a head, sessions require the highest position, which must not be an old one.
@@ -104,6 +106,7 @@ class ProbeSchedule:
             through: the brokers that the head has to be asked through.
         """
         cluster, tracker, turn = self.cluster, self._head, self._turn
+        head |= cluster.doubts_log
         if head and cluster.head_is_refused:
             node_ids, head = node_ids | cluster.roster.with_position.intersection(cluster.roster.live), False
         is_tentative = head and tracker.expects_tentative
@@ -116,12 +119,15 @@ class ProbeSchedule:
 
     def send(self) -> float:
         """Sends the probes that are due; returns when it has to be called again at the latest."""
-        turn, brokers = self._turn, self.cluster.logged_in
+        turn = self._turn
+        brokers = self.cluster.logged_in
+        times = self.cluster.response_times
         # Probes are numbered after the event, so that they resolve the promises that it made.
         turn.next_seq()
         for node_id in self._positions.due(turn.now_ms, turn.seq):
             turn.add(Probe(node_id, turn.seq))
-        self._head.probe(brokers)
+            times.probe_sent(node_id, turn.now_ms)
+        self._head.probe(brokers, times.overloaded)
         # New connections and the fast path are no events, but may call for a probe.
         check_ms = turn.now_ms + ACTIVE_MS if self.can_idle else inf
         return min(self._positions.wakeup_ms(), self._head.wakeup_ms(brokers), check_ms)

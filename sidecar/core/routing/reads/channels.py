@@ -44,6 +44,7 @@ class Channels:
         self._cluster = cluster
         self._turn = turn
         self._not_before_ms: dict[tuple[NodeId, Identity], float] = {}
+        self._failed: set[tuple[NodeId, Identity]] = set()
         # The channel that has been silent for longest comes first.
         self._in_flight: dict[Channel, _InFlight] = {}
 
@@ -62,6 +63,11 @@ class Channels:
         if channel is not None:
             self.established[node_id, identity] = channel
             self._not_before_ms.pop((node_id, identity), None)
+            self._failed.discard((node_id, identity))
+
+    def has_failed(self, node_id: NodeId, identity: Identity | None) -> bool:
+        """Returns whether the last attempt to open this channel has failed."""
+        return (node_id, identity) in self._failed
 
     def connected(
         self, node_id: NodeId, channel_id: int, position: Offset, resolved_address: str, identity: Identity = OWN
@@ -87,6 +93,7 @@ class Channels:
         # If its broker or identity is gone, it is not tried again.
         if event.channel_id is None and key in self._not_before_ms:
             self._not_before_ms[key] = self._turn.now_ms + REOPEN_MS
+            self._failed.add(key)
         return known.pop(key) if key in known and known[key].channel_id == event.channel_id else None
 
     def close(self, channel: Channel) -> None:
@@ -104,6 +111,7 @@ class Channels:
         """Removes what is known of a broker, or of an identity, that is gone."""
         for key in [key for key in self._not_before_ms if node_id == key[0] or identity == key[1]]:
             del self._not_before_ms[key]
+            self._failed.discard(key)
 
     # Reads
 
@@ -126,8 +134,9 @@ class Channels:
             known = self.established
             channels = [channel for (n, who), channel in known.items() if who == identity and n != own]
             if self.avoids_congestion_until_ms(exchange) is not None and self._own_broker_will_do(exchange, bound):
-                channels = [channel for channel in channels if not self._is_congested(channel)]
+                channels = [channel for channel in channels if not self.is_congested(channel)]
             openable = [n for n in self._cluster.loads if (n, identity) not in known and n != own]
+            openable.sort(key=lambda node_id: (self.has_failed(node_id, identity), node_id))
         return Candidates(
             request=exchange.request, bound=bound, upstream=upstream, channels=channels, openable=openable
         )
@@ -135,7 +144,7 @@ class Channels:
     def _own_broker_will_do(self, exchange: Exchange, bound: Bound) -> bool:
         """Returns whether the client's own broker is not known to be behind, and probably lacks only a probe."""
         broker = self._cluster.view.brokers.get(exchange.connection.node_id)
-        if broker is None or not broker.responds or exchange.connection.end_cause:
+        if broker is None or not broker.responds or broker.overloaded or exchange.connection.end_cause:
             return False
         return broker.visible >= max(bound.visible, bound.effective)
 
@@ -150,12 +159,15 @@ class Channels:
         if (in_flight := self._in_flight.get(channel)) is not None:
             in_flight.is_congested = True
 
-    def _is_congested(self, channel: Channel) -> bool:
+    def is_congested(self, channel: Channel) -> bool:
+        """Returns whether a large response delays the reads on this channel."""
         return channel in self._in_flight and self._in_flight[channel].is_congested
 
     def add_read(self, exchange: Exchange, channel: Channel) -> None:
         """Adds a read that was sent."""
-        self._in_flight.setdefault(channel, _InFlight(self._turn.now_ms)).reads[exchange] = None
+        if channel not in self._in_flight:
+            self._in_flight[channel] = _InFlight(exchange.sent_ms)
+        self._in_flight[channel].reads[exchange] = None
 
     def remove_read(self, exchange: Exchange) -> None:
         """Removes a read that has its response, or does not wait for one any more."""
@@ -165,10 +177,10 @@ class Channels:
             if not reads:
                 del self._in_flight[exchange.channel]
 
-    def response_received(self, channel: Channel) -> None:
+    def response_received(self, channel: Channel, now_ms: float) -> None:
         """A response arrived on this channel; ignored for upstream connections."""
         if (in_flight := self._in_flight.pop(channel, None)) is not None:
-            in_flight.silent_since_ms = self._turn.now_ms
+            in_flight.silent_since_ms = now_ms
             self._in_flight[channel] = in_flight
 
     def is_routed(self, exchange: Exchange) -> bool:

@@ -1,6 +1,5 @@
 """Chooses the broker for a gated read, or decides to hold it: a pure function of one view of the cluster."""
 
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -8,7 +7,7 @@ from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Request
-from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies
+from tidegate.sidecar.core.sessions.bounds import Bound, is_visible, satisfies, shown_elsewhere
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -18,7 +17,7 @@ class Candidates:
     Attributes:
         upstream: the connection to the client's own broker; None if it is not open, or must not be used.
         channels: the channels for routed reads that may be used.
-        openable: brokers that could be used if a channel to them were open.
+        openable: brokers that could be used if a channel to them were open; among equals, the first is opened.
     """
 
     request: Request
@@ -26,6 +25,11 @@ class Candidates:
     upstream: Channel | None
     channels: Sequence[Channel] = ()
     openable: Sequence[NodeId] = ()
+
+    @property
+    def connected(self) -> Sequence[Channel]:
+        """All open connections that may be used."""
+        return self.channels if self.upstream is None else (self.upstream, *self.channels)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,33 +63,25 @@ Decision = Forward | Hold
 def decide(candidates: Candidates, view: View, loads: Mapping[NodeId, Load], seq: Seq) -> Decision:
     """Chooses among the brokers that satisfy the bound and support the version.
 
-    The order is: fewest requests in flight, then the client's own broker, then the smallest lag, then round-robin. The
-    client's own broker comes second because a promise on it is satisfied there; elsewhere it costs a probe.
+    Brokers that are overloaded or down come last. Otherwise the order is: the client's own broker, the fewest gated
+    reads in flight, the smallest lag, round-robin. Reads stay with a healthy broker of their own because spreading
+    them is not free: after a response from one broker, all other brokers have to wait for a probe of that broker.
 
     Args:
         loads: the requests in flight to every broker.
         seq: the number of the event, for round-robin.
     """
-    upstream, request = candidates.upstream, candidates.request
+    upstream = candidates.upstream
     if upstream is not None:
-        broker = view.brokers.get(upstream.node_id)
-        if broker is not None and upstream_may_answer(request, candidates.bound, broker, upstream, loads):
+        own = view.brokers.get(upstream.node_id)
+        if own is not None and not own.is_avoided and may_answer(candidates.request, candidates.bound, own, upstream):
             return Forward(upstream, None)
     return _among_all(candidates, view, loads, seq)
 
 
-def upstream_may_answer(
-    request: Request, bound: Bound, broker: Broker, upstream: Channel, loads: Mapping[NodeId, Load]
-) -> bool:
-    """Returns whether the client's own broker satisfies the bound, and no broker has fewer requests in flight.
-
-    In a healthy cluster that is true of nearly every read.
-    """
-    return (
-        not has_less_loaded_broker(upstream, loads)
-        and broker.supports(request.api_key, request.api_version)
-        and is_fresh(request, bound, broker, upstream)
-    )
+def may_answer(request: Request, bound: Bound, broker: Broker, channel: Channel) -> bool:
+    """Returns whether a broker supports the version of a read, and satisfies the bound."""
+    return broker.supports(request.api_key, request.api_version) and is_fresh(request, bound, broker, channel)
 
 
 def is_fresh(request: Request, bound: Bound, broker: Broker, channel: Channel) -> bool:
@@ -93,45 +89,37 @@ def is_fresh(request: Request, bound: Bound, broker: Broker, channel: Channel) -
     return satisfies(bound, broker, channel, effective=request.effective, is_local=not request.shows_shared_effects)
 
 
-def has_less_loaded_broker(upstream: Channel, loads: Mapping[NodeId, Load]) -> bool:
-    """Returns whether any broker, reachable or not, has fewer requests in flight than the client's own."""
-    in_flight = upstream.load.in_flight
-    if in_flight:
-        for load in loads.values():
-            if load.in_flight < in_flight:
-                return True
-    return False
-
-
 def _among_all(candidates: Candidates, view: View, loads: Mapping[NodeId, Load], seq: Seq) -> Decision:
-    bound, request = candidates.bound, candidates.request
+    bound = candidates.bound
 
-    def rank(item: tuple[Broker, Channel]) -> tuple[int, bool, int, int]:
+    def cost(broker: Broker, channel: Channel | None = None) -> tuple[bool, bool, bool, int]:
+        is_routed = channel is None or channel is not candidates.upstream
+        return not broker.up, broker.overloaded, is_routed, loads[broker.node_id].reads
+
+    def rank(item: tuple[Broker, Channel]) -> tuple[int, ...]:
         broker, channel = item
-        return (
-            channel.load.in_flight,
-            channel is not candidates.upstream,
-            -broker.visible,
-            (seq + channel.channel_id) % 64,
-        )
+        return *cost(broker, channel), -broker.visible, (seq + channel.channel_id) % 64
 
-    usable = sorted(_usable(candidates, view), key=rank)
-    caught_up = [(broker, channel) for broker, channel in usable if is_fresh(request, bound, broker, channel)]
-    if caught_up:
-        channel = caught_up[0][1]
-        return Forward(channel, _worth_opening(candidates, view, loads, below=channel.load.in_flight))
+    usable = list(_usable(candidates, view))
+    fresh = [(broker, channel) for broker, channel in usable if is_fresh(candidates.request, bound, broker, channel)]
+    unconnected = min(_fresh_without_channel(candidates, view), key=cost, default=None)
+    if fresh:
+        broker, channel = min(fresh, key=rank)
+        if unconnected is not None and cost(unconnected) < cost(broker, channel):
+            return Forward(channel, unconnected.node_id)
+        return Forward(channel, None)
     if candidates.upstream is not None and _is_unsupported(candidates, view):
         # The client's own broker responds with UNSUPPORTED_VERSION at once; waiting would not change that.
         return Forward(candidates.upstream, None)
     return Hold(
-        _worth_opening(candidates, view, loads, below=math.inf),
+        None if unconnected is None else unconnected.node_id,
         any(is_visible(bound, broker, channel) for broker, channel in usable),
     )
 
 
 def _usable(candidates: Candidates, view: View) -> Iterable[tuple[Broker, Channel]]:
     request = candidates.request
-    for channel in (candidates.upstream, *candidates.channels) if candidates.upstream else candidates.channels:
+    for channel in candidates.connected:
         broker = view.brokers.get(channel.node_id)
         if broker is not None and broker.supports(request.api_key, request.api_version):
             yield broker, channel
@@ -142,19 +130,17 @@ def _is_unsupported(candidates: Candidates, view: View) -> bool:
     return bool(brokers) and not any(broker.supports(request.api_key, request.api_version) for broker in brokers)
 
 
-def _worth_opening(candidates: Candidates, view: View, loads: Mapping[NodeId, Load], below: float) -> NodeId | None:
-    """Returns a broker that has caught up and has less than ``below`` requests in flight, but no open channel."""
-    bound, request = candidates.bound, candidates.request
+def _fresh_without_channel(candidates: Candidates, view: View) -> Iterable[Broker]:
+    """Yields the brokers that have caught up, but have no open channel."""
+    bound = candidates.bound
+    request = candidates.request
     if bound.head_promised:
-        return None
-    ready = [
-        node_id
-        for node_id in candidates.openable
-        if loads[node_id].in_flight < below
-        and (broker := view.brokers.get(node_id)) is not None
-        and broker.up
-        and broker.supports(request.api_key, request.api_version)
-        and broker.visible >= max(bound.visible, bound.effective)
-        and bound.to_probe <= {node_id}
-    ]
-    return min(ready, key=lambda node_id: (loads[node_id].in_flight, node_id), default=None)
+        return
+    promises = bound.promises
+    for node_id in candidates.openable:
+        broker = view.brokers.get(node_id)
+        if broker is None or not broker.up or not broker.supports(request.api_key, request.api_version):
+            continue
+        elsewhere = shown_elsewhere(promises, broker, covered=True)
+        if elsewhere is not None and broker.visible >= max(bound.visible, bound.effective, elsewhere):
+            yield broker

@@ -1,158 +1,219 @@
-"""The fast path of gated reads that need not wait: they are forwarded to the client's own broker like plain requests.
+"""The fast path: gated reads that need no decision are sent, and their responses delivered, without an event.
 
-Nearly every read of a healthy cluster takes it. It only recognises reads that the gate would forward in the same way;
-if it declines, the request or response goes to the core as an event.
+Nearly every read of a healthy cluster is one of two cases, in which the gate would have no choice either:
+
+    the client's own broker is fresh and not avoided     the read is forwarded like a plain request
+    the session has a promise on one other broker        no other broker is fresh, so the read is routed there
+
+A response needs no decision unless it is slow, or has a token that is new. Whatever the fast path declines goes to the
+core as an event.
 
 Deciding and recording are separate calls, so that the caller can send in between: nobody waits for the records. No
 event may come between the two.
 
-The result for a connection can change only with an event. So it is cached as an `UpstreamRoute` until the next one. A
+The result for a connection can change only with an event, so the result is cached as a `Route` until the next event. A
 test compares both paths (`tests/unit/sidecar/core/routing/reads/test_fast_path.py`).
 """
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.consistency_state import stamp_of
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request, process_behind
-from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.reads.decide import has_less_loaded_broker, upstream_may_answer
-from tidegate.sidecar.core.routing.reads.requirements import Requirements
-from tidegate.sidecar.core.routing.writes.uses import Uses
+from tidegate.sidecar.core.routing.gate import Gate
+from tidegate.sidecar.core.routing.reads.decide import may_answer
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.bounds import Bound
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sessions.session import Session, Sessions
 
 
-class UpstreamRoute:
-    """A client connection whose own broker may respond to reads, valid until the next event.
+class Route:
+    """Where the reads of one client connection go, valid until the next event.
 
     Attributes:
+        is_upstream: ``channel`` is the client's own connection to its broker.
         process, incarnation: for new exchanges, see `Exchange`.
-        request: the latest request that was found to be allowed; None: there was none.
+        request: the request that may be sent on this route; None if the route was only found for a response.
+        stamp: the ConsistencyState for the header of that request.
+        payload: the caller's cache of that request as it is sent.
+        known_state: the last ConsistencyState of a response that told nothing new.
     """
 
-    __slots__ = ("broker", "connection", "incarnation", "process", "request", "session", "upstream")
+    __slots__ = (
+        "broker",
+        "channel",
+        "connection",
+        "incarnation",
+        "is_upstream",
+        "known_state",
+        "payload",
+        "process",
+        "request",
+        "session",
+        "stamp",
+    )
 
-    def __init__(self, connection: ClientConnection, session: Session, upstream: Channel, broker: Broker) -> None:
+    def __init__(self, connection: ClientConnection, session: Session, channel: Channel, broker: Broker) -> None:
         self.connection = connection
         self.session = session
-        self.upstream = upstream
+        self.channel = channel
         self.broker = broker
-        self.process, self.incarnation = process_behind(upstream, broker)
+        self.is_upstream = channel is connection.upstream
+        self.process, self.incarnation = process_behind(channel, broker)
         self.request: Request | None = None
+        self.stamp: ConsistencyState | None = None
+        self.payload = b""
+        self.known_state: ConsistencyState | None = None
 
 
 class FastPath:
-    """Lets reads be sent upstream, and their responses be delivered, without an event."""
+    """Finds the routes of reads and responses, and records what the caller has sent on these routes."""
 
-    def __init__(
-        self,
-        requirements: Requirements,
-        uses: Uses,
-        cluster: Cluster,
-        sessions: Sessions,
-        turn: Turn,
-        recent: RecentReads,
-    ) -> None:
-        self._recent = recent
-        self._requirements = requirements
-        self._uses = uses
+    def __init__(self, gate: Gate, cluster: Cluster, sessions: Sessions, turn: Turn) -> None:
+        self._gate = gate
         self._cluster = cluster
         self._sessions = sessions
         self._turn = turn
-        self._routes: dict[ClientConnection, UpstreamRoute] = {}
+        self._routes: dict[ClientConnection, Route] = {}
 
     def invalidate(self) -> None:
         """Clears the cached routes, because an event is handled."""
         self._routes.clear()
 
-    def route_of_request(self, connection: ClientConnection, request: Request, now_ms: float) -> UpstreamRoute | None:
-        """Returns the route if a new read can be sent upstream now; the caller then sends it, and calls `sent`."""
+    # Requests
+
+    def route_of_request(self, connection: ClientConnection, request: Request, now_ms: float) -> Route | None:
+        """Returns the route if a new read can be sent now; the caller then sends the read, and calls `sent`."""
         if now_ms >= self._turn.wakeup_ms or not connection.can_follow_upstream():
             return None
-        route = self._routes.get(connection) or self._find_route(connection)
-        if route is None:
+        route = self._routes.get(connection)
+        if route is None or route.request is not request:
+            route = self._find_route(connection, request, now_ms)
+        # Beside other requests, a routed read may stall produce or fetch, which only the gate keeps track of.
+        return route if route is not None and (route.is_upstream or not connection.in_flight) else None
+
+    def sent(self, route: Route, request: Request, correlation_id: int, now_ms: float) -> Exchange:
+        """Records a read that is sent on its `route_of_request`."""
+        self._sessions.seen(route.session, now_ms)
+        exchange = route.connection.send_read(request, correlation_id, self._turn.skip_event(), now_ms, route.channel)
+        exchange.process = route.process
+        exchange.incarnation = route.incarnation
+        exchange.stamp = route.stamp
+        if not route.is_upstream:
+            self._gate.channels.add_read(exchange, route.channel)
+        return exchange
+
+    def _find_route(self, connection: ClientConnection, request: Request, now_ms: float) -> Route | None:
+        requirements = self._gate.requirements
+        if request.kind is not Kind.READ or request.state is not None or requirements.level is not Level.SESSION:
             return None
-        if route.request is request:
-            return None if has_less_loaded_broker(route.upstream, self._cluster.loads) else route
-        if not self._may_send(route, request):
+        route = self._route_on(connection, self._only_choice(connection, request, now_ms))
+        if route is None or not may_answer(request, route.session.bound, route.broker, route.channel):
             return None
+        if requirements.pending.required_of_reads(connection, names_them=bool(request.names.prefixes)):
+            return None
+        if request.api_key == ApiKey.METADATA and self._gate.uses.look_at_metadata(connection, request)[0] is not None:
+            return None
+        cluster_id = self._cluster.members.cluster_id
         route.request = request
+        route.stamp = stamp_of(request.api_key, request.api_version, route.session.bound, route.broker, cluster_id)
         return route
 
-    def sent(self, route: UpstreamRoute, request: Request, correlation_id: int, now_ms: float) -> None:
-        """Records a read that was sent on its `route_of_request`."""
-        self._sessions.seen(route.session, now_ms)
-        route.connection.send_read_upstream(
-            request, correlation_id, self._turn.skip_event(), now_ms, route.process, route.incarnation
-        )
+    def _only_choice(self, connection: ClientConnection, request: Request, now_ms: float) -> Channel | None:
+        """Returns the channel that the gate would take if its broker is fresh; None if the gate has more to do."""
+        brokers = self._cluster.view.brokers
+        own = brokers.get(connection.node_id)
+        if own is None or connection.session is None or connection.upstream is None:
+            return None
+        if own.overloaded and not self._cluster.position_probes.will_measure(own.node_id):
+            return None
+        if request.pinned or connection.identity is None:
+            return connection.upstream
+        bound = connection.session.bound
+        promised = brokers.get(next(iter(bound.brokers), own.node_id))
+        if promised is None or promised.is_avoided:
+            return None
+        if promised is own:
+            return connection.upstream
+        # The gate counts a prevented stale read, and sets the timer for a channel that stays silent.
+        if own.visible < bound.change or now_ms + self._gate.settings.wait_timeout_ms < self._turn.wakeup_ms:
+            return None
+        channel = self._gate.channels.established.get((promised.node_id, connection.identity))
+        return None if channel is None or self._gate.channels.is_congested(channel) else channel
 
-    def route_of_response(self, exchange: Exchange, now_ms: float) -> UpstreamRoute | None:
-        """Returns the route if the next response from upstream can leave now; the caller then calls `delivered`.
+    # Responses
 
-        Call it only for the response to a gated read, without a ConsistencyState and without a missing topic.
+    def route_of_response(
+        self, exchange: Exchange, now_ms: float, state: ConsistencyState | None = None
+    ) -> Route | None:
+        """Returns the route if a response can leave now; the caller then calls `delivered`.
+
+        Call this only for the response to a gated read that neither refuses the stamp nor misses a topic.
+
+        Args:
+            state: the ConsistencyState in the header of the response.
         """
         connection = exchange.connection
         if now_ms >= self._turn.wakeup_ms or not connection.is_only_waiting_for(exchange):
             return None
-        route = self._routes.get(connection) or self._find_route(connection)
+        route = self._routes.get(connection)
+        if route is None or route.channel is not exchange.channel:
+            route = self._route_on(connection, exchange.channel)
         if (
             route is None
-            or exchange.stamp is not None
             or exchange.use is not None
             or exchange.request.mixed
             or exchange.incarnation != route.broker.incarnation
+            or self._cluster.response_times.needs_round(route.broker.node_id, exchange.sent_ms, now_ms)
         ):
             return None
+        if state is not None and state is not route.known_state:
+            known = min(route.session.bound.visible, route.broker.visible)
+            if state.consistency_token > known or not self._cluster.accepts_state(state, route.channel):
+                return None
+            route.known_state = state
         return route
 
-    def delivered(self, route: UpstreamRoute, exchange: Exchange, now_ms: float) -> None:
+    def delivered(self, route: Route, exchange: Exchange, now_ms: float, state: ConsistencyState | None = None) -> None:
         """Records a response that was delivered on its `route_of_response`.
 
-        Its session now requires what `Requirements.record` would add: at least what this broker had when it responded.
+        The session now requires what `Requirements.record` would add: at least what this broker had when it responded.
+        With a token, the session requires that much already.
         """
-        request, session, seq = exchange.request, route.session, self._turn.skip_event()
+        session = route.session
+        seq = self._turn.skip_event()
         self._sessions.seen(session, now_ms)
-        self._recent.answered(exchange, session.bound, route.broker, now_ms)
-        if request.shows_shared_effects or not session.bound.renew_broker(route.broker, seq):
-            self._sessions.require_broker(session, route.broker, seq, from_effective=request.shows_shared_effects)
+        self._gate.recent.answered(exchange, session.bound, route.broker, now_ms)
+        shows_effects = exchange.request.shows_shared_effects
+        if shows_effects or (state is None and not session.bound.renew_broker(route.broker, seq)):
+            self._sessions.require_broker(session, route.broker, seq, from_effective=shows_effects)
             # A new promise may exclude brokers of other clients, and reads of what is effective.
             self.invalidate()
+        if not route.is_upstream:
+            self._gate.channels.response_received(route.channel, now_ms)
+            self._gate.channels.remove_read(exchange)
         route.connection.read_completed(exchange)
 
-    def _may_send(self, route: UpstreamRoute, request: Request) -> bool:
-        return (
-            request.kind is Kind.READ
-            and request.state is None
-            and self._requirements.level is Level.SESSION
-            and not self._requirements.pending.required_of_reads(
-                route.connection, names_them=bool(request.names.prefixes)
-            )
-            and upstream_may_answer(request, route.session.bound, route.broker, route.upstream, self._cluster.loads)
-            and (
-                request.api_key != ApiKey.METADATA or self._uses.look_at_metadata(route.connection, request)[0] is None
-            )
-        )
-
-    def _find_route(self, connection: ClientConnection) -> UpstreamRoute | None:
-        session, upstream, cluster = connection.session, connection.upstream, self._cluster
-        if session is None or upstream is None or connection.closed or not self._sessions.is_current(session):
+    def _route_on(self, connection: ClientConnection, channel: Channel | None) -> Route | None:
+        session = connection.session
+        cluster = self._cluster
+        if session is None or channel is None or connection.upstream is None or connection.closed:
             return None
-        broker = cluster.view.brokers.get(upstream.node_id)
-        if broker is None or not broker.positions or broker.carries_state or cluster.head_is_refused:
+        broker = cluster.view.brokers.get(channel.node_id)
+        if broker is None or not broker.positions or cluster.head_is_refused or cluster.members.cluster_id_doubted:
             return None
-        if not _is_same_process(session.bound, broker) or connection in self._requirements.unacknowledged:
+        if not self._sessions.is_current(session) or not _is_same_process(session.bound, broker):
             return None
-        route = self._routes[connection] = UpstreamRoute(connection, session, upstream, broker)
+        if connection in self._gate.requirements.unacknowledged:
+            return None
+        route = self._routes[connection] = Route(connection, session, channel, broker)
         return route
 
 
 def _is_same_process(bound: Bound, broker: Broker) -> bool:
     """Returns whether the session's promises on this broker are all on its present incarnation."""
-    shown, effective = bound.brokers.get(broker.node_id), bound.effective_brokers.get(broker.node_id)
-    return (shown is None or shown.incarnation == broker.incarnation) and (
-        effective is None or effective.incarnation == broker.incarnation
-    )
+    return all(p.incarnation == broker.incarnation for node_id, p in bound.promises if node_id == broker.node_id)

@@ -9,7 +9,7 @@ from typing import Protocol
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Progress
+from tidegate.sidecar.core.routing.purgatory import NO_BROKERS, Awaited, DelayedOperation, Probes, Progress
 from tidegate.sidecar.core.routing.reads.decide import Candidates
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason, position_covers
 
@@ -30,9 +30,10 @@ class HeldRead(DelayedOperation):
     Attributes:
         follows: the only channel that it may be sent on, behind an earlier read of its connection; None: any.
         is_visible: a broker's image has all that is required, but it is not known to be effective there.
+        quicker: the brokers that it waits for although an overloaded broker could answer; empty if no broker could.
     """
 
-    __slots__ = ("_router", "bound", "follows", "is_visible")
+    __slots__ = ("_router", "bound", "follows", "is_visible", "quicker")
     exchange: Exchange
     why: WaitReason
 
@@ -43,6 +44,7 @@ class HeldRead(DelayedOperation):
         self.bound = bound
         self.follows: Channel | None = None
         self.is_visible = False
+        self.quicker = NO_BROKERS
         self._router = router
 
     def try_complete(self, woken_by: View) -> None:
@@ -73,17 +75,31 @@ class HeldRead(DelayedOperation):
         promised = frozenset(bound.to_probe)
         if bound.head_promised:
             return Awaited(Probes(head=True, brokers=promised), next_head=True, next_probe=promised)
-        next_probe = set(promised if opening is None else promised | {opening})
-        for channel in (candidates.upstream, *candidates.channels) if candidates else ():
-            broker = None if channel is None else view.brokers.get(channel.node_id)
-            if channel is not None and broker is not None and not position_covers(broker, channel):
+        next_probe = set(promised | self.quicker)
+        if opening is not None:
+            next_probe.add(opening)
+        for channel in candidates.connected if candidates else ():
+            broker = view.brokers.get(channel.node_id)
+            if broker is not None and not position_covers(broker, channel):
                 next_probe.add(channel.node_id)
         offsets = {bound.visible, bound.effective, bound.applied, bound.change}
-        offsets.update(promise.offset for promise in bound.effective_brokers.values())
+        offsets.update(promise.offset for _, promise in bound.promises)
         only = own if self.exchange.is_pinned else None if self.follows is None else self.follows.node_id
-        probes = Probes(brokers=promised, nearest=own) if only is None else Probes(brokers=promised | {only})
+        # The head may arrive sooner than the position of an overloaded broker, and serves as well.
+        wants_head = any(
+            promise.offset == UNKNOWN_OFFSET and node_id in view.brokers and view.brokers[node_id].overloaded
+            for node_id, promise in bound.promises
+            if self.quicker or node_id != only
+        )
+        if self.quicker:
+            probes = Probes(wants_head, promised | self.quicker)
+        elif only is None:
+            probes = Probes(wants_head, promised, nearest=own)
+        else:
+            probes = Probes(wants_head, promised | {only})
         return Awaited(
             probes,
+            next_head=wants_head,
             next_probe=frozenset(next_probe),
             offsets=tuple(sorted(offsets - {UNKNOWN_OFFSET})),
             offsets_at=None if only is None else frozenset({only, own}),

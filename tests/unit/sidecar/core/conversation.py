@@ -318,8 +318,8 @@ class Conversation:
             names=names,
         )
         if self.fast and (route := self.core.fast_path.route_of_request(client, request, self.now_ms)):
-            self.core.fast_path.sent(route, request, 0, self.now_ms)
-            lines = [f"send {apis.api_name(api_key)} upstream{', read-only' if may_create else ''}"]
+            exchange = self.core.fast_path.sent(route, request, 0, self.now_ms)
+            lines = [_describe(Send(exchange, route.channel, may_create))]
         else:
             lines = self(RequestReceived(client, request))
         self.last.append(client.exchanges[-1])
@@ -336,15 +336,15 @@ class Conversation:
     ) -> list[str]:
         """The broker responds, with this token in the header."""
         upstream = exchange.channel is exchange.connection.upstream
-        if self.fast and exchange.kind is apis.Kind.READ and upstream and token is None and not creates:
-            assert exchange.connection.next_upstream() is exchange
-            if route := self.core.fast_path.route_of_response(exchange, self.now_ms):
-                self.core.fast_path.delivered(route, exchange, self.now_ms)
+        state = None if token is None else ConsistencyState(cluster_id=cluster_id, consistency_token=token)
+        if self.fast and exchange.kind is apis.Kind.READ and not creates:
+            assert not upstream or exchange.connection.next_upstream() is exchange
+            if route := self.core.fast_path.route_of_response(exchange, self.now_ms, state):
+                self.core.fast_path.delivered(route, exchange, self.now_ms, state)
                 self.delivered(exchange.connection)
                 return ["deliver"]
         if upstream:
             assert exchange.connection.upstream_responded() is exchange
-        state = None if token is None else ConsistencyState(cluster_id=cluster_id, consistency_token=token)
         lines = self(ResponseReceived(exchange, payload, creates=creates, state=state))
         self.delivered(exchange.connection)
         return lines

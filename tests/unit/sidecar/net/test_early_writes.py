@@ -44,7 +44,6 @@ async def in_flight_at_writes(harness, count):
 
 @pytest.mark.parametrize("count", [1, 3])
 async def test_one_write_each_way_leaves_before_the_last_read_is_recorded(harness, count):
-    harness.driver.core.cluster.loads[2].in_flight = count  # Otherwise that broker would get the later ones.
     assert await in_flight_at_writes(harness, count) == [count - 1, 1]
 
 

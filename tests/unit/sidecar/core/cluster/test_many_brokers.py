@@ -11,6 +11,8 @@ def test_an_idle_probe_costs_the_same():
     def steps(brokers):
         talk = conversation(brokers=brokers)
         talk.head(quorum(10))
+        for node_id in list(talk.probes):
+            talk.probed(node_id, 10)
         talk.wait(1000)
         return steps_of(lambda: talk.probed(1, 11))
 

@@ -320,8 +320,7 @@ def follows(line, *, may_create=False):
         session_effect=SessionEffect.BROKER,
         topics_end=int(may_create),
     )
-    line.connection.send_read_upstream(request, 0, Seq(5), 3.0, 7, 8)
-    return line.connection.exchanges[-1]
+    return line.connection.send_read(request, 0, Seq(5), 3.0, line.upstream)
 
 
 def ids(exchanges):
@@ -453,7 +452,7 @@ def test_a_read_takes_the_fast_path_only_if_it_is_certain_to_stay_behind_earlier
 def test_a_read_on_the_fast_path_is_load_until_its_response_has_left():
     line = Line()
     connection, read = line.connection, follows(line)
-    assert (read.eligible_ms, read.sent_ms, read.sent, read.process, read.incarnation) == (3.0, 3.0, 5, 7, 8)
+    assert (read.eligible_ms, read.sent_ms, read.sent, line.upstream.load.reads) == (3.0, 3.0, 5, 1)
     assert (read.channel, connection.upstream_reads, line.upstream.load.in_flight) == (line.upstream, [read], 1)
     assert connection.is_only_waiting_for(read)
     connection.read_completed(read)
@@ -488,11 +487,11 @@ def test_only_the_next_response_takes_the_fast_path():
     [
         (Kind.READ, "upstream", 0, State.FORWARDED),
         (Kind.READ, "upstream", 1, State.SENT),
-        (Kind.READ, "other", 0, State.SENT),
+        (Kind.READ, "other", 0, State.FORWARDED),
         (Kind.WRITE, "upstream", 0, State.SENT),
     ],
 )
-def test_only_a_read_that_goes_upstream_on_arrival_counts_as_forwarded(kind, to, later, state):
+def test_read_sent_at_once_is_forwarded(kind, to, later, state):
     line = Line()
     exchange = line.queue(kind)
     exchange.record_process(getattr(line, to), None, exchange.arrived + later)

@@ -355,7 +355,6 @@ def test_a_response_that_waits_for_leaders_is_dropped_with_the_lost_read_ahead_o
     reader = Reader()
     talk, client = reader.talk, reader.client
     for _ in range(3):
-        talk.core.cluster.loads[2].in_flight = 9
         assert talk.request(client, METADATA) == [SENT]
     earlier, lost, later = client.exchanges
     for read, name in ((earlier, "a"), (later, "b")):

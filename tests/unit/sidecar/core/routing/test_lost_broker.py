@@ -44,7 +44,7 @@ def test_the_stall_limit_includes_rejections() -> None:
     assert talk.request(talk.client(1, identity=None), METADATA) == [], "so that its broker is probed often"
     talk.shows(1, 11)
     assert talk.close_channel(2)[-1] == "send Metadata upstream"
-    assert talk.reject(read, Rejection.STALE) == []
+    assert talk.reject(read, Rejection.STALE) == ["open channel to 2"]
     assert talk.now_ms < since_ms + 99
     assert talk.wait(since_ms + 99 - talk.now_ms) == []
     assert talk.wait(1)[-1] == "send Metadata upstream"

@@ -44,6 +44,8 @@ class Scene(Owner):
         self.client = Mock(peer="app:1", gets_state=False, is_slow=False, listener=SimpleNamespace(name="default"))
         self.connection = Mock(closed=False)
         self.timings, self.relay, self.piecewise_tasks = Mock(), Mock(), PiecewiseTasks()
+        self.client.relay = self.relay
+        self.client.listener.ports = self.ports
         members = SimpleNamespace(has_moved=lambda address: address.node_id in moved)
         self.core = SimpleNamespace(
             cluster=SimpleNamespace(is_news=lambda address: address.node_id in new, members=members),
@@ -78,7 +80,7 @@ class Scene(Owner):
         return self.taken()
 
     def is_fast(self, exchange, payload):
-        return self.responses.deliver_fast(exchange, payload, self.ports, 1050, self.relay)
+        return self.responses.deliver_fast(self.client, exchange, payload, 1050, None)
 
 
 def response(api_key, version, body, state=None, correlation_id=7):

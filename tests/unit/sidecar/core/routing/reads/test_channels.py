@@ -197,6 +197,7 @@ def test_a_read_may_use_the_connections_that_its_order_and_its_kind_allow(api_ke
 def routed(scene, node_id):
     read = scene.exchange()
     read.channel = scene.channels[node_id]
+    read.sent_ms = scene.core.turn.now_ms
     scene.gate.channels.add_read(read, read.channel)
     return read
 
@@ -243,7 +244,7 @@ def test_a_channel_is_silent_from_its_first_read_or_its_last_response():
         reads.append(routed(scene, node_id))
     assert (channels.silent_since_ms, channels.silent_for(20, 2020)) == (2000, [scene.channels[2]])
     assert channels.reads_on(scene.channels[2]) == [reads[0], reads[2]]
-    channels.response_received(scene.channels[2])
+    channels.response_received(scene.channels[2], 2020)
     channels.remove_read(reads[0])
     assert [channels.is_routed(read) for read in reads] == [False, True, True]
     for read, since_ms in ((reads[1], 2010), (reads[2], 2020)):

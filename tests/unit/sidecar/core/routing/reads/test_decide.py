@@ -4,23 +4,14 @@ from dataclasses import replace
 from types import MappingProxyType
 
 import pytest
-from hypothesis import event, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
 from tidegate.sidecar.core.exchanges.exchange import Request
-from tidegate.sidecar.core.routing.reads.decide import (
-    Candidates,
-    Forward,
-    Hold,
-    _among_all,
-    decide,
-    has_less_loaded_broker,
-    is_fresh,
-    upstream_may_answer,
-)
+from tidegate.sidecar.core.routing.reads.decide import Candidates, Forward, Hold, _among_all, decide, is_fresh
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker, AfterEffective, Bound, WaitReason
 
@@ -40,7 +31,7 @@ class Scene:
         }
         self.loads = {NodeId(n): Load() for n in shows}
         for node_id, in_flight in (load or {}).items():
-            self.loads[NodeId(node_id)].in_flight = in_flight
+            self.loads[NodeId(node_id)].reads = in_flight
         self.channels = {
             n: Channel(channel_id=n, node_id=NodeId(n), established=Seq(20), position=-1, load=self.loads[NodeId(n)])
             for n in (1, 2, 3)
@@ -84,12 +75,33 @@ def test_with_equal_loads_the_clients_own_broker_is_chosen() -> None:
     assert forwarded(Scene().decide()) == 1
 
 
-def test_fewest_in_flight_comes_first() -> None:
-    assert forwarded(Scene(load={1: 2, 2: 1}).decide()) == 3
+def test_own_broker_beats_fewer_reads():
+    assert Scene(load={1: 2, 2: 1}).decide().channel.node_id == 1
+    assert Scene(load={1: 2, 2: 1}).decide().open_channel is None
+
+
+def test_fewest_reads_come_next():
+    assert forwarded(Scene(load={2: 1}, visible={1: 9, 2: 12}).decide()) == 3
+
+
+def test_long_polls_are_no_load():
+    scene = Scene(load={3: 1}, visible={1: 9})
+    scene.loads[2].in_flight = 50
+    assert forwarded(scene.decide()) == 2
+
+
+@pytest.mark.parametrize("condition", [{"overloaded": True}, {"up": False}])
+def test_avoided_brokers_come_last(condition):
+    scene = Scene(load={3: 9})
+    for node_id in (1, 2):
+        scene.brokers[node_id] = replace(scene.brokers[node_id], **condition)
+    assert forwarded(scene.decide()) == 3
+    scene.brokers[3] = replace(scene.brokers[3], visible=9)
+    assert scene.decide() == Forward(scene.channels[1], 4)
 
 
 def test_then_the_smallest_lag() -> None:
-    assert forwarded(Scene(load={1: 1}, visible={2: 11, 3: 12}).decide()) == 3
+    assert forwarded(Scene(visible={1: 9, 2: 11, 3: 12}).decide()) == 3
 
 
 def test_a_broker_that_is_behind_is_not_chosen() -> None:
@@ -106,7 +118,7 @@ def test_a_caught_up_broker_without_a_channel_gets_one() -> None:
 
 
 def test_a_less_loaded_broker_gets_a_channel_too() -> None:
-    busy = Scene(load={1: 1, 2: 1, 3: 1}).decide()
+    busy = Scene(visible={1: 9}, load={2: 1, 3: 1}).decide()
     assert isinstance(busy, Forward)
     assert busy.open_channel == 4
     idle = Scene().decide()
@@ -193,22 +205,13 @@ def test_deciding_for_upstream_equals_comparing_all_brokers(data: st.DataObject)
         scene.bound.after_head(Seq(5), WaitReason.OWN_WRITE)
     for node_id in data.draw(st.sets(st.integers(1, 4))):
         scene.bound.brokers[NodeId(node_id)] = AfterBroker(data.draw(st.integers(0, 1)), Seq(60))
+    for node_id in data.draw(st.sets(st.integers(1, 4))):
+        scene.brokers[node_id] = replace(scene.brokers[node_id], overloaded=True)
     candidates = scene.find(
         upstream=data.draw(st.booleans()), roams=data.draw(st.booleans()), effective=data.draw(st.booleans())
     )
     view = View(brokers=MappingProxyType(scene.brokers))
-    upstream, broker = candidates.upstream, view.brokers[NodeId(1)]
-    at_once = upstream is not None and upstream_may_answer(
-        candidates.request, candidates.bound, broker, upstream, scene.loads
-    )
-    event(f"{'decided at once' if at_once else 'compared all brokers'}")
     assert decide(candidates, view, scene.loads, Seq(7)) == _among_all(candidates, view, scene.loads, Seq(7))
-
-
-@pytest.mark.parametrize(("loads", "is_less"), [({}, False), (dict.fromkeys((1, 2, 3, 4), 2), False), ({1: 1}, True)])
-def test_only_a_broker_with_fewer_requests_in_flight_is_less_loaded(loads, is_less):
-    scene = Scene(load=loads)
-    assert has_less_loaded_broker(scene.channels[1], scene.loads) is is_less
 
 
 def test_brokers_that_are_equal_in_all_else_take_turns():

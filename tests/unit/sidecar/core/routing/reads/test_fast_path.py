@@ -19,7 +19,6 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.consistency_state import UNASKED
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Use
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
@@ -46,7 +45,7 @@ SESSIONS: Final = ("service", "other", "service")
 
 METHODS: Final = ("route_of_request", "route_of_response")
 
-SEEDS: Final = 120
+SEEDS: Final = 400
 STEPS: Final = 40
 
 Step = tuple[Any, ...]
@@ -202,7 +201,10 @@ def test_the_fast_path_equals_the_full_path() -> None:
     def counted(name: str, ask: Callable[..., Any]) -> Callable[..., Any]:
         def told(*sent: Any) -> Any:
             response = ask(*sent)
-            went[name] += response is not None
+            if response is not None:
+                went[name] += 1
+                went[f"{name}, routed"] += not response.is_upstream
+                went[f"{name}, stamped"] += response.stamp is not None
             return response
 
         return told
@@ -217,26 +219,17 @@ def test_the_fast_path_equals_the_full_path() -> None:
             told = [(fast.tell(step), list(fast.state())) for step in steps]
         with patch("tidegate.sidecar.core.sidecar._QUIET", ()):
             full = Run(carries_state=carries_state, fast=False)
-            with patch("tidegate.sidecar.core.routing.reads.decide.upstream_may_answer", lambda *_: False):
+            with patch("tidegate.sidecar.core.routing.reads.decide.may_answer", lambda *_: False):
                 for number, (step, (lines, state)) in enumerate(zip(steps, told, strict=True)):
                     assert full.tell(step) == lines, f"seed {seed}, step {number}: {step}"
                     assert list(full.state()) == state, f"seed {seed}, step {number}: {step}"
     assert min(went[name] for name in METHODS) > SEEDS // 3, went
+    assert len(+went) == 3 * len(METHODS), went
 
 
-def test_responses_that_carry_a_state_take_the_full_path() -> None:
-    for carries_state in (False, True):
-        talk = Conversation(level=Level.EVENTUAL, carries_state=carries_state)
-        talk.up(1, 2, at=10)
-        client = talk.client(1)
-        # Without a bound there is nothing to stamp, and nothing to wait for.
-        assert talk.request(client, ApiKey.METADATA) == ["send Metadata upstream"]
-        assert (talk.core.fast_path.route_of_response(talk.last[0], talk.now_ms) is None) is carries_state
-
-
-def prepared():
+def prepared(**options):
     """A client whose next read can take the fast path."""
-    talk = Conversation(fast=True)
+    talk = Conversation(fast=True, **options)
     at_rest(talk, 1, 2)
     client = talk.client(1)
     talk.request(client, ApiKey.METADATA)
@@ -281,7 +274,7 @@ OBSTACLES = {
     "no upstream connection": lambda _, client: setattr(client, "upstream", None),
     "closed": lambda _, client: client.close(),
     "no position": lambda talk, _: know(talk, positions=False),
-    "the broker checks states": lambda talk, _: know(talk, carries_state=True),
+    "another cluster id": lambda talk, _: talk.core.cluster.members.doubt_cluster_id(),
     "a promise on another process": lambda talk, _: promise(talk, "brokers", 7),
     "a promise on its effects": lambda talk, _: promise(talk, "effective_brokers", 7),
     "a write is held": lambda talk, client: talk.core.gate.requirements.unacknowledged.setdefault(client, {}),
@@ -292,7 +285,6 @@ OBSTACLES = {
 def test_neither_a_read_nor_its_response_takes_the_fast_path_if_the_gate_has_to_decide(obstacle):
     talk, client = prepared()
     read = sends_fast(talk, client, request_of())
-    talk.core.cluster.loads[2].in_flight = 1
     talk.core.fast_path.invalidate()
     obstacle(talk, client)
     assert not sends_fast(talk, client, request_of())
@@ -310,16 +302,6 @@ def test_only_an_ordinary_read_takes_the_fast_path(fields):
     assert sends_fast(talk, client, request_of(ApiKey.DESCRIBE_CLUSTER))
 
 
-def test_the_same_request_again_leaves_the_fast_path_once_another_broker_is_less_loaded():
-    talk, client = prepared()
-    request = request_of()
-    first = sends_fast(talk, client, request)
-    assert not sends_fast(talk, client, request)
-    assert leaves_fast(talk, first)
-    for _ in range(3):
-        assert leaves_fast(talk, sends_fast(talk, client, request))
-
-
 def test_a_reload_takes_effect_on_the_fast_path_at_once():
     talk, client = prepared()
     request = request_of()
@@ -331,7 +313,7 @@ def test_a_reload_takes_effect_on_the_fast_path_at_once():
     assert not sends_fast(talk, client, request)
 
 
-@pytest.mark.parametrize(("field", "value"), [("stamp", UNASKED), ("use", Use(since={}, before=1)), ("incarnation", 7)])
+@pytest.mark.parametrize(("field", "value"), [("use", Use(since={}, before=1)), ("incarnation", 7)])
 def test_a_response_that_may_be_rejected_or_held_takes_the_full_path(field, value):
     talk, client = prepared()
     read = sends_fast(talk, client, request_of())
@@ -383,3 +365,42 @@ def test_a_read_that_has_to_show_the_pending_write_of_another_session_takes_the_
     client.is_running = is_running
     writes(talk, talk.client(2, session="writer"))
     assert bool(sends_fast(talk, client, request_of(names=names))) is is_fast
+
+
+def test_stamp_follows_the_session():
+    talk, client = prepared(carries_state=True)
+    request = request_of()
+    for token in (20, 21):
+        talk.respond(sends_fast(talk, client, request), token=token)
+        read = sends_fast(talk, client, request)
+        assert read.stamp == ConsistencyState(cluster_id=CLUSTER, consistency_token=token)
+        talk.respond(read, token=token)
+        assert not client.session.bound.brokers
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "token", "is_fast"),
+    [(CLUSTER, 10, True), (CLUSTER, 11, False), (CLUSTER, 12, False), (CLUSTER, -1, False), ("another", 10, False)],
+)
+def test_only_new_tokens_reach_the_core(cluster_id, token, is_fast):
+    talk, client = prepared(carries_state=True)
+    read = sends_fast(talk, client, request_of())
+    state = ConsistencyState(cluster_id=cluster_id, consistency_token=token)
+    assert bool(talk.core.fast_path.route_of_response(read, talk.now_ms, state)) is is_fast
+
+
+def test_read_follows_the_promise():
+    talk, client = prepared()
+    other = talk.client(2)
+    talk.core.gate.requirements.join(other)
+    talk.channel(1)
+    talk.shows(1, 11)
+    talk.shows(2, 11)
+    request = request_of()
+    assert leaves_fast(talk, sends_fast(talk, client, request))
+    read = sends_fast(talk, other, request)
+    assert read.channel.node_id == 1
+    assert not sends_fast(talk, other, request)
+    assert leaves_fast(talk, read)
+    assert talk.core.gate.recent.latest()[1].decision == "route"
+    assert (read.channel.load.reads, read.channel.load.in_flight, other.waiting_request_bytes) == (0, 0, 0)

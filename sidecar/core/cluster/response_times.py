@@ -1,0 +1,146 @@
+"""Decides which brokers are overloaded, from how long their probes take (ARCHITECTURE.md, "Routing").
+
+A probe costs every broker the same, so probes can be compared. Clients' requests cannot: a Fetch may be parked on
+purpose, and a read may just be large. A slow read is therefore only a reason to probe.
+
+    a probe is slow       it takes more than twice the quickest broker's time, plus `SLACK_MS`
+    overload begins       with the second slow probe in a row, or when a probe is overdue by `OVERDUE_MS` more
+    overload ends         with a quick probe, but no sooner than `HOLD_DOWN_MS` after repeated slow probes
+
+The limit is relative, so no broker is overloaded in a cluster that is far away or equally busy everywhere. This module
+knows nothing of positions or sessions.
+"""
+
+from dataclasses import dataclass
+from heapq import nsmallest
+from math import inf
+from typing import Final
+
+from tidegate.sidecar.core.cluster.ids import NodeId
+
+SLACK_MS: Final = 10
+"""Smaller differences are not worth leaving a broker for."""
+OVERDUE_MS: Final = 50
+HOLD_DOWN_MS: Final = 3000
+"""A broker may be quick only because reads avoid it, so reads do not return at once."""
+ROUND_INTERVAL_MS: Final = 1000
+"""How often the slow reads of one broker start a round of probes."""
+REFERENCES: Final = 2
+"""How many other brokers a round includes. Their times rise too if the delay is in the sidecar or its network."""
+
+
+@dataclass(slots=True)
+class _History:
+    """What the probes of one broker have shown.
+
+    Attributes:
+        slow_probes: how many of the latest probes were slow, in a row.
+        held_down_until_ms: a quick probe ends the overload only after this time.
+        next_round_ms: when a slow read may start the next round of probes.
+    """
+
+    slow_probes: int = 0
+    held_down_until_ms: float = -inf
+    next_round_ms: float = -inf
+
+
+class ResponseTimes:
+    """The response times of all brokers that have a probe connection.
+
+    Attributes:
+        limit_ms: a response that takes longer is slow; infinite until two brokers can be compared.
+        overloaded: the brokers that reads should avoid.
+    """
+
+    def __init__(self) -> None:
+        self.limit_ms = inf
+        self.overloaded: set[NodeId] = set()
+        self._histories: dict[NodeId, _History] = {}
+        self._latest_ms: dict[NodeId, float] = {}
+        self._sent_ms: dict[NodeId, float] = {}
+        # The same as `_sent_ms`, without the probes that were found overdue. The oldest probe comes first.
+        self._on_time: dict[NodeId, float] = {}
+
+    def probe_sent(self, node_id: NodeId, now_ms: float) -> None:
+        """Starts timing a probe. A broker has at most one probe in flight."""
+        self._sent_ms[node_id] = now_ms
+        self._on_time[node_id] = now_ms
+        if node_id not in self._histories:
+            self._histories[node_id] = _History()
+
+    def probe_delayed(self, node_id: NodeId) -> None:
+        """Stops timing the probe in flight, which waits for a quota or a login and so says nothing about load."""
+        self._sent_ms.pop(node_id, None)
+        self._on_time.pop(node_id, None)
+
+    def probe_answered(self, node_id: NodeId, now_ms: float) -> None:
+        """Judges a broker by the probe that it has just answered."""
+        self._on_time.pop(node_id, None)
+        if (sent_ms := self._sent_ms.pop(node_id, None)) is None:
+            return
+        self._latest_ms[node_id] = now_ms - sent_ms
+        self._update_limit()
+        history = self._histories[node_id]
+        if now_ms - sent_ms <= self.limit_ms:
+            history.slow_probes = 0
+            if now_ms >= history.held_down_until_ms:
+                self.overloaded.discard(node_id)
+            return
+        history.slow_probes += 1
+        if history.slow_probes > 1:
+            self.overloaded.add(node_id)
+            history.held_down_until_ms = now_ms + HOLD_DOWN_MS
+
+    def second_probe_ms(self, node_id: NodeId, now_ms: float) -> float | None:
+        """Returns how long after a single slow probe another probe should decide; None if nothing depends on that."""
+        history = self._histories.get(node_id)
+        if history is None or history.slow_probes != 1:
+            return None
+        if node_id in self.overloaded:
+            return ROUND_INTERVAL_MS
+        return 0 if now_ms < history.next_round_ms else None
+
+    def forget(self, node_id: NodeId) -> None:
+        """Drops a broker whose probe connection has closed."""
+        for by_broker in (self._histories, self._latest_ms, self._sent_ms, self._on_time):
+            by_broker.pop(node_id, None)
+        self.overloaded.discard(node_id)
+        self._update_limit()
+
+    def mark_overdue(self, now_ms: float) -> list[NodeId]:
+        """Marks the brokers whose probes have become overdue as overloaded, and returns these brokers."""
+        overdue = []
+        while self.wakeup_ms() <= now_ms:
+            node_id = next(iter(self._on_time))
+            del self._on_time[node_id]
+            self.overloaded.add(node_id)
+            overdue.append(node_id)
+        return overdue
+
+    def wakeup_ms(self) -> float:
+        """Returns when the next probe becomes overdue."""
+        return next(iter(self._on_time.values()), inf) + self.limit_ms + OVERDUE_MS
+
+    def response_ms(self, node_id: NodeId, now_ms: float) -> float | None:
+        """Returns the time of a broker's last probe, or the age of its probe in flight if higher; None if unknown."""
+        if node_id not in self._latest_ms:
+            return None
+        return max(self._latest_ms[node_id], now_ms - self._sent_ms.get(node_id, now_ms))
+
+    def needs_round(self, node_id: NodeId, read_sent_ms: float, now_ms: float) -> bool:
+        """Returns whether a read that this broker has just answered was slow enough for `start_round`."""
+        if now_ms - read_sent_ms <= self.limit_ms:
+            return False
+        history = self._histories.get(node_id)
+        return history is not None and now_ms >= history.next_round_ms
+
+    def start_round(self, node_id: NodeId, now_ms: float) -> list[NodeId]:
+        """Returns the brokers to probe after a slow read: the read's broker, and the quickest of the others."""
+        self._histories[node_id].next_round_ms = now_ms + ROUND_INTERVAL_MS
+        others = (other for other in self._latest_ms if other != node_id)
+        references = nsmallest(REFERENCES, others, key=self._latest_ms.__getitem__)
+        # A probe that is in flight already serves as well.
+        return [each for each in (node_id, *references) if each not in self._sent_ms]
+
+    def _update_limit(self) -> None:
+        self.limit_ms = 2 * min(self._latest_ms.values()) + SLACK_MS if len(self._latest_ms) > 1 else inf

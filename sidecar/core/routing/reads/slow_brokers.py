@@ -1,0 +1,124 @@
+"""Keeps reads away from overloaded brokers, and brings reads back to their own broker (ARCHITECTURE.md, "Routing").
+
+`decide` chooses among the brokers that are *known* to be fresh. Often that is only the broker that answered last, so
+without this module a session would stay with a slow broker for as long as it reads.
+
+A read that only an overloaded broker could answer now therefore waits for a quicker broker. The wait is optional: the
+read goes to the overloaded broker after all once probes show that the quicker brokers are behind, or time runs out.
+"""
+
+from heapq import nsmallest
+from typing import Final, NamedTuple
+
+from tidegate.sidecar.core.cluster.ids import NodeId, Offset
+from tidegate.sidecar.core.cluster.probes.position_probes import BEHIND_INTERVAL_MS_MAX
+from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS
+from tidegate.sidecar.core.cluster.view import Broker, Channel
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.purgatory import PROBE_FANOUT, Purgatory
+from tidegate.sidecar.core.routing.reads.channels import Channels
+from tidegate.sidecar.core.sessions.bounds import Bound
+
+RESPONSE_TIMES_MAX: Final = 3
+"""The longest wait, in response times of the overloaded broker. Without a head, leaving that broker can take one
+response time each for the read ahead, for a probe that is already in flight, and for the probe that counts."""
+
+
+class QuickerBrokers(NamedTuple):
+    """The brokers that a read waits for although an overloaded broker could answer, and when the wait ends."""
+
+    node_ids: frozenset[NodeId]
+    until_ms: float
+
+
+class SlowBrokers:
+    """Decides on the optional wait, and orders the probes that keep response times and positions current."""
+
+    def __init__(self, purgatory: Purgatory, channels: Channels) -> None:
+        self._purgatory = purgatory
+        self._cluster = purgatory.cluster
+        self._turn = purgatory.turn
+        self._channels = channels
+
+    def worth_waiting_for(self, exchange: Exchange, bound: Bound, chosen: Channel) -> QuickerBrokers | None:
+        """Returns what a read should wait for instead of being sent on ``chosen``; None: send the read."""
+        broker = self._cluster.view.brokers.get(chosen.node_id)
+        if broker is None or not broker.is_avoided or exchange.stalled or exchange.connection.end_cause:
+            return None
+        is_held = self._purgatory.of_exchange(exchange) is not None
+        if not (is_held or self._purgatory.has_room(len(exchange.request.payload))):
+            return None
+        until_ms = self._end_of_wait_ms(exchange, broker)
+        if until_ms <= self._turn.now_ms:
+            return None
+        offset = self._expected_offset(bound)
+        node_ids = frozenset(
+            other.node_id
+            for other in self._quick_brokers(exchange, bound)
+            if other.visible >= offset or other.probe_sent < exchange.arrived
+        )
+        return QuickerBrokers(node_ids, until_ms) if node_ids else None
+
+    def _end_of_wait_ms(self, exchange: Exchange, broker: Broker) -> float:
+        """Returns when to use the overloaded broker. Half of the read's time limit is left for the response."""
+        connection = exchange.connection
+        delays_records = connection.is_running or connection.carries_data
+        wait_ms = self._purgatory.settings.timeout_ms_of(delays_records=delays_records) / 2
+        response_ms = self._cluster.response_times.response_ms(broker.node_id, self._turn.now_ms)
+        if response_ms is not None:
+            wait_ms = min(wait_ms, RESPONSE_TIMES_MAX * response_ms)
+        until_ms = exchange.eligible_ms + wait_ms
+        # A held read keeps its deadline if a reload raises the timeout.
+        held = self._purgatory.of_exchange(exchange)
+        return until_ms if held is None else min(until_ms, held.deadline_ms)
+
+    def _expected_offset(self, bound: Bound) -> Offset:
+        """Returns the lowest offset that the bound is likely to require once its promises are resolved."""
+        brokers = self._cluster.view.brokers
+        promised = [brokers[node_id].visible for node_id in bound.to_probe if node_id in brokers]
+        shown = [promise.offset for promise in bound.effective_brokers.values()]
+        return max(bound.visible, bound.effective, *promised, *shown)
+
+    def _quick_brokers(self, exchange: Exchange, bound: Bound) -> list[Broker]:
+        """Returns a few brokers that could answer this read once fresh: the client's own, then the most advanced."""
+        brokers = self._cluster.view.brokers
+        connection = exchange.connection
+        request = exchange.request
+        candidates = self._channels.candidates(exchange, bound, None)
+        reachable = [brokers[n] for n in candidates.openable if not self._channels.has_failed(n, connection.identity)]
+        for channel in candidates.connected:
+            broker = brokers.get(channel.node_id)
+            if broker is not None and broker.resolved_address == channel.resolved_address:
+                reachable.append(broker)
+        quick = [
+            broker
+            for broker in reachable
+            if broker.responds
+            and broker.positions
+            and not (broker.overloaded or broker.lists_no_brokers)
+            and broker.supports(request.api_key, request.api_version)
+        ]
+        return nsmallest(PROBE_FANOUT, quick, key=lambda each: (each.node_id != connection.node_id, -each.visible))
+
+    def read_sent(self, exchange: Exchange, bound: Bound, channel: Channel) -> None:
+        """Probes the client's own broker if that could bring the client's next read back there."""
+        own = self._cluster.view.brokers.get(exchange.connection.node_id)
+        if own is None:
+            return
+        if own.overloaded:
+            self._probe(own.node_id, ACTIVE_MS)
+        elif channel.node_id != own.node_id and channel.node_id not in bound.to_probe:
+            # With a promise on the other broker, no position of the client's own would change the choice.
+            self._probe(own.node_id, BEHIND_INTERVAL_MS_MAX)
+
+    def read_answered(self, exchange: Exchange, channel: Channel) -> None:
+        """Starts a round of probes if the response to a read was slow."""
+        times = self._cluster.response_times
+        if times.needs_round(channel.node_id, exchange.sent_ms, self._turn.now_ms):
+            for node_id in times.start_round(channel.node_id, self._turn.now_ms):
+                self._probe(node_id, 0)
+
+    def _probe(self, node_id: NodeId, interval_ms: float) -> None:
+        probes = self._cluster.position_probes
+        probes.measure(node_id, interval_ms)
+        self._turn.wake_by(probes.wakeup_ms())
