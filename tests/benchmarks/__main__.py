@@ -20,6 +20,7 @@ from tests.benchmarks import (
     large_responses,
     leader_turns,
     many_brokers,
+    many_readers,
     new_connections,
     proxy_cost,
     quorum,
@@ -77,6 +78,10 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     ),
     "hostile": Benchmark(
         title="what hostile peers cost honest clients", run=lambda quick: hostile.main(["--quick"] if quick else [])
+    ),
+    "readers": Benchmark(
+        title="24 clients that read Metadata, on the backend and on real Kafka if Java is installed",
+        run=lambda quick: many_readers.main(["--rounds", "1"] if quick else []),
     ),
     "tokens": Benchmark(
         title="probes saved by ConsistencyState",
