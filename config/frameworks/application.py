@@ -14,7 +14,7 @@ from tidegate.config.faults import ConfigError
 from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
 from tidegate.config.frameworks.application_yaml import Dialect
-from tidegate.config.frameworks.clients import OF_LOGIN, PROTOCOL, SERVERS, Client, Settings, choose
+from tidegate.config.frameworks.clients import OF_LOGIN, PLAIN_FILE, PROTOCOL, SERVERS, Client, Settings, choose
 from tidegate.config.frameworks.command_line import assignments
 from tidegate.config.frameworks.sources import FILES_MAX, Application, first, has_usual_name, listed
 from tidegate.config.properties import PropertiesFile, Property, is_yaml
@@ -31,6 +31,10 @@ _OF_SPRINGS_KAFKA: Final = _top_level(r"spring\.(?:kafka|cloud\.stream)")
 _OF_QUARKUS: Final = _top_level(r"""(?:%[\w,-]+\.)?(?:quarkus|mp|kafka-streams)|%[\w,-]+(?:\.kafka|(?=["']))""")
 _OF_ANY: Final = _top_level("kafka")
 _SETS_SPRINGS_KAFKA: Final = re.compile(r"spring[._](kafka|cloud[._]stream)[._]", re.IGNORECASE)
+_OWN_PROTOCOL: Final = re.compile(
+    r"(?!mp\.messaging\.)(?=.*(kafka|consumer|producer|streams)).*security[._-]?protocol\]?", re.IGNORECASE
+)
+"""A protocol below a prefix that only the application's code knows. LDAP has a `security.protocol` too."""
 _PROFILE_OPTIONS_MAX: Final = 3
 
 
@@ -51,19 +55,33 @@ def application_properties(
         return plain
     application = Application(file=file, content=content, dialect=dialect, environment=environment, command=command)
     # The later ones are the application's own keys. They count only if the framework is told nothing about Kafka.
-    candidates = _whichever_options_count(application) or _candidates(application)
+    *candidates, (unknown,) = _whichever_options_count(application) or _candidates(application)
     for index, clients in enumerate(candidates):
         if any(SERVERS in each.settings or PROTOCOL in each.settings for each in clients):
             found = choose(clients, needs_servers=needs_servers)
-            ignored = [
-                each.settings[PROTOCOL] for own in candidates[index + 1 :] for each in own if PROTOCOL in each.settings
-            ]
-            if PROTOCOL not in found and ignored and re.match("SSL|SASL", ignored[0].value, re.IGNORECASE):
-                log.warning("%s", ignored[0].fault("is not where the framework looks for it, so nothing is secured"))
+            if PROTOCOL not in found and (index > 0 or dialect == "unknown"):
+                _refuse_protocol(unknown)
+            # Otherwise the protocol is certain, and the other keys may be those of a second cluster.
+            others = [] if PROTOCOL in found else [each for own in candidates[index + 1 :] for each in own]
+            ignored = _first_secure(each.settings.get(PROTOCOL) for each in (*others, unknown))
+            if ignored and not _first_secure(each.settings.get(PROTOCOL) for each in clients):
+                log.warning("%s", ignored.fault("is not where the framework looks for it, so nothing is secured"))
             return found
     # `client_settings` refuses what looks like a login in the wrong place.
     choose(candidates[0], needs_servers=False)
+    _refuse_protocol(unknown)
     return {key: each for key, each in plain.items() if not re.match(r"%|spring\.", key) and key != SERVERS}
+
+
+def _first_secure(protocols: Iterable[Property | None]) -> Property | None:
+    """Return the first protocol that is not plaintext, or whose value is unknown."""
+    return next((each for each in protocols if each and each.value.strip().upper() not in ("", "PLAINTEXT")), None)
+
+
+def _refuse_protocol(unknown: Client) -> None:
+    if protocol := unknown.settings.get(PROTOCOL):
+        reason = f"has a prefix that only the application knows, so nothing would be secured; {PLAIN_FILE}"
+        raise ConfigError([protocol.fault(reason)])
 
 
 def _dialect(file: Path, content: bytes, environment: Mapping[str, str], command: Sequence[str]) -> Dialect | None:
@@ -133,6 +151,7 @@ def _common(one: Client, other: Client, option: Property) -> Client:
 
 
 def _candidates(application: Application) -> list[list[Client]]:
+    """Return the clients by each reading of the keys. The last has only a protocol with an unknown prefix, if any."""
     return _of_spring(application) if application.dialect == "spring" else _of_quarkus(application)
 
 
@@ -140,13 +159,18 @@ def _of_spring(application: Application) -> list[list[Client]]:
     config = spring_config.load(application)
     keys = dict.fromkeys(key for source in config.sources for key in source.document if OF_LOGIN.fullmatch(key))
     plain = {key: first(each.document[key] for each in config.sources if key in each.document) for key in keys}
-    return [spring_kafka.clients(config), [Client(spring_kafka.own_settings(config), is_main=True)], _one(plain)]
+    names = (key for source in config.sources for key, each in source.document.items() if each.line)
+    unknown = _first_secure(config.get(name) for name in names if _OWN_PROTOCOL.fullmatch(name))
+    own = Client(spring_kafka.own_settings(config), is_main=True)
+    return [spring_kafka.clients(config), [own], _one(plain), _one({PROTOCOL: unknown})]
 
 
 def _of_quarkus(application: Application) -> list[list[Client]]:
     config = quarkus_config.Config(application)
     plain = {key: config.raw(key) for key in config.names() if OF_LOGIN.fullmatch(key)}
-    return [quarkus_kafka.clients(config, is_quarkus=application.dialect == "quarkus"), _one(plain)]
+    unknown = _first_secure(config.get(name) for name in config.names() if _OWN_PROTOCOL.fullmatch(name))
+    clients = quarkus_kafka.clients(config, is_quarkus=application.dialect == "quarkus")
+    return [clients, _one(plain), _one({PROTOCOL: unknown})]
 
 
 def _one(found: Mapping[str, Property | None]) -> list[Client]:

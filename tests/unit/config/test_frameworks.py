@@ -440,3 +440,38 @@ def test_merges_cannot_make_a_small_file_endless(project):
     lines = [f"a{n}: &a{n} {{<<: [*a{n - 1}, *a{n - 1}, *a{n - 1}]}}\n" for n in range(1, 25)]
     with pytest.raises(ConfigError, match="must have at most"):
         load_cluster(None, project({YML: yaml("a") + "a0: &a0 {b: c}\n" + "".join(lines)}))
+
+
+OWN_SERVERS = "kafka.bootstrap.servers=a\n"
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {PROPERTIES: f"{OWN_SERVERS}kafka.consumer.security.protocol=SSL\nkafka.producer.security.protocol=SSL"},
+        {"client.properties": f"{OWN_SERVERS}kafka.properties.security.protocol=sasl_ssl"},
+        {PROPERTIES: f"{OWN_SERVERS}app.kafka.securityProtocol=${{PROTOCOL:SSL}}\nspring.application.name=a"},
+        {PROPERTIES: f"{OWN_SERVERS}kafka.consumer.security.protocol=${{UNSET_PROTOCOL}}"},
+        {YML: "kafka: {bootstrap-servers: a,\n  consumer: {security-protocol: SSL}}"},
+        {YML: "spring: {application: {name: a}}\napp: {kafka: {security: {protocol: SSL}}}"},
+    ],
+)
+def test_own_prefix_is_refused(project, files):
+    with pytest.raises(ConfigError, match=r":2: security\.protocol: has a prefix that only the application knows"):
+        load_cluster("a", project(files))
+
+
+@pytest.mark.parametrize(
+    ("text", "warns"),
+    [
+        (f"{SERVERS}=a\naudit.kafka.security.protocol=SSL", True),
+        (f"{QUARKUS}a\nkafka.consumer.security.protocol=SSL", True),
+        (f"{OWN_SERVERS}kafka.security.protocol=PLAINTEXT\nkafka.consumer.security.protocol=SSL", True),
+        (f"{OWN_SERVERS}kafka.consumer.security.protocol=${{UNSET_PROTOCOL:PLAINTEXT}}", False),
+        (f"{OWN_SERVERS}java.naming.security.protocol=ssl", False),
+        (f"{QUARKUS}a\n%dev.kafka.consumer.security.protocol=SSL", False),
+    ],
+)
+def test_protocol_of_something_else(project, text, warns, caplog):
+    assert load_cluster(None, project({PROPERTIES: text})).security.protocol == "PLAINTEXT"
+    assert ("nothing is secured" in caplog.text) == warns
