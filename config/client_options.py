@@ -10,6 +10,11 @@ import re
 from typing import Final
 
 OTHER_TOKENS: Final = "for tokens from elsewhere, use YAML with sasl.token_command or sasl.token_file"
+OF_LIBRDKAFKA: Final = re.compile(
+    r"sasl\.(username|password|mechanisms|kerberos\.(keytab|principal)|oauthbearer\.(method|extensions|client\.(id|secret)))"
+    r"|ssl\.(ca|certificate|crl|key)\.(location|pem)"
+)
+"""Names that Java's client does not have."""
 
 _WITHOUT_EFFECT: Final = re.compile(
     r"""(sasl\.jaas\.config\ (oauth\.)?)?ssl\.(

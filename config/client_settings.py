@@ -15,13 +15,13 @@ from difflib import get_close_matches
 from typing import Any, Final, get_args
 
 from tidegate.config.cipher_suites import OF_TLS_1_3, openssl_name
-from tidegate.config.client_options import OTHER_TOKENS
-from tidegate.config.faults import ConfigError
-from tidegate.config.jaas import parse_jaas
-from tidegate.config.kerberos_settings import KERBEROS, MODULE, translate_kerberos
+from tidegate.config.client_options import OF_LIBRDKAFKA, OTHER_TOKENS
+from tidegate.config.kerberos_settings import KERBEROS, translate_kerberos
+from tidegate.config.login_module import KERBEROS_MODULE, take_login_module
 from tidegate.config.oauth_settings import OAUTH, add_strimzi_variables, translate_oauth
 from tidegate.config.properties import Property
 from tidegate.config.sidecar import SaslMechanism
+from tidegate.config.system_properties import JAAS_FILE, SystemProperties
 from tidegate.config.translation import JAAS, Translation, as_path
 from tidegate.config.values import parse_servers
 
@@ -29,7 +29,6 @@ log = logging.getLogger("tidegate.config")
 
 _MEANT_AS_SECURITY: Final = re.compile(r"^(ssl|sasl)[._-]|^protocol$|security[._-]?protocol", re.IGNORECASE)
 _MECHANISMS: Final = get_args(get_args(SaslMechanism)[0])
-_MODULES: Final = ("PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule", "IAMLoginModule")
 _IAM_HANDLERS: Final = ("IAMClientCallbackHandler", "IAMOAuthBearerLoginCallbackHandler")
 _STRIMZI_HANDLER: Final = "JaasClientOauthLoginCallbackHandler"
 _HANDLERS: Final = ("OAuthBearerLoginCallbackHandler", _STRIMZI_HANDLER, *_IAM_HANDLERS)
@@ -40,13 +39,17 @@ _DEFAULT_HANDLERS: Final = (
 )
 
 
-def cluster_keys(properties: Mapping[str, Property]) -> dict[str, Any]:
+def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | None = None) -> dict[str, Any]:
     """Return `security`, and `bootstrap_servers` if the properties name them.
+
+    Args:
+        system: Java's system properties, which complete the properties unless those are evidently for librdkafka.
 
     Raises:
         ConfigError: with the line and the name of each property that cannot be honoured.
     """
-    settings = Translation(properties)
+    is_java = "sasl.jaas.config" in properties or not any(map(OF_LIBRDKAFKA.fullmatch, properties))
+    settings = Translation(properties, system if system and is_java else {})
     keys: dict[str, Any] = {}
     if servers := settings.take("bootstrap.servers", "metadata.broker.list"):
         try:
@@ -63,6 +66,8 @@ def cluster_keys(properties: Mapping[str, Property]) -> dict[str, Any]:
             settings.refuse("ssl.", "security.providers")
         if protocol.value.upper() in ("SASL_PLAINTEXT", "SASL_SSL"):
             _sasl(settings, protocol)
+        if protocol.value.upper() != "PLAINTEXT":
+            _warn_of_aliases(settings)
     elif meant := next(filter(_is_meant_as_security, properties.values()), None):
         reason = "security.protocol is not set, so nothing would be secured; set it, to PLAINTEXT if that is meant"
         settings.faults.append(replace(meant, key="").fault(reason))
@@ -77,6 +82,13 @@ def _is_meant_as_security(setting: Property) -> bool:
     return bool(_MEANT_AS_SECURITY.search(key) or get_close_matches(key, ["security.protocol"], cutoff=0.85))
 
 
+def _warn_of_aliases(settings: Translation) -> None:
+    lookup = settings.remaining.get("client.dns.lookup")
+    if lookup and lookup.value.lower() == "resolve_canonical_bootstrap_servers_only":
+        remedy = "if a certificate or a principal does not match an alias, list the brokers' own names"
+        settings.warn(lookup, f"is not followed: bootstrap servers keep their names; {remedy}")
+
+
 def _stores(settings: Translation) -> None:
     for name in ("ssl.truststore.type", "ssl.keystore.type"):
         settings.choice(name, ("JKS", "PKCS12", "PEM"), "`keytool -importkeystore` converts other stores")
@@ -85,6 +97,8 @@ def _stores(settings: Translation) -> None:
         "ssl.ca_file", ("ssl.truststore.location", "ssl.ca.location"), ("ssl.truststore.certificates", "ssl.ca.pem")
     ):
         settings.copy("ssl.ca_password_file", "ssl.truststore.password", read=Property.inline)
+    else:
+        settings.copy_default_trust_store("ssl.ca_file", "ssl.ca_password_file")
     settings.copy("ssl.crl_file", "ssl.crl.location", read=as_path)
     key = settings.copy_file("ssl.key_file", ("ssl.key.location",), ("ssl.keystore.key", "ssl.key.pem"))
     if settings.copy_file(
@@ -125,7 +139,7 @@ def _sasl(settings: Translation, protocol: Property) -> None:
     if mechanism is None or mechanism.value.upper() == "GSSAPI":
         _gssapi(settings, protocol, mechanism)
         return
-    _login_module(settings, _MODULES)
+    take_login_module(settings, mechanism.value.upper())
     handlers = [_handler(settings, f"sasl.{kind}.callback.handler.class") for kind in ("login", "client")]
     name = mechanism.value.upper()
     if name == "OAUTHBEARER" and any(handler in _IAM_HANDLERS for handler in handlers):
@@ -149,12 +163,14 @@ def _sasl(settings: Translation, protocol: Property) -> None:
 def _gssapi(settings: Translation, protocol: Property, mechanism: Property | None) -> None:
     """It is the default of all clients; but a file without a word of Kerberos has more likely lost its mechanism."""
     jaas = settings.remaining.get("sasl.jaas.config")
-    is_meant = MODULE in jaas.value if jaas else settings.starting_with(KERBEROS)
+    is_meant = (
+        KERBEROS_MODULE in jaas.value if jaas else settings.starting_with(KERBEROS) or JAAS_FILE in settings.system
+    )
     if mechanism is None and (not is_meant or "sasl.username" in settings.remaining):
         settings.faults.append(protocol.fault("needs sasl.mechanism; the default, GSSAPI, is for Kerberos"))
         return
     settings.put("sasl.mechanism", "GSSAPI", mechanism or protocol)
-    translate_kerberos(settings, mechanism or protocol, _login_module(settings, (MODULE,)))
+    translate_kerberos(settings, take_login_module(settings, "GSSAPI"))
     _handler(settings, "sasl.client.callback.handler.class")
     settings.take(*settings.starting_with(OAUTH))
     settings.refuse("sasl.")
@@ -166,25 +182,12 @@ def _handler(settings: Translation, name: str) -> str | None:
     return settings.choice(name, _HANDLERS, f"the sidecar cannot run Java code; {OTHER_TOKENS}")
 
 
-def _login_module(settings: Translation, modules: tuple[str, ...]) -> Property | None:
-    if (jaas := settings.take("sasl.jaas.config")) is None:
-        return None
-    try:
-        module, options = parse_jaas(jaas.value)
-    except ValueError as error:
-        raise ConfigError([*settings.faults, jaas.fault(str(error))]) from None
-    if module.rpartition(".")[2] not in modules:
-        raise ConfigError([*settings.faults, jaas.fault(f"must have the login module {' or '.join(modules)}")])
-    for name, value in options.items():
-        settings.remaining[JAAS + name] = replace(jaas, key=JAAS + name, value=value)
-    return jaas
-
-
 def _password(settings: Translation, mechanism: Property) -> None:
     username = settings.copy("sasl.username", f"{JAAS}username", "sasl.username")
     password = settings.copy("sasl.password_file", f"{JAAS}password", "sasl.password", read=Property.inline)
     if not (username and password):
         reason = "needs username and password in sasl.jaas.config, or sasl.username and sasl.password"
+        reason += f", or a JAAS file with both: KAFKA_OPTS=-D{JAAS_FILE}=FILE"
         settings.faults.append(mechanism.fault(reason))
     if (delegated := settings.take(f"{JAAS}tokenauth")) and delegated.value.lower() == "true":
         settings.put("sasl.extensions", ["tokenauth=true"], delegated)

@@ -12,7 +12,6 @@ from typing import Final
 from tidegate.config.properties import Property
 from tidegate.config.translation import JAAS, Translation, as_path
 
-MODULE: Final = "Krb5LoginModule"
 KERBEROS: Final = "sasl.kerberos."
 _KEYTAB_KEY: Final = "sasl.kerberos_keytab_file"
 _PRINCIPAL_KEY: Final = "sasl.kerberos_principal"
@@ -23,19 +22,19 @@ _WITHOUT_EFFECT: Final = (
     # Common in files, but unknown to Java's module.
     *("client", "renewTicket"),
 )
-_JVM_VARIABLES: Final = ("KAFKA_OPTS", "JAVA_OPTS", "JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
 _KINIT: Final = r"(\S*/)?kinit( -[RV])*"
-_FROM_KEYTAB: Final = rf"{_KINIT}( -k)? -k?t %\{{sasl\.kerberos\.keytab\}}( -k)? %\{{sasl\.kerberos\.principal\}}"
+_KEYTAB: Final = r"( -k)? -k?t %\{sasl\.kerberos\.keytab\}( -k)?"
+_PRINCIPAL: Final = r" %\{sasl\.kerberos\.principal\}"
+_FROM_KEYTAB: Final = f"{_KINIT}({_KEYTAB}{_PRINCIPAL}|( -k)?{_PRINCIPAL}{_KEYTAB})"
 _USES_KEYTAB: Final = re.compile(rf"({_KINIT} \|\| )?{_FROM_KEYTAB}( \|\| {_FROM_KEYTAB})?")
 _KEEPS_CACHE: Final = re.compile(rf"{_KINIT}|(\S*/)?true|:|echo( [\w .]*)?")
 
 
-def translate_kerberos(settings: Translation, origin: Property, module: Property | None) -> None:
+def translate_kerberos(settings: Translation, module: Property | None) -> None:
     """Set the keys `kerberos_*`.
 
     Args:
-        origin: the property that has selected GSSAPI.
-        module: `sasl.jaas.config`, whose options are among the properties by now; None without it.
+        module: the login module, whose options are among the properties by now; None without it.
     """
     in_module, in_file = settings.take(f"{JAAS}serviceName"), settings.take(f"{KERBEROS}service.name")
     if in_module and in_file and in_module.value != in_file.value:
@@ -45,13 +44,17 @@ def translate_kerberos(settings: Translation, origin: Property, module: Property
     if module is not None:
         _of_java(settings, module)
     else:
-        _of_librdkafka(settings, origin)
+        _of_librdkafka(settings)
 
 
 def _of_java(settings: Translation, module: Property) -> None:
     settings.take(*(JAAS + name for name in _WITHOUT_EFFECT))
     uses_keytab, uses_cache = _is_true(settings, "useKeyTab"), _is_true(settings, "useTicketCache")
     keytab, cache = settings.take(f"{JAAS}keyTab"), settings.take(f"{JAAS}ticketCache")
+    if override := settings.system_property("sun.security.krb5.principal"):
+        settings.remaining[f"{JAAS}principal"] = override
+    if kdc := settings.system.get("java.security.krb5.kdc"):
+        settings.warn(kdc, "is not followed; the realm and its KDC must be in krb5.conf (KRB5_CONFIG)")
     principal = settings.copy(_PRINCIPAL_KEY, f"{JAAS}principal")
     path = keytab and re.sub("^(FILE|file):", "", as_path(keytab))
     # With both, Java prefers the cache. But it takes only this principal's ticket from there, and a keytab lasts.
@@ -70,14 +73,11 @@ def _is_true(settings: Translation, option: str) -> bool:
     return setting is not None and setting.value.lower() == "true"
 
 
-def _of_librdkafka(settings: Translation, origin: Property) -> None:
+def _of_librdkafka(settings: Translation) -> None:
     keytab, principal = settings.take(f"{KERBEROS}keytab"), settings.take(f"{KERBEROS}principal")
     command, interval = settings.take(f"{KERBEROS}kinit.cmd"), settings.take(f"{KERBEROS}min.time.before.relogin")
-    if not (keytab or principal) and (variable := _names_jaas_file()):
-        reason = f"has no login, and {variable} names a JAAS file; copy its module KafkaClient into sasl.jaas.config"
-        settings.faults.append(origin.fault(reason))
     # librdkafka only ever reads the default ticket cache. The keytab is for the command that fills it.
-    words = command and " ".join(re.sub("[\"']", "", command.value).split())
+    words = command and _with_references(command.value, keytab, principal)
     if (interval and interval.value == "0") or (words and _KEEPS_CACHE.fullmatch(words)):
         keytab = None
     elif command and words and not _USES_KEYTAB.fullmatch(words):
@@ -91,6 +91,9 @@ def _of_librdkafka(settings: Translation, origin: Property) -> None:
         settings.put(_PRINCIPAL_KEY, principal.value if principal else _LIBRDKAFKAS_PRINCIPAL, named)
 
 
-def _names_jaas_file() -> str | None:
-    """Return the environment variable from which a Java client would take its login."""
-    return next((name for name in _JVM_VARIABLES if "java.security.auth.login.config" in os.getenv(name, "")), None)
+def _with_references(command: str, *settings: Property | None) -> str:
+    """Return a command without quotes, and with librdkafka's `%{name}` where it spells out the value of a setting."""
+    words = " ".join(re.sub("[\"']", "", command).split())
+    for setting in filter(None, settings):
+        words = re.sub(rf"(?<= ){re.escape(setting.value)}(?= |$)", f"%{{{setting.key}}}", words)
+    return words

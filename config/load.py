@@ -19,6 +19,7 @@ from tidegate.config import retired
 from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import file_error, read_bytes, read_text, text_of
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Section, SidecarConfig
+from tidegate.config.system_properties import system_properties
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
 
@@ -156,7 +157,7 @@ def _from_properties(
     if not are_properties(content, Path(path).name):
         return None
     file = read_properties(content, str(path))
-    return cluster_keys(client_properties(file, needs_servers=needs_servers, command=command))
+    return cluster_keys(client_properties(file, needs_servers=needs_servers, command=command), system_properties())
 
 
 def _with_placeholder(command: Sequence[str], listen: str | None) -> Sequence[str]:

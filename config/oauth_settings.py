@@ -10,7 +10,7 @@ from urllib.parse import quote_plus, unquote, unquote_plus
 
 from tidegate.config.client_options import OTHER_TOKENS
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.properties import Property, java_options
+from tidegate.config.properties import Property
 from tidegate.config.sidecar import HOUR_MS, Sasl
 from tidegate.config.translation import JAAS, Translation, as_text
 
@@ -40,7 +40,7 @@ _LOOPBACK: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])([:/]|$)")
 def add_strimzi_variables(settings: Translation) -> None:
     """Leave the options that Strimzi's handler would use. It prefers the environment, and knows only its own names."""
     remaining = settings.remaining
-    of_java = {each.key: each for each in java_options(os.environ)}
+    of_java = settings.system
     extensions = [name.removeprefix(_STRIMZI) for name in settings.starting_with(f"{_STRIMZI}sasl.extension.")]
     for option in (*_STRIMZI_OPTIONS, *extensions):
         key, name = f"oauth.{option}", _STRIMZI + option
@@ -51,7 +51,7 @@ def add_strimzi_variables(settings: Translation) -> None:
             remaining[name] = found
         if key in of_java and (name not in remaining or remaining[name].value != of_java[key].value):
             reason = f"has -D{key}, which Strimzi's client prefers; set {key.upper().replace('.', '_')} instead"
-            settings.faults.append(Fault(name=of_java[key].source, reason=reason))
+            settings.faults.append(Fault(name=of_java[key].variable, reason=reason))
     for name in list(filter(_OF_KAFKAS_HANDLER.fullmatch, remaining)):
         settings.warn(remaining.pop(name), "is ignored, as by Strimzi's handler, whose options begin with `oauth.`")
     _keep_strimzis_grant(settings)
@@ -139,6 +139,8 @@ def _endpoint(settings: Translation, url: Property, *, is_librdkafka: bool) -> N
     _parameters(settings, encodes=encodes)
     _trust(settings)
     _timeouts(settings)
+    if (proxy := settings.system.get("https.proxyHost")) and not {"https_proxy", "HTTPS_PROXY"} & os.environ.keys():
+        settings.warn(proxy, "is not followed; if the issuer is behind this proxy, set https_proxy")
     if (accept := settings.take(f"{_STRIMZI}include.accept.header")) and accept.value.lower() != "true":
         settings.warn(
             accept, "is ignored, and the issuer is asked for JSON; if it refuses that, use sasl.token_command"
@@ -183,12 +185,15 @@ def _trust(settings: Translation) -> None:
         return f"{JAAS}ssl.truststore.{name}", f"{_STRIMZI}ssl.truststore.{name}"
 
     settings.drop_probe("https.ca.location")
-    settings.copy_file(
+    store = settings.copy_file(
         "sasl.token_endpoint_ca_file",
         (*of_trust_store("location"), "https.ca.location"),
         (*of_trust_store("certificates"), "https.ca.pem"),
     )
-    settings.copy("sasl.token_endpoint_ca_password_file", *of_trust_store("password"), read=Property.inline)
+    if store:
+        settings.copy("sasl.token_endpoint_ca_password_file", *of_trust_store("password"), read=Property.inline)
+    else:
+        settings.copy_default_trust_store("sasl.token_endpoint_ca_file", "sasl.token_endpoint_ca_password_file")
     name = f"{_STRIMZI}ssl.endpoint.identification.algorithm"
     if (check := settings.remaining.get(name)) and not settings.take(name):
         settings.put("sasl.token_endpoint_verify_hostname", False, check)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -20,6 +19,7 @@ import javaproperties
 from tidegate.config.faults import ConfigError, Fault, printable
 from tidegate.config.files import Inline, decode, read_bytes, read_text
 from tidegate.config.redaction import HIDDEN, is_file_name, shown_key, shown_variable
+from tidegate.config.system_properties import properties_in
 
 _LINE_END: Final = re.compile(r"\r\n?|\n")
 _BLANKS: Final = " \t\f\r\n"
@@ -50,6 +50,7 @@ class Property:
     Attributes:
         is_optional: the file is of use without it, so a fault in it is only a warning.
         doubt: why the application may take another value; see `frameworks`.
+        jaas_entry: the entry of a JAAS file that the setting is from; faults name it instead of `sasl.jaas.config`.
     """
 
     source: str
@@ -58,6 +59,7 @@ class Property:
     value: str = field(repr=False)
     is_optional: bool = False
     doubt: Fault | None = None
+    jaas_entry: str = ""
 
     def fault(self, reason: str) -> Fault:
         """Return a fault of this property."""
@@ -66,6 +68,8 @@ class Property:
         name, blank, option = self.key.partition(" ")
         is_option = blank and name == "sasl.jaas.config" and re.fullmatch(r"[\w.-]+", option)
         path = f"{name} {shown_key(option)}" if is_option else shown_key(self.key)
+        if self.jaas_entry:
+            path = path.replace(name, self.jaas_entry, 1)
         return Fault(name=self.source, line=self.line, path=path, reason=reason)
 
     def inline(self) -> Inline:
@@ -162,12 +166,8 @@ def java_documents(content: bytes, name: str, encoding: str) -> list[dict[str, P
 def java_options(environment: Mapping[str, str]) -> Iterator[Property]:
     """Return the system properties, `-Dname=value`, in the variables that Java and its start scripts read."""
     for variable in _JAVA_VARIABLES:
-        try:
-            words = shlex.split(environment.get(variable, ""))
-        except ValueError:
-            words = environment[variable].split()
-        for key, _, value in (word[2:].partition("=") for word in words if word.startswith("-D")):
-            yield Property(source=variable, line=None, key=key, value=value)
+        for each in properties_in(variable, environment):
+            yield Property(source=variable, line=None, key=each.name, value=each.value)
 
 
 def provided(setting: Property, properties: Mapping[str, Property]) -> Property:

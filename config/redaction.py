@@ -19,15 +19,16 @@ _WORDS: Final = frozenset(
     accept access add address admin advertised algorithm allow allowed allowlist arn assertion aud audience audit auth
     authentication aws back backoff barrier before bind bootstrap broker buffer bundle bytes ca cache callback cb cert
     certificate chain cipher claim class client cluster cmd command config configuration connect connections consistency
-    credentials creds crl curves data debug default dir directory enable enabled endpoint engine env exp expiry
+    credentials creds crl curves data debug default dir directory dns enable enabled endpoint engine env exp expiry
     extension external factory fallback file fips format frame grant handler header held host hostname http https id
-    identification identity idle include interval is iss jaas jks jti jwt kafka kerberos key keymanager keystore keytab
-    kinit level limits list listener location logging login manager map max mechanism metadata method metrics millis min
-    module ms msk name nbf node oauth oauthbearer off on param parameters pass passphrase passwd password path pattern
-    pause pem ports prefix principal private probe profile protocol provider random read refresh region relogin renew
-    retries retriever retry role sasl scope seconds secret secure security server service session sigalgs ssl stall
-    state store string sts sub suites tab template ticket time timeout tls token trust trustmanager truststore type
-    unsecure unsecured uri url urlencode use user username validator verification verify version wait write
+    identification identity idle include interval is iss jaas javax jks jti jwt kafka kerberos key keymanager keystore
+    keytab kinit level limits list listener location logging login lookup manager map max mechanism metadata method
+    metrics millis min module ms msk name nbf net node oauth oauthbearer off on param parameters pass passphrase passwd
+    password path pattern pause pem ports prefix principal private probe profile protocol provider random read refresh
+    region relogin renew retries retriever retry role sasl scope seconds secret secure security server service session
+    sigalgs ssl stall state store string sts sub suites tab template ticket time timeout tls token trust trustmanager
+    truststore type unsecure unsecured uri url urlencode use user username validator verification verify version wait
+    write
     """.split()  # noqa: SIM905 - as a list it would take 170 lines
 )
 """What the names of settings are made of, in Tidegate and in Kafka's clients."""

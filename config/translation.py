@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -12,6 +13,7 @@ from tidegate.config.client_options import is_without_effect, why_not_followed
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.properties import Property, provided
 from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.system_properties import SystemProperties, SystemProperty
 from tidegate.config.validation import validate
 
 log = logging.getLogger("tidegate.config")
@@ -34,9 +36,14 @@ def as_path(setting: Property) -> str:
 
 
 class Translation:
-    """The properties that no step has taken yet, and the section `security` that the others have become."""
+    """The properties that no step has taken yet, and the section `security` that the others have become.
 
-    def __init__(self, properties: Mapping[str, Property]) -> None:
+    Attributes:
+        system: Java's system properties; empty for a client that is not written in Java.
+    """
+
+    def __init__(self, properties: Mapping[str, Property], system: SystemProperties) -> None:
+        self.system = system
         self.remaining = dict(properties)
         self.faults: list[Fault] = []
         self._warnings: list[Fault] = []
@@ -78,12 +85,27 @@ class Translation:
             self.faults.append(named.fault(f"must name a file; PEM itself belongs into {' or '.join(contents)}"))
         return named or inline
 
+    def system_property(self, name: str) -> Property | None:
+        """Return a system property in the place of a client's property; None if it is not set, or empty."""
+        if (found := self.system.get(name)) is None or not found.value:
+            return None
+        return Property(source=found.variable, line=None, key=name, value=found.value)
+
+    def copy_default_trust_store(self, key: str, password_key: str) -> None:
+        """Set two keys from the trust store that Java uses where a client names none."""
+        store = self.system_property("javax.net.ssl.trustStore")
+        # If the file is missing, Java too falls back to the usual authorities.
+        if store and os.path.isfile(store.value):
+            self.put(key, store.value, store)
+            if password := self.system_property("javax.net.ssl.trustStorePassword"):
+                self.put(password_key, password.inline(), password)
+
     def drop_probe(self, name: str) -> None:
         """Take a property if it is `probe`, librdkafka's word for the system's authorities."""
         if name in self.remaining and self.remaining[name].value == "probe":
             del self.remaining[name]
 
-    def warn(self, setting: Property, reason: str) -> None:
+    def warn(self, setting: Property | SystemProperty, reason: str) -> None:
         """Note a doubt about a property; it is logged if there is no fault."""
         self._warnings.append(setting.fault(reason))
 

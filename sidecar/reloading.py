@@ -27,6 +27,7 @@ from tidegate.config.files import file_error, read_token
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
+from tidegate.config.system_properties import jaas_file, system_properties
 from tidegate.config.tls import TlsContext, files_of, server_context
 from tidegate.daemon_thread import DaemonThread, run_in_daemon_thread
 from tidegate.sidecar.net.audit.audit_file import AuditFile
@@ -246,6 +247,8 @@ def watched_files(config: SidecarConfig, source: Path | None) -> Iterable[Path]:
         yield source
     if (command_config := _command_config(config)) is not None:
         yield command_config
+        if config.cluster.security.sasl.mechanism and (jaas := jaas_file(system_properties())) and os.path.isfile(jaas):
+            yield jaas
     yield from files_of(config.cluster.security.ssl)
     for listener in config.listeners:
         yield from files_of(listener.security.ssl)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
-from tidegate.config.client_options import why_not_followed
+from tidegate.config.client_options import OF_LIBRDKAFKA, why_not_followed
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.frameworks.sources import place, split, with_doubt
 from tidegate.config.properties import Property
@@ -27,10 +27,6 @@ OF_LOGIN: Final = re.compile(
 PLAIN_FILE: Final = "give the sidecar a plain properties file of its own"
 
 _OWN_STORES: Final = ("ssl.bundle", "tls-configuration-name")
-_OF_LIBRDKAFKA: Final = re.compile(
-    r"sasl\.(username|password|mechanisms|kerberos\.(keytab|principal)|oauthbearer\.(method|extensions|client\.(id|secret)))"
-    r"|ssl\.(ca|certificate|crl|key)\.(location|pem)"
-)
 
 
 class Client(NamedTuple):
@@ -107,7 +103,7 @@ def _login(settings: Settings) -> Settings:
         name: replace(each, value=each.value.strip(" \t\f\r\n"))
         for name, each in settings.items()
         # Java's client ignores librdkafka's names, which in a variable are meant for a placeholder or another program.
-        if name.startswith(used) and not (each.line is None and _OF_LIBRDKAFKA.fullmatch(name))
+        if name.startswith(used) and not (each.line is None and OF_LIBRDKAFKA.fullmatch(name))
     }
 
 

@@ -140,6 +140,19 @@ def test_the_files_of_java(kdc, kerberized):
             assert tidegate.wait(command_config=file, timeout_s=PATIENCE_S).brokers == (1,)
 
 
+def test_jaas_file_as_java_reads_it(kerberized, monkeypatch):
+    Path("login.conf").write_text(
+        f"""/* Two entries. */ Client {{ {MODULE} useTicketCache=true; }};
+        KafkaClient {{ {MODULE} useKeyTab=true // and no cache;
+            keyTab="${{user.dir}}${{/}}${{who}}.keytab" principal="${{who}}" serviceName=kafka; }};"""
+    )
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", "-Djava.security.auth.login.config==file:login.conf -Dwho=app", " ")
+    file = write("security.protocol=SASL_SSL", kerberized)
+    with kerberized.start_java(JAVA / "LogsIn.java", "unused") as java:
+        assert cluster_id_by(java, file) == kerberized.cluster_id
+    assert tidegate.wait(command_config=file, timeout_s=PATIENCE_S).brokers == (1,)
+
+
 def test_lag_and_a_factory(kerberized):
     file = write(OF_THE_PAGE, kerberized)
     assert "gets the full guarantee" in CliRunner().invoke(group, ["lag", "--command-config", str(file)]).output

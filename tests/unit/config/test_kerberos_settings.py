@@ -55,6 +55,8 @@ def read(tmp_path, monkeypatch):
         (f"{RDKAFKA}sasl.kerberos.min.time.before.relogin=0", {"principal": "app"}),
         (f"{KINIT}kinit -R {FROM_KEYTAB} || kinit {FROM_KEYTAB}", KEYTAB),
         (f"{KINIT}/usr/bin/kinit -kt %{{sasl.kerberos.keytab}} %{{sasl.kerberos.principal}}", KEYTAB),
+        (f"{KINIT}kinit -kt a.keytab app", KEYTAB),
+        (f"{KINIT}kinit -R || /usr/bin/kinit 'app' -k -t 'a.keytab'", KEYTAB),
         (f"{KINIT}kinit -R", {"principal": "app"}),
         (f"{KINIT}true", {"principal": "app"}),
         ("protocol: SASL_SSL\nsasl: {mechanism: gssapi, kerberos_ticket_cache: 'KCM:'}", {"ticket_cache": "KCM:"}),
@@ -77,6 +79,7 @@ def test_who_logs_in(read, text, expected):
         (f"{PROTOCOL}sasl.jaas.config=a.PlainLoginModule required;", "f:1: security.protocol: needs sasl.mechanism"),
         (f"{PROTOCOL}sasl.kerberos.service.name=a\nsasl.username=a", "f:1: security.protocol: needs sasl.mechanism"),
         (f"{KINIT}echo hunter2 | kinit other", "f:5: sasl.kerberos.kinit.cmd: is not run"),
+        (f"{KINIT}kinit -kt a.keytab app/admin", "f:5: sasl.kerberos.kinit.cmd: is not run"),
         (f"{KINIT}kinit -kt other.keytab other", "f:5: sasl.kerberos.kinit.cmd: is not run"),
         (
             "protocol: SASL_SSL\nsasl: {mechanism: GSSAPI, kerberos_keytab_file: a}",
@@ -92,7 +95,7 @@ def test_faults(read, text, fault):
 
 def test_a_jaas_file_is_not_replaced_by_whoever_has_a_ticket(read, monkeypatch):
     monkeypatch.setenv("KAFKA_OPTS", "-Djava.security.auth.login.config=jaas.conf")
-    with pytest.raises(ConfigError, match="KAFKA_OPTS names a JAAS file; copy its module KafkaClient"):
+    with pytest.raises(ConfigError, match=r"KAFKA_OPTS: -Djava.*: jaas.conf: cannot be read"):
         read(GSSAPI)
     assert read(RDKAFKA) == KEYTAB
 

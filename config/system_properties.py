@@ -1,0 +1,92 @@
+"""Finds Java's system properties, `-Dname=value`, in the environment; Kafka's tools take parts of a login from them."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple, TypeAlias
+from urllib.parse import unquote
+
+from tidegate.config.faults import Fault
+
+JAAS_FILE: Final = "java.security.auth.login.config"
+
+_VARIABLES: Final = (
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "JAVA_OPTS",
+    "JAVA_OPTS_APPEND",
+    "KAFKA_OPTS",
+    "_JAVA_OPTIONS",
+)
+"""In the order in which Java gets them, so a later variable overrides an earlier one."""
+_REFERENCE: Final = re.compile(r"\$\{([^{}]*)\}")
+
+
+class SystemProperty(NamedTuple):
+    """One `-Dname=value`, and the variable that has it."""
+
+    variable: str
+    name: str
+    value: str
+
+    def fault(self, reason: str) -> Fault:
+        """Return a fault of this property, without its value."""
+        return Fault(name=self.variable, path=f"-D{self.name}", reason=reason)
+
+
+SystemProperties: TypeAlias = Mapping[str, SystemProperty]
+
+
+def system_properties(environment: Mapping[str, str] = os.environ) -> SystemProperties:
+    """Return the properties that Kafka's tools would have in this environment, by name."""
+    return {each.name: each for variable in _VARIABLES for each in properties_in(variable, environment)}
+
+
+def properties_in(variable: str, environment: Mapping[str, str]) -> Iterator[SystemProperty]:
+    """Yield the properties in one variable."""
+    try:
+        words = shlex.split(environment.get(variable, ""))
+    except ValueError:
+        words = environment[variable].split()
+    for name, _, value in (word[2:].partition("=") for word in words if word.startswith("-D")):
+        yield SystemProperty(variable, name, value)
+
+
+def expand(text: str, system: SystemProperties) -> str:
+    """Replace each `${name}` as Java does in a JAAS file; raises `KeyError` if a property is not set."""
+    return _REFERENCE.sub(lambda reference: _value(reference[1], system), text)
+
+
+def _value(name: str, system: SystemProperties) -> str:
+    if name in system:
+        return system[name].value
+    with suppress(OSError):
+        match name:
+            case "/" | "file.separator":
+                return os.sep
+            case "user.home":
+                return os.path.expanduser("~")
+            case "user.dir":
+                return os.getcwd()
+            case "user.name":
+                return getpass.getuser()
+    raise KeyError(name)
+
+
+def jaas_file(system: SystemProperties) -> Path | None:
+    """Return the JAAS file that the properties name, as a path or as a `file:` URL; it may not exist."""
+    if JAAS_FILE not in system:
+        return None
+    # A second `=` tells Java to read no other file.
+    name = system[JAAS_FILE].value.removeprefix("=")
+    with suppress(KeyError):
+        name = expand(name, system)
+    if url := re.fullmatch("file:(?://(?:localhost)?)?(.*)", name):
+        name = unquote(url[1])
+    return Path(name) if name else None

@@ -1,0 +1,169 @@
+"""What Kafka's tools take from `-D` options: the JAAS file, the trust store, and settings that are only warned of."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.support.fake_broker import FakeCluster
+from tests.support.fake_login import FakeSasl
+from tests.support.sidecar_app import serving
+from tests.support.waiting import until
+from tidegate.config.cluster_arguments import load_cluster
+from tidegate.config.faults import ConfigError
+from tidegate.config.files import Inline
+
+OPTION = "-Djava.security.auth.login.config="
+SASL = "security.protocol=SASL_SSL\nsasl.mechanism="
+PLAIN = f"{SASL}PLAIN\n"
+OAUTH = f"{SASL}OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=https://issuer.test\n"
+SECRET = Inline("", "hunter2")
+LOGIN = """KafkaClient {
+  org.apache.kafka.common.security.plain.PlainLoginModule required
+  username="app"
+  password="hunter2";
+};
+"""
+OF_ALL = """/* Brokers and tools share this file. */
+KafkaServer { a.PlainLoginModule required username="broker" password="${unset}" user_app="};"; };
+KafkaClient {
+  a.Krb5LoginModule required useKeyTab=true keyTab="${user.home}${/}app.keytab" principal="app@A" serviceName=bus;
+  a.ScramLoginModule required username=app // not "admin";
+    password="hunter2";
+  a.OAuthBearerLoginModule required clientId="app" clientSecret="hunter2";
+  a.IAMLoginModule required awsProfileName="orders";
+};
+Client { a.DigestLoginModule required username="zookeeper"; };
+"""
+
+
+@pytest.fixture(autouse=True)
+def environment(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", "/home/app")
+    monkeypatch.setenv("KAFKA_OPTS", f"-Xmx1g {OPTION}login.conf")
+
+
+def read(properties=PLAIN, jaas=LOGIN, encoding="utf-8"):
+    Path("client.properties").write_text(properties)
+    Path("login.conf").write_text(jaas, encoding)
+    return load_cluster("127.0.0.1:9", "client.properties").security
+
+
+@pytest.mark.parametrize(
+    ("properties", "expected"),
+    [
+        (PLAIN, {"username": "app", "password_file": SECRET}),
+        (f"{SASL}SCRAM-SHA-512", {"username": "app", "password_file": SECRET}),
+        (OAUTH, {"client_id": "app", "client_secret_file": SECRET}),
+        (f"{SASL}AWS_MSK_IAM", {"aws_profile": "orders"}),
+        (f"{SASL}GSSAPI", {"kerberos_keytab_file": Path("/home/app/app.keytab"), "kerberos_service_name": "bus"}),
+        ("security.protocol=SASL_SSL", {"mechanism": "GSSAPI", "kerberos_principal": "app@A"}),
+        ("spring.kafka.security.protocol=SASL_SSL\nspring.kafka.properties.sasl.mechanism=PLAIN", {"username": "app"}),
+    ],
+)
+def test_each_mechanism(properties, expected, caplog):
+    assert dict(read(properties, OF_ALL).sasl).items() >= expected.items()
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+def test_file_as_editors_save_it(encoding, line_end):
+    text = f"// Zoë's login\n{LOGIN}".replace("hunter2", r"größe\"//\\").replace("\n", line_end)
+    assert read(PLAIN, text, encoding).sasl.password_file == Inline("", 'größe"//\\')
+
+
+@pytest.mark.parametrize("name", ["=login.conf", '"login.conf"', "file:login.conf", "file://${user.dir}/%6Cogin.conf"])
+def test_ways_to_name_the_file(name, monkeypatch):
+    monkeypatch.setenv("KAFKA_OPTS", OPTION + name)
+    assert read().sasl.username == "app"
+
+
+def test_last_option_wins(monkeypatch):
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", f"{OPTION}first.conf -Dwho=ann")
+    monkeypatch.setenv("KAFKA_OPTS", f"{OPTION}second.conf {OPTION}login.conf")
+    assert read(PLAIN, LOGIN.replace('"app"', '"${who}"')).sasl.username == "ann"
+
+
+@pytest.mark.parametrize(
+    "login",
+    ["sasl.jaas.config=a.PlainLoginModule required username=own password=a;", "sasl.username=own\nsasl.password=a"],
+)
+@pytest.mark.parametrize("jaas", [LOGIN, "broken"], ids=["valid", "broken"])
+def test_login_in_properties_wins(login, jaas):
+    assert read(PLAIN + login, jaas).sasl.username == "own"
+
+
+def test_iam_needs_no_entry(caplog):
+    assert read(f"{SASL}AWS_MSK_IAM", LOGIN.replace("Client", "Server")).sasl.mechanism == "AWS_MSK_IAM"
+    assert "is ignored: login.conf: has no entry KafkaClient" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "fault"),
+    [
+        ("Client", "Server", "login.conf: has no entry KafkaClient"),
+        ('2";', '2"', 'login.conf:5: expected NAME="VALUE", or `;` after the last option (the JAAS file of -Djava'),
+        ('"app"', '"app";', "login.conf:4: expected `required`"),
+        ('2"', "2", "login.conf:4: expected a value in straight quotes"),
+        ("};", "", "expected a login module, or `};`"),
+        ("Kafka", "# hunter2\nKafka", "a comment begins with `//`"),
+        ("};", "};KafkaClient {};", "login.conf:5: has a second entry"),
+        ("hunter2", "${hunter2}", "login.conf:4: KafkaClient password: has a `${NAME}` that is no system property"),
+        ("username", "usrname", "login.conf:3: KafkaClient usrname: is a security setting that is not supported"),
+        ("PlainLogin", "OwnLogin", "login.conf:2: KafkaClient must have the login module PlainLoginModule"),
+    ],
+)
+def test_fault_names_file_and_line(right, wrong, fault):
+    with pytest.raises(ConfigError, match=re.escape(fault)) as caught:
+        read(PLAIN, LOGIN.replace(right, wrong))
+    assert "hunter2" not in str(caught.value)
+
+
+def test_default_trust_store(monkeypatch):
+    monkeypatch.setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=a.jks -Djavax.net.ssl.trustStorePassword=hunter2", " ")
+    assert read().ssl.ca_file is None, "Java ignores a store that is missing"
+    Path("a.jks").touch()
+    found = read(OAUTH, OF_ALL)
+    assert found.ssl.ca_file == found.sasl.token_endpoint_ca_file == Path("a.jks")
+    assert found.ssl.ca_password_file == found.sasl.token_endpoint_ca_password_file == SECRET
+    own = read(f"{PLAIN}ssl.truststore.location=own.jks").ssl
+    assert (own.ca_file, own.ca_password_file) == (Path("own.jks"), None)
+    assert read(f"{PLAIN}sasl.username=a\nsasl.password=a").ssl.ca_file is None
+    assert load_cluster("127.0.0.1:9", security={"security.protocol": "SSL"}).security.ssl.ca_file is None
+
+
+def test_principal_option_wins(monkeypatch):
+    monkeypatch.setenv("KAFKA_OPTS", "-Dsun.security.krb5.principal=ann", " ")
+    assert read(f"{SASL}GSSAPI", OF_ALL).sasl.kerberos_principal == "ann"
+
+
+@pytest.mark.parametrize(
+    ("properties", "option", "named"),
+    [
+        (f"{SASL}GSSAPI", "-Djava.security.krb5.kdc=kdc.test", "KAFKA_OPTS: -Djava.security.krb5.kdc"),
+        (OAUTH, "-Dhttps.proxyHost=proxy.test", "KAFKA_OPTS: -Dhttps.proxyHost"),
+        (f"{PLAIN}client.dns.lookup=resolve_canonical_bootstrap_servers_only", "", "properties:3: client.dns.lookup"),
+    ],
+)
+def test_unfollowed_setting_is_named(properties, option, named, monkeypatch, caplog):
+    monkeypatch.setenv("KAFKA_OPTS", option, " ")
+    for name in ("https_proxy", "HTTPS_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    read(properties, OF_ALL)
+    assert f"{named}: is not followed" in caplog.text
+
+
+@pytest.mark.ci
+async def test_changed_file_is_reloaded(tmp_path, monkeypatch):
+    monkeypatch.setattr("tidegate.sidecar.app.CHECK_INTERVAL_S", 0.02)
+    keys = {"security": read(PLAIN.replace("_SSL", "_PLAINTEXT")), "command_config": "client.properties"}
+    async with FakeCluster(sasl=FakeSasl(passwords={"app": "hunter2", "next": "hunter2"})) as cluster:
+        broker = cluster.brokers[1]
+        async with serving(str(broker.address), cluster=keys) as sidecar:
+            (tmp_path / "login.conf").write_text(LOGIN.replace('"app"', '"next"'))
+            await until(lambda: sidecar.app.config.cluster.security.sasl.username == "next")
+            await broker.stop()
+            await broker.start()
+            await until(lambda: any(request.principal == "next" for request in broker.asked))
