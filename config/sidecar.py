@@ -59,6 +59,8 @@ HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 INT32_MAX = 2**31 - 1
 TIB = 2**40
+KDC_FAILOVER_S = 60
+"""A first login takes several requests, and MIT's library waits 10 s in each if the first KDC hangs."""
 _ONE_IF_EMPTY = BeforeValidator(lambda sections: [{}] if sections is None else sections)
 
 
@@ -161,7 +163,8 @@ class Sasl(Section):
     def extra_token_wait_s(self) -> float:
         """How much longer than by default the first token may take; whoever waits for a login adds it."""
         keys = ("token_connect_timeout_ms", "token_read_timeout_ms", "token_retry_backoff_max_ms")
-        return float(sum(max(0, getattr(self, key) - Sasl.model_fields[key].default) for key in keys)) / 1000
+        configured_ms: int = sum(max(0, getattr(self, key) - Sasl.model_fields[key].default) for key in keys)
+        return configured_ms / 1000 + (KDC_FAILOVER_S if self.mechanism == "GSSAPI" else 0)
 
     @field_serializer("token_command", when_used="json")
     def _without_arguments(self, command: tuple[str, ...]) -> tuple[str, ...]:

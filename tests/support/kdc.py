@@ -53,8 +53,9 @@ def gssapi():
 class Kdc:
     """A realm. The environment leads all Kerberos programs and libraries to it, and to none of the machine's files."""
 
-    def __init__(self, folder, monkeypatch):
+    def __init__(self, folder, monkeypatch, realm=REALM):
         gssapi()
+        self.realm = realm
         self.folder = folder
         self.config = folder / "krb5.conf"
         (self.port,) = free_ports(1)
@@ -79,7 +80,7 @@ class Kdc:
 
     def configure(self, qualify_shortname='""', kdc_timesync=1):
         settings = {"qualify_shortname": qualify_shortname, "kdc_timesync": kdc_timesync}
-        self.config.write_text(_CONFIG.format(realm=REALM, port=self.port, folder=self.folder, **settings))
+        self.config.write_text(_CONFIG.format(realm=self.realm, port=self.port, folder=self.folder, **settings))
 
     def start(self, clock=None):
         """Returns when it accepts connections; `clock` is an offset for its time, such as `+1h`."""
@@ -119,7 +120,7 @@ class Kdc:
     def issued(self, request, principal):
         """Returns how many tickets a client has got with AS_REQ or TGS_REQ."""
         lines = (self.folder / "kdc.log").read_text().splitlines()
-        return sum(request in line and "ISSUE" in line and f" {principal}@{REALM} for " in line for line in lines)
+        return sum(request in line and "ISSUE" in line and f" {principal}@{self.realm} for " in line for line in lines)
 
     def _wait_until(self, accepts):
         ends_s = time.monotonic() + PATIENCE_S

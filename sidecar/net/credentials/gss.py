@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Iterator
+from enum import Enum
 from pathlib import Path
 from typing import Any, Final
 
@@ -40,24 +41,36 @@ class UnknownService(NoToken):
     """The KDC has no principal of this name."""
 
 
+class ServiceName(Enum):
+    """The ways to name a broker's principal, in the order in which they are tried.
+
+    Attributes:
+        CANONICAL: with host and realm as krb5.conf says, which may ask DNS; as librdkafka does.
+        LITERAL: with the host as written, in the user's realm or in the one to which its KDC refers.
+        IN_DEFAULT_REALM: with the host as written, in `default_realm`; as Java does without `[domain_realm]`.
+    """
+
+    CANONICAL = "{service}@{host}"
+    LITERAL = "{service}/{host}@"
+    IN_DEFAULT_REALM = "{service}/{host}"
+
+
 class Context:
     """One login at one broker (RFC 4752). Only its creation blocks.
 
     Args:
         cache: the ticket cache; None for the default one.
-        is_literal: whether the host is taken as it is, instead of as krb5.conf says, which may ask DNS.
 
     Attributes:
         first_message: has the ticket for the broker.
     """
 
-    def __init__(self, cache: str | None, principal: str, service: str, host: str, *, is_literal: bool) -> None:
+    def __init__(self, cache: str | None, principal: str, service: str, host: str, form: ServiceName) -> None:
         self.principal = principal
         with _explained():
-            if is_literal:
-                name = gssapi.Name(f"{service}/{host}@", gssapi.NameType.kerberos_principal)
-            else:
-                name = gssapi.Name(f"{service}@{host}", gssapi.NameType.hostbased_service)
+            types = gssapi.NameType
+            name_type = types.hostbased_service if form is ServiceName.CANONICAL else types.kerberos_principal
+            name = gssapi.Name(form.value.format(service=service, host=host), name_type)
             flags = gssapi.RequirementFlag
             self._context = gssapi.SecurityContext(
                 name=name,
@@ -186,7 +199,10 @@ def _explained(own_remedies: dict[tuple[int, ...], str] | None = None) -> Iterat
         _KDC_IS_AWAY: "the KDC cannot be reached; check it, and its address in krb5.conf (KRB5_CONFIG)",
         _CLOCK_SKEW: _CHECK_CLOCKS,
         _UNKNOWN_REALM: "the realm is unknown; add it to krb5.conf, or name that file in KRB5_CONFIG",
-        (_UNKNOWN_SERVICE,): "the KDC does not know this service; check the service name, and the broker's host name",
+        (_UNKNOWN_SERVICE,): (
+            "the KDC does not know this service; check the service name, the broker's host name, "
+            "and its realm in [domain_realm] of krb5.conf"
+        ),
         **(own_remedies or {}),
     }
     try:

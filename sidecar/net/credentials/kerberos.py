@@ -9,6 +9,8 @@ So a KDC that is away harms no login at a known broker while the tickets last. T
 
 import asyncio
 import contextlib
+import logging
+import os
 import threading
 import time
 from dataclasses import dataclass, field
@@ -19,12 +21,16 @@ from weakref import WeakValueDictionary
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import file_error, read_bytes
 from tidegate.config.sidecar import Sasl
+from tidegate.config.system_properties import system_properties
 from tidegate.sidecar.net.credentials import gss
 from tidegate.sidecar.net.credentials.sasl import LoginFailed
 from tidegate.sidecar.net.credentials.token_renewal import NoToken, Retries, Token, TokenRenewal, in_thread
 
-KDC_TIMEOUT_S: Final = 10.0
-"""The library tries for about as long as commands wait, which would then blame the broker."""
+log = logging.getLogger("tidegate.access")
+
+KDC_TIMEOUT_S: Final = 120.0
+"""Only a last resort: the library has its own timeouts. It waits 10 s for each KDC that hangs before it asks the next,
+and does so again for each of the requests that a ticket takes."""
 PREFETCH_S: Final = 3.0
 """After this time, a renewal leaves the tickets of further brokers to their next login."""
 HOSTS_MAX: Final = 1000
@@ -48,10 +54,11 @@ class Kerberos:
     """
 
     def __init__(self, sasl: Sasl, retries: Retries) -> None:
+        _follow_krb5_conf_of_java()
         self._source = _source(sasl)
         self._service = sasl.kerberos_service_name
         self._cache: str | None = None
-        self._is_literal: dict[str, bool] = {}
+        self._name_forms: dict[str, gss.ServiceName] = {}
         self._queues: WeakValueDictionary[str, _Queue] = WeakValueDictionary()
         self._asking: list[str] = []
         self._renewing = threading.Lock()
@@ -102,7 +109,7 @@ class Kerberos:
         try:
             ends_s = time.monotonic() + PREFETCH_S
             cache, token = self._source.renew(self._cache)
-            for host in list(self._is_literal):
+            for host in list(self._name_forms):
                 if time.monotonic() < ends_s:
                     with contextlib.suppress(NoToken):
                         self._context(cache, token.value, host)
@@ -119,24 +126,40 @@ class Kerberos:
             self._asking.remove(host)
 
     def _context(self, cache: str | None, principal: str, host: str) -> gss.Context:
-        """Names the host as librdkafka does, which may be another name from DNS; failing that, as Java does."""
+        """Tries each form of the broker's principal, beginning with the form that the KDC knew last time."""
         if not host.isprintable():
             raise NoToken("that is no host name")
-        attempt = partial(gss.Context, cache, principal, self._service, host)
-        is_literal = self._is_literal.get(host, False)
+        known = self._name_forms.get(host)
+        first, *others = sorted(gss.ServiceName, key=lambda form: form is not known)
         try:
-            context = attempt(is_literal=is_literal)
-        except gss.UnknownService as unknown:
-            self._is_literal.pop(host, None)
-            is_literal = not is_literal
-            try:
-                context = attempt(is_literal=is_literal)
-            except NoToken:
-                raise unknown from None
-        if len(self._is_literal) >= HOSTS_MAX:
-            self._is_literal.clear()
-        self._is_literal[host] = is_literal
+            return self._context_named(cache, principal, host, first)
+        except gss.UnknownService:
+            self._name_forms.pop(host, None)
+            for form in others:
+                with contextlib.suppress(NoToken):
+                    return self._context_named(cache, principal, host, form)
+            raise
+
+    def _context_named(self, cache: str | None, principal: str, host: str, form: gss.ServiceName) -> gss.Context:
+        context = gss.Context(cache, principal, self._service, host, form)
+        if len(self._name_forms) >= HOSTS_MAX:
+            self._name_forms.clear()
+        self._name_forms[host] = form
         return context
+
+
+def _follow_krb5_conf_of_java() -> None:
+    """GSS-API cannot be told a krb5.conf, except by the environment of the process."""
+    if (named := system_properties().get("java.security.krb5.conf")) is None:
+        return
+    if own := os.environ.get("KRB5_CONFIG"):
+        if os.path.realpath(own) != os.path.realpath(named.value):
+            log.warning("%s", named.fault("is ignored, because KRB5_CONFIG names another file"))
+    elif os.access(named.value, os.R_OK):
+        # Not through os.environ, which the command of `tidegate run` inherits.
+        os.putenv("KRB5_CONFIG", os.path.abspath(named.value))
+    else:
+        log.warning("%s", named.fault("is ignored, because its file cannot be read"))
 
 
 def _source(sasl: Sasl) -> gss.Keytab | gss.TicketCache:

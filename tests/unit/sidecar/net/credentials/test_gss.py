@@ -77,7 +77,7 @@ def test_a_keytab_takes_turns_with_two_caches(gss):
 @pytest.mark.parametrize("offer", [b"\1\0\0\0", b"\7\0\1\0", b"\6\1\1\1", b"\1\0\0", b"\1\0\0\0\0"])
 def test_a_login_agrees_on_no_security_layer_if_the_broker_offers_that(gss, library, offer):
     """RFC 4752, 3.1."""
-    context = gss.Context(None, "app", "kafka", "host", is_literal=False)
+    context = gss.Context(None, "app", "kafka", "host", gss.ServiceName.CANONICAL)
     inner = library.SecurityContext.return_value
     inner.unwrap.return_value.message = offer
     inner.wrap = lambda message, encrypt: SimpleNamespace(message=(message, encrypt))
@@ -140,9 +140,11 @@ def test_an_expired_ticket_comes_with_the_reason_why_it_was_not_renewed(
     )
 
 
-@pytest.mark.parametrize(("is_literal", "name"), [(False, "kafka@host"), (True, "kafka/host@")])
-def test_a_login_names_its_broker_and_requires_it_to_prove_itself(gss, library, is_literal, name):
-    gss.Context(None, "app", "kafka", "host", is_literal=is_literal)
+@pytest.mark.parametrize(
+    ("form", "name"), [("CANONICAL", "kafka@host"), ("LITERAL", "kafka/host@"), ("IN_DEFAULT_REALM", "kafka/host")]
+)
+def test_a_login_names_its_broker_and_requires_it_to_prove_itself(gss, library, form, name):
+    gss.Context(None, "app", "kafka", "host", gss.ServiceName[form])
     flags = gssapi().RequirementFlag
     required = flags.mutual_authentication | flags.out_of_sequence_detection | flags.integrity
     assert [each.args[0] for each in library.Name.mock_calls] == [name, "app"]

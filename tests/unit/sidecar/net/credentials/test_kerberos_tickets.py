@@ -19,7 +19,7 @@ class Kdc:
     """Stands in for the library; its ticket-granting tickets last for 100 s.
 
     Attributes:
-        asked: host and ``is_literal`` of each request for a broker's ticket.
+        asked: host and form of the name of each request for a broker's ticket.
         faults: by the same.
     """
 
@@ -46,11 +46,11 @@ class Kdc:
         self.renewed_s.append(elapsed_s())
         return f"cache {len(self.renewed_s)}", Token("app", elapsed_s() + 100)
 
-    def _context(self, cache, _principal, _service, host, *, is_literal):
-        self.asked.append((host, is_literal))
+    def _context(self, cache, _principal, _service, host, form):
+        self.asked.append((host, form.name))
         self.on_request()
-        if (host, is_literal) in self.faults:
-            raise self.faults[host, is_literal]
+        if (host, form.name) in self.faults:
+            raise self.faults[host, form.name]
         return cache
 
     async def login(self, host):
@@ -71,9 +71,9 @@ async def test_a_renewal_gets_the_tickets_of_known_brokers_for_three_seconds(kdc
     for host in "abcde":
         await kdc.login(host)
     kdc.asked.clear()
-    kdc.faults["a", False], kdc.on_request = NoToken("refused"), lambda: skip_to(elapsed_s() + 1)
+    kdc.faults["a", "CANONICAL"], kdc.on_request = NoToken("refused"), lambda: skip_to(elapsed_s() + 1)
     await sleep_until(60)
-    assert kdc.asked == [("a", False), ("b", False), ("c", False)]
+    assert kdc.asked == [("a", "CANONICAL"), ("b", "CANONICAL"), ("c", "CANONICAL")]
     assert await kdc.login("e") == "cache 2"
 
 
@@ -90,29 +90,31 @@ async def test_the_number_of_known_brokers_is_bounded(kdc, monkeypatch, hosts, r
 @in_simulated_time
 async def test_a_broker_that_the_kdc_no_longer_knows_is_forgotten(kdc):
     await kdc.login("a")
-    kdc.faults = {("a", False): kdc.gss.UnknownService("unknown"), ("a", True): NoToken("a later fault")}
+    kdc.faults = {("a", "CANONICAL"): kdc.gss.UnknownService("unknown"), ("a", "LITERAL"): NoToken("a later fault")}
+    kdc.faults["a", "IN_DEFAULT_REALM"] = NoToken("no default realm")
     assert await kdc.login("a") == "no Kerberos ticket for kafka/a: unknown"
     await sleep_until(60)
-    assert kdc.asked == [("a", False), ("a", False), ("a", True)]
+    assert kdc.asked == [("a", "CANONICAL"), ("a", "CANONICAL"), ("a", "LITERAL"), ("a", "IN_DEFAULT_REALM")]
 
 
 @in_simulated_time
-async def test_logins_at_one_broker_share_ten_seconds_of_a_silent_kdc_and_the_next_one_tries_again(kdc):
+async def test_logins_share_one_timeout(kdc):
     await kdc.login("a")
     kdc.responds_in_s = 999
     failures = await asyncio.gather(kdc.login("b"), kdc.login("b"))
     assert [each.partition(";")[0] for each in failures] == [
         "no Kerberos ticket for kafka/b: the KDC does not respond"
     ] * 2
-    assert elapsed_s() == 10
+    assert elapsed_s() == 120
     kdc.responds_in_s = 0
+    await sleep_until(180)  # The renewal has been waiting for the KDC too.
     assert (await kdc.login("b")).startswith("cache")
 
 
 @pytest.mark.parametrize("refused_by", ["the KDC", "the broker"])
 @in_simulated_time
 async def test_the_ticket_granting_ticket_is_renewed_early_after_a_refusal_by(kdc, refused_by):
-    kdc.faults["b", False] = NoToken("revoked")
+    kdc.faults["b", "CANONICAL"] = NoToken("revoked")
     await kdc.login("a")
     await kdc.login("b") if refused_by == "the KDC" else kdc.tickets.refused()
     await sleep_until(10)
@@ -163,8 +165,14 @@ async def test_a_renewal_that_hangs_gets_no_second_thread_beside_it(kdc):
 
 @in_simulated_time
 async def test_a_later_login_tries_again_while_the_failure_of_an_earlier_one_is_still_kept(kdc):
-    kdc.faults["a", False] = NoToken("away")
+    kdc.faults["a", "CANONICAL"] = NoToken("away")
     with pytest.raises(LoginFailed) as kept:
         await kdc.tickets.begin("a")
     kdc.faults.clear()
     assert (await kdc.login("a"), str(kept.value)) == ("cache 1", "no Kerberos ticket for kafka/a: away")
+
+
+@in_simulated_time
+async def test_library_has_time_to_fail_over(kdc):
+    kdc.responds_in_s = 45
+    assert await kdc.login("a") == "cache 1"
