@@ -126,6 +126,17 @@ class SidecarCollector(Collector):
             "Requests of this sidecar without a response from the broker.",
             {node: cluster.loads[b.node_id].in_flight for node, b in brokers.items()},
         )
+        response_ms = {node: cluster.response_times.response_ms(b.node_id, now_ms) for node, b in brokers.items()}
+        yield _by_node(
+            "broker_response_seconds",
+            "Time that the broker took for its last probe, or the age of its unanswered probe if that is higher.",
+            {node: ms / 1000 for node, ms in response_ms.items() if ms is not None},
+        )
+        yield _by_node(
+            "broker_avoided",
+            "Whether reads avoid the broker, because it is overloaded or down.",
+            {node: int(b.is_avoided) for node, b in brokers.items()},
+        )
         fenced = {str(node_id): 0 for node_id in cluster.members.fenced}
         yield _by_node(
             "broker_up",

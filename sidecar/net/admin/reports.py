@@ -114,6 +114,7 @@ def broker_rows(core: Sidecar, ports: Mapping[str, NodePorts], now_ms: float) ->
 def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts], now_ms: float) -> Row:
     address = cluster.members.addresses.get(node_id) or cluster.members.fenced[node_id]
     broker, load = cluster.view.brokers.get(node_id, Broker(node_id=node_id)), cluster.loads.get(node_id)
+    response_ms = cluster.response_times.response_ms(node_id, now_ms)
     by_listener = {name: node_ports.port(node_id) for name, node_ports in ports.items()}
     probed_ms, lag, delay = cluster.probed_ms.get(node_id), cluster.lag(broker), cluster.delays.of(node_id)
     return {
@@ -129,6 +130,8 @@ def _broker_row(cluster: Cluster, node_id: NodeId, ports: Mapping[str, NodePorts
         "delay_ms": _rounded(delay.typical_ms(now_ms)),
         "delay_history_ms": [_rounded(ms) for ms in delay.history_ms(now_ms)],
         "in_flight": 0 if load is None else load.in_flight,
+        "response_ms": None if response_ms is None else round(response_ms, 1),
+        "avoided": broker.is_avoided,
         "probe_age_ms": None if probed_ms is None else round(now_ms - probed_ms),
         "carries_state": broker.carries_state,
         "head_refusal": cluster.head_tracker.refusals.get(node_id),

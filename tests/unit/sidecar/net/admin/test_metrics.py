@@ -31,6 +31,8 @@ TYPES = {
     "broker_lag_seconds": "gauge",
     "broker_delay_seconds": "histogram",
     "broker_in_flight": "gauge",
+    "broker_response_seconds": "gauge",
+    "broker_avoided": "gauge",
     "broker_up": "gauge",
     "broker_probe_age_seconds": "gauge",
     "head_offset": "gauge",
