@@ -20,6 +20,8 @@ spec:
     # A policy applies to the port of the pod behind a Service, which for OpenShift's DNS is not 53.
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: openshift-dns}}}]
       ports: [{port: 5353, protocol: UDP}, {port: 5353}]
+    # No selector matches a DNS server on the node, such as NodeLocal DNSCache or GKE's Cloud DNS.
+    - ports: [{port: 53, protocol: UDP}, {port: 53}]
 
 ---
 # Source: tidegate/templates/configmap.yaml
@@ -94,11 +96,12 @@ spec:
           volumeMounts:
             - {name: tidegate, mountPath: /etc/tidegate, readOnly: true}
       containers:
-        - name: application
+        -
           env:
           - name: KAFKA_BOOTSTRAP_SERVERS
             value: 127.0.0.1:19092
           image: application
+          name: application
       volumes:
         -
           name: tidegate

@@ -15,7 +15,7 @@ from tests.support.charts import CHART, FORMER_CHART, parent_chart
 from tests.support.kubernetes import api_server, request
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
-from tests.unit.deploy.test_chart_values import without_openshift
+from tests.unit.deploy.test_chart_values import without_newer_dns
 from tests.unit.deploy.test_kubernetes import HOOK_EXAMPLE, PAGE
 from tests.unit.deploy.test_kustomize import built
 from tidegate.config.load import parse_sidecar
@@ -150,7 +150,7 @@ def test_upgrades_keep_the_policy_of_a_dependency_until_it_is_turned_off(values,
     assert before.keys() == {"shop"}
     for _ in range(2):
         helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values))
-        after = {name: without_openshift(policy) for name, policy in policies(cluster).items()}
+        after = {name: without_newer_dns(policy) for name, policy in policies(cluster).items()}
         assert after == {"shop-tidegate": before["shop"]}
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values | {"networkPolicy": {"enabled": False}}))
     assert policies(cluster) == {}
@@ -167,7 +167,7 @@ def test_an_upgrade_keeps_our_rules_and_gives_the_application_its_policy_back(se
             break
     assert ours["policyTypes"] == ["Ingress", "Egress"], "it has replaced the application's"
     helm(cluster, "upgrade", "shop", parent_chart(tmp_path, {}, OWN_POLICY))
-    assert without_openshift(policies(cluster)["shop-tidegate"]) == ours
+    assert without_newer_dns(policies(cluster)["shop-tidegate"]) == ours
     assert policies(cluster)["shop"]["ingress"] == [{"ports": [{"port": 8080, "protocol": "TCP"}]}]
 
 
@@ -185,6 +185,8 @@ def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
     assert "Use 0.0.0.0:9000" in admin
     (brokers,) = warnings("config.cluster.bootstrap_servers=null,networkPolicy.enabled=false")
     assert "Set config.cluster.bootstrap_servers" in brokers
+    (ports,) = warnings("config.cluster.command_config=/etc/tidegate/client.properties")
+    assert "Set networkPolicy.kafkaPorts" in ports
 
 
 def test_upgrades_with_reused_values_replace_pods_only_for_a_restart(cluster):
@@ -196,7 +198,7 @@ def test_upgrades_with_reused_values_replace_pods_only_for_a_restart(cluster):
     helm(cluster, "install", "shop", str(FORMER_CHART), "--set", "podMonitor=false")
     before = policies(cluster)
     first = generation_after("imagePullSecrets[0].name=registry,nodeSelector.gpu=false,podAnnotations.port=1")
-    assert {name: without_openshift(policy) for name, policy in policies(cluster).items()} == before
+    assert {name: without_newer_dns(policy) for name, policy in policies(cluster).items()} == before
     assert generation_after("config.consistency.level=linearizable") == first
     assert generation_after("config.consistency.scop=connection", exit_code=1) == first
     assert generation_after("config.consistency.scope=connection") == first + 1

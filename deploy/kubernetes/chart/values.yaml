@@ -3,7 +3,8 @@ image: tidegate
 # Its configuration: docs/configuration.md. The sidecar reloads it; pods are replaced only for keys that need a restart.
 config:
   cluster:
-    bootstrap_servers: ["kafka-bootstrap.kafka:9092"]
+    # A list of brokers, or auto: those in the file `command_config`, and without that file kafka-bootstrap.kafka:9092.
+    bootstrap_servers: auto
   limits:
     drain_timeout_ms: 10000
   admin:
@@ -25,8 +26,8 @@ deployment: true
 # The container that uses the sidecar; any key of a container may be added.
 application:
   image: application
-  env:
-    - {name: KAFKA_BOOTSTRAP_SERVERS, value: "127.0.0.1:19092"}
+  # The chart adds KAFKA_BOOTSTRAP_SERVERS, with the address of the sidecar's first listener, unless it is set here.
+  env: []
 replicas: 2
 # That of the pod, which a cloud turns into a login.
 serviceAccount:
@@ -61,7 +62,11 @@ networkPolicy:
   kafkaNamespace: ""
   kafkaCidrs: []
   # Their ports besides those in `config.cluster.bootstrap_servers`. A token endpoint needs a rule in `egress`.
+  # If only `command_config` names the brokers, by default the usual ones: 9092, 9093, 9094, 9096 and 9098.
   kafkaPorts: []
+  # DNS servers besides those in `kube-system` and `openshift-dns`, such as 169.254.20.10/32 for NodeLocal DNSCache;
+  # without any, port 53 is allowed at every address.
+  dnsCidrs: []
   # From where the admin port may be scraped; by default `monitoring`.
   monitoringNamespace: ""
   ingress: []

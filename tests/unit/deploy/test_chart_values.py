@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.support.charts import CHART, FORMER_CHART, parent_chart
-from tests.unit.deploy.test_kubernetes import VERSIONS, helm, manifests, pod
+from tests.unit.deploy.test_kubernetes import VERSIONS, configured, helm, manifests, pod
 
 pytestmark = pytest.mark.ci
 
@@ -17,9 +17,12 @@ def rendered(folder, values, *options, chart=CHART):
     return manifests(helm("template", "shop", str(chart), "-f", str(folder / "values.json"), *options))
 
 
-def without_openshift(policy):
-    """Removes the one rule from a policy's spec that the chart of 0.2.0 did not have."""
-    policy["egress"] = [rule for rule in policy["egress"] if "openshift-dns" not in json.dumps(rule)]
+def without_newer_dns(policy):
+    """Removes the two rules from a policy's spec that the chart of 0.2.0 did not have."""
+    for rule in list(policy["egress"]):
+        is_for_node = "to" not in rule and [each["port"] for each in rule.get("ports", ())] == [53, 53]
+        if is_for_node or "openshift-dns" in json.dumps(rule):
+            policy["egress"].remove(rule)
     return policy
 
 
@@ -41,7 +44,7 @@ def test_any_value_gives_a_dependency_its_former_policy_under_another_name(polic
         manifests(helm("template", "shop", parent_chart(tmp_path, {"networkPolicy": policy}, dependency=chart)))
         for chart in (CHART, FORMER_CHART)
     )
-    without_openshift(now["NetworkPolicy"]["spec"])
+    without_newer_dns(now["NetworkPolicy"]["spec"])
     assert now["NetworkPolicy"] == before["NetworkPolicy"] | {"metadata": {"name": "shop-tidegate"}}
 
 
@@ -52,7 +55,7 @@ def test_values_of_the_upgrade_steps_render_the_former_policy_and_monitor(deploy
     before = manifests(
         helm("template", "shop", parent_chart(tmp_path, {"deployment": deployment}, dependency=FORMER_CHART))
     )
-    without_openshift(now["NetworkPolicy"]["spec"])
+    without_newer_dns(now["NetworkPolicy"]["spec"])
     assert (now["NetworkPolicy"], now["PodMonitor"]) == (before["NetworkPolicy"], before["PodMonitor"])
 
 
@@ -139,7 +142,7 @@ def test_values_of_the_former_chart_give_the_same_objects(values, tmp_path):
     now, before = (rendered(tmp_path, values, *options, chart=chart) for chart in (CHART, FORMER_CHART))
     del now["ConfigMap"]["metadata"]["annotations"], pod_metadata(now)["annotations"]
     if "NetworkPolicy" in now:
-        without_openshift(now["NetworkPolicy"]["spec"])
+        without_newer_dns(now["NetworkPolicy"]["spec"])
     assert now == before
 
 
@@ -174,3 +177,66 @@ def test_the_pod_monitor_sends_the_admin_token_if_its_secret_is_certain(file, se
     found = rendered(tmp_path, {"podMonitor": True, "secrets": secrets, "config": {"admin": {"token_file": file}}})
     (endpoint,) = found["PodMonitor"]["spec"]["podMetricsEndpoints"]
     assert endpoint.get("authorization") == (sent and {"credentials": sent})
+
+
+SIDECAR = {"name": "KAFKA_BOOTSTRAP_SERVERS", "value": "127.0.0.1:19092"}
+OVERRIDE = {"name": "KAFKA_BOOTSTRAP_SERVERS", "value": "localhost:19092"}
+REFERENCE = {"name": "BROKERS", "value": "$(KAFKA_BOOTSTRAP_SERVERS)"}
+
+
+@pytest.mark.parametrize(
+    ("env", "expected"),
+    [
+        (None, [SIDECAR]),
+        ([REFERENCE], [SIDECAR, REFERENCE]),
+        ([None, REFERENCE], [SIDECAR, REFERENCE]),
+        ([OVERRIDE, REFERENCE], [OVERRIDE, REFERENCE]),
+    ],
+)
+def test_env_keeps_the_sidecar(env, expected, tmp_path):
+    (application,) = pod(rendered(tmp_path, {"application": {"env": env}}))["containers"]
+    assert application["env"] == expected
+
+
+@pytest.mark.parametrize(
+    ("bind", "address"),
+    [
+        ("localhost:9092", "localhost:9092"),
+        ("0.0.0.0:9092", "127.0.0.1:9092"),
+        ("[::]:9092", "[::1]:9092"),
+        ("${BIND}", "127.0.0.1:19092"),
+    ],
+)
+def test_env_follows_the_listener(bind, address, tmp_path):
+    (application,) = pod(rendered(tmp_path, {"config": {"listeners": [{"bind": bind}]}}))["containers"]
+    assert application["env"] == [SIDECAR | {"value": address}]
+
+
+def test_application_has_one_name():
+    text = helm("template", "shop", str(CHART), "--set", "application.name=orders")
+    assert pod(manifests(text))["containers"][0]["name"] == "orders"
+    assert "name: application" not in text
+
+
+@pytest.mark.parametrize(
+    ("keys", "policy", "broker", "ports"),
+    [
+        ({}, {}, "of-file:9096", [9092, 9093, 9094, 9096, 9098]),
+        ({}, {"kafkaPorts": [9096]}, "of-file:9096", [9096]),
+        ({"bootstrap_servers": ["kafka-bootstrap.kafka:9092"]}, {}, "kafka-bootstrap.kafka:9092", [9092]),
+    ],
+)
+def test_brokers_of_command_config(keys, policy, broker, ports, tmp_path):
+    file = tmp_path / "client.properties"
+    file.write_text("bootstrap.servers=of-file:9096")
+    found = rendered(tmp_path, {"config": {"cluster": {"command_config": str(file), **keys}}, "networkPolicy": policy})
+    assert list(map(str, configured(found).cluster.bootstrap_servers)) == [broker]
+    assert found["NetworkPolicy"]["spec"]["egress"][0] == {"ports": [{"port": port} for port in ports]}
+
+
+def test_dns_on_the_node(tmp_path):
+    anywhere = {"ports": [{"port": 53, "protocol": "UDP"}, {"port": 53}]}
+    *others, rule = manifests()["NetworkPolicy"]["spec"]["egress"]
+    assert rule == anywhere
+    narrowed = rendered(tmp_path, {"networkPolicy": {"dnsCidrs": ["192.0.2.10/32"]}})["NetworkPolicy"]
+    assert narrowed["spec"]["egress"] == [*others, anywhere | {"to": [{"ipBlock": {"cidr": "192.0.2.10/32"}}]}]

@@ -2,7 +2,35 @@
 {{- define "tidegate.config" -}}
 {{- $config := deepCopy .Values.config }}
 {{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}
+{{- $cluster := $config.cluster | default dict }}
+{{- if eq (toString $cluster.bootstrap_servers) "auto" }}
+{{- if $cluster.command_config }}
+{{- $_ := unset $cluster "bootstrap_servers" }}
+{{- else }}
+{{- $_ := set $cluster "bootstrap_servers" (list "kafka-bootstrap.kafka:9092") }}
+{{- end }}
+{{- end }}
 {{- toYaml $config }}
+{{- end }}
+
+{{- /* Where the pod reaches the first listener. Helm cannot see the value of a `${NAME}`, and takes the default for it. */ -}}
+{{- define "tidegate.bootstrap" -}}
+{{- $bind := (.Values.config.listeners | default list | first | default dict).bind | default "" | toString }}
+{{- $host := regexReplaceAll ":[^:]*$" $bind "" | replace "[::]" "[::1]" }}
+{{- if or (has $host (list "" "0.0.0.0")) (contains "${" $host) }}{{ $host = "127.0.0.1" }}{{ end }}
+{{- $host }}{{ regexFind ":[0-9]+$" $bind | default ":19092" }}
+{{- end }}
+
+{{- /* The application's container. The sidecar's address comes first, so that other variables can refer to it. */ -}}
+{{- define "tidegate.application" -}}
+{{- $container := merge (deepCopy .Values.application) (dict "name" "application") }}
+{{- $added := list (dict "name" "KAFKA_BOOTSTRAP_SERVERS" "value" (include "tidegate.bootstrap" .)) }}
+{{- /* `--set application.env[1].name=...` leaves the first entry empty. */}}
+{{- $own := $container.env | default list | compact }}
+{{- range $own }}
+{{- if eq (toString .name) "KAFKA_BOOTSTRAP_SERVERS" }}{{ $added = list }}{{ end }}
+{{- end }}
+{{- set $container "env" (concat $added $own) | toYaml }}
 {{- end }}
 
 {{- define "tidegate.adminPort" -}}

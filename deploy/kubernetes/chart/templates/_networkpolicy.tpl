@@ -50,10 +50,17 @@ tidegate/deployment: "true"
 {{- if contains "/charts/" .Template.BasePath }}true{{ end }}
 {{- end }}
 
+{{- /* Helm cannot read the brokers' ports from a file in a Secret. */ -}}
+{{- define "tidegate.guessesKafkaPorts" -}}
+{{- $cluster := (include "tidegate.config" . | fromYaml).cluster | default dict }}
+{{- if and $cluster.command_config (not $cluster.bootstrap_servers) (not .Values.networkPolicy.kafkaPorts) }}true{{ end }}
+{{- end }}
+
 {{- /* `bootstrap_servers` is a list or a text with commas, and an address may lack its port, or have it in a variable. */ -}}
 {{- define "tidegate.kafkaPorts" -}}
 {{- $ports := list }}
-{{- range .Values.config.cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
+{{- if include "tidegate.guessesKafkaPorts" . }}{{ $ports = list "9092" "9093" "9094" "9096" "9098" }}{{ end }}
+{{- range (include "tidegate.config" . | fromYaml).cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
 {{- if not (hasSuffix "}" .) }}
 {{- $ports = append $ports (regexFind ":[0-9]+$" . | trimPrefix ":" | default "9092") }}
 {{- end }}

@@ -39,8 +39,8 @@ spec:
         -
           {{- include "tidegate.container" . | nindent 10 }}
       containers:
-        - name: application
-          {{- toYaml .Values.application | nindent 10 }}
+        -
+          {{- include "tidegate.application" . | nindent 10 }}
       volumes:
         -
           {{- include "tidegate.volume" . | nindent 10 }}

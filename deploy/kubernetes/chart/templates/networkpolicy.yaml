@@ -37,6 +37,14 @@ spec:
     # A policy applies to the port of the pod behind a Service, which for OpenShift's DNS is not 53.
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: openshift-dns}}}]
       ports: [{port: 5353, protocol: UDP}, {port: 5353}]
+    # No selector matches a DNS server on the node, such as NodeLocal DNSCache or GKE's Cloud DNS.
+    - ports: [{port: 53, protocol: UDP}, {port: 53}]
+      {{- with .dnsCidrs }}
+      to:
+        {{- range . }}
+        - ipBlock: {cidr: {{ quote . }}}
+        {{- end }}
+      {{- end }}
     {{- with .egress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
