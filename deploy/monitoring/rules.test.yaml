@@ -212,6 +212,18 @@ tests:
           - labels: 'ALERTS{alertname="TidegateAuditEventsLost", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464"}'
             value: 1
 
+  - name: TidegateLogLinesDropped
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_log_lines_dropped_total{job="kafka-sidecar", instance="app-1:9464"}', values: "0 0 7x9"}
+    promql_expr_test:
+      - {eval_time: 1m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 2m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateLogLinesDropped", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464"}'
+            value: 1
+
   - name: TidegateInternalError
     interval: 1m
     input_series:
@@ -222,4 +234,77 @@ tests:
         expr: ALERTS{alertstate="firing"}
         exp_samples:
           - labels: 'ALERTS{alertname="TidegateInternalError", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464"}'
+            value: 1
+
+  - name: TidegateBackendDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="backend", instance="meta-1:9464"}', values: "1 0x9"}
+      - {series: 'tidegate_backend_head_offset{job="backend", instance="meta-1:9464"}', values: "7 stale"}
+    promql_expr_test:
+      - {eval_time: 1m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 2m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBackendDown", alertstate="firing", severity="critical", job="backend", instance="meta-1:9464"}'
+            value: 1
+
+  - name: TidegateBackendNoLeader
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_backend_has_leader{job="backend", instance="meta-1:9464", node_id="1"}', values: "1 0x9"}
+      # Scraped during an ordinary election.
+      - {series: 'tidegate_backend_has_leader{job="backend", instance="meta-1:9464", node_id="2"}', values: "1 0 1x8"}
+    promql_expr_test:
+      - {eval_time: 1m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 2m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBackendNoLeader", alertstate="firing", severity="critical", job="backend", instance="meta-1:9464", node_id="1"}'
+            value: 1
+
+  - name: TidegateBackendLeaderChanges
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_backend_leader_epoch{job="backend", instance="meta-1:9464", node_id="1"}', values: "40+1x9"}
+      # A new node learns the epoch in one step.
+      - {series: 'tidegate_backend_leader_epoch{job="backend", instance="meta-1:9464", node_id="2"}', values: "0 41+1x8"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 6m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBackendLeaderChanges", alertstate="firing", severity="warning", job="backend"}'
+            value: 1
+
+  - name: TidegateBackendSlowDisk
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="1", le="0.5"}', values: "0+90x15"}
+      - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="1", le="1.0"}', values: "0+100x15"}
+      - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="1", le="+Inf"}', values: "0+100x15"}
+      # Slow for one minute.
+      - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="2", le="0.5"}', values: "0 0+100x14"}
+      - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="2", le="1.0"}', values: "0+100x15"}
+      - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="2", le="+Inf"}', values: "0+100x15"}
+    promql_expr_test:
+      - {eval_time: 10m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 11m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBackendSlowDisk", alertstate="firing", severity="warning", job="backend", instance="meta-1:9464", node_id="1"}'
+            value: 1
+
+  - name: TidegateBackendBrokerBehind
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_backend_broker_lag_records{job="backend", instance="meta-1:9464", node_id="1"}', values: "0+120x9"}
+      # It catches up with a bulk job.
+      - {series: 'tidegate_backend_broker_lag_records{job="backend", instance="meta-1:9464", node_id="2"}', values: "0 5000 900 1x6"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 6m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBackendBrokerBehind", alertstate="firing", severity="warning", job="backend", instance="meta-1:9464", node_id="1"}'
             value: 1

@@ -1,5 +1,5 @@
 # Alerts and recorded series for Prometheus 2.42 or later. Each alert says what it means and what to do. The metrics:
-# docs/operate.md. A sidecar is one `instance`.
+# docs/operate.md and docs/backend.md. A sidecar is one `instance`.
 groups:
   - name: tidegate-recorded
     rules:
@@ -10,11 +10,18 @@ groups:
       # Seconds that requests and responses waited behind earlier ones, per second.
       - record: instance_api:tidegate_head_of_line_seconds:rate5m
         expr: sum by (job, instance, api) (rate(tidegate_head_of_line_seconds_sum[5m]))
+      # `increase` misses what a sidecar counts before its first scrape, which is when applications set up their topics.
+      # So for a sidecar that is younger than an alert's range, the alert takes the counter itself.
+      - record: instance:tidegate_uptime:seconds
+        expr: time() - process_start_time_seconds and on (job, instance) tidegate_build_info
 
   - name: tidegate
     rules:
       - alert: TidegateDown
-        expr: max by (job, instance) (last_over_time(tidegate_build_info[1d])) * on (job, instance) up == 0
+        # A sidecar that has never started is known only by the name of its container, which a PodMonitor adds.
+        expr: >-
+          max by (job, instance) (
+          up{container="tidegate"} or up and on (job, instance) last_over_time(tidegate_build_info[1d])) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -84,7 +91,10 @@ groups:
             without one get old metadata from it. Check its load, its disk and its network to the controllers.
 
       - alert: TidegateReadsTimeOut
-        expr: sum by (job, instance, api) (increase(tidegate_holds_total{outcome=~"error|close"}[5m])) > 0
+        expr: >-
+          sum by (job, instance, api) (tidegate_holds_total{outcome=~"error|close"}
+          and on (job, instance) instance:tidegate_uptime:seconds < 300
+          or increase(tidegate_holds_total{outcome=~"error|close"}[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.api }} requests time out at {{ $labels.instance }}."
@@ -93,7 +103,10 @@ groups:
             which brokers lag, and whether the controllers respond. /held lists the reads that wait now.
 
       - alert: TidegateReadsMayBeStale
-        expr: sum by (job, instance, api) (increase(tidegate_requests_total{decision="unproven"}[5m])) > 0
+        expr: >-
+          sum by (job, instance, api) (tidegate_requests_total{decision="unproven"}
+          and on (job, instance) instance:tidegate_uptime:seconds < 300
+          or increase(tidegate_requests_total{decision="unproven"}[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.api }} responses at {{ $labels.instance }} may be stale."
@@ -112,7 +125,10 @@ groups:
             consistency.stall_limit_ms at most. Check which brokers lag, or lower that limit.
 
       - alert: TidegateWriteBarrierGivenUp
-        expr: sum by (job, instance, node_id) (increase(tidegate_write_barrier_given_up_total[5m])) > 0
+        expr: >-
+          sum by (job, instance, node_id) (tidegate_write_barrier_given_up_total
+          and on (job, instance) instance:tidegate_uptime:seconds < 300
+          or increase(tidegate_write_barrier_given_up_total[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Metadata writes did not wait for broker {{ $labels.node_id }}."
@@ -131,7 +147,10 @@ groups:
             sidecar.
 
       - alert: TidegateLimitReached
-        expr: sum by (job, instance, cause) (increase(tidegate_connections_closed_total{cause=~"too_many_.*"}[5m])) > 0
+        expr: >-
+          sum by (job, instance, cause) (tidegate_connections_closed_total{cause=~"too_many_.*"}
+          and on (job, instance) instance:tidegate_uptime:seconds < 300
+          or increase(tidegate_connections_closed_total{cause=~"too_many_.*"}[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} closes connections: {{ $labels.cause }}."
@@ -150,7 +169,10 @@ groups:
             lower the limit of this alert.
 
       - alert: TidegateReloadRefused
-        expr: increase(tidegate_reloads_total{outcome="refused"}[15m]) > 0
+        expr: >-
+          (tidegate_reloads_total{outcome="refused"}
+          and on (job, instance) instance:tidegate_uptime:seconds < 900
+          or increase(tidegate_reloads_total{outcome="refused"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} rejected a changed configuration."
@@ -159,15 +181,80 @@ groups:
             has `tidegate check`.
 
       - alert: TidegateAuditEventsLost
-        expr: increase(tidegate_audit_events_lost_total[15m]) > 0
+        expr: >-
+          (tidegate_audit_events_lost_total
+          and on (job, instance) instance:tidegate_uptime:seconds < 900
+          or increase(tidegate_audit_events_lost_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Events are missing in the audit log of {{ $labels.instance }}."
           description: The disk of logging.audit_file is full or too slow; the log says which.
 
+      - alert: TidegateLogLinesDropped
+        expr: >-
+          (tidegate_log_lines_dropped_total
+          and on (job, instance) instance:tidegate_uptime:seconds < 900
+          or increase(tidegate_log_lines_dropped_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Lines are missing in the log of {{ $labels.instance }}."
+          description: Clients are served, but the program that reads the sidecar's standard error is too slow, or hangs.
+
       - alert: TidegateInternalError
-        expr: increase(tidegate_internal_errors_total[15m]) > 0
+        expr: >-
+          (tidegate_internal_errors_total
+          and on (job, instance) instance:tidegate_uptime:seconds < 900
+          or increase(tidegate_internal_errors_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} had an unexpected error."
           description: It keeps running. Please report the traceback in its log.
+
+  - name: tidegate-backend
+    rules:
+      - alert: TidegateBackendDown
+        expr: max by (job, instance) (up and on (job, instance) last_over_time(tidegate_backend_head_offset[1d])) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backend {{ $labels.instance }} does not respond."
+          description: >-
+            Prometheus cannot read its metrics. Check whether the process runs; if it has ended, its last log lines say
+            why. Writes need a majority of the controllers.
+
+      - alert: TidegateBackendNoLeader
+        expr: tidegate_backend_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.node_id }} of the backend has no leader."
+          description: >-
+            Its metadata may be old, and writes through it fail; /readyz gives the reason. If all nodes report this, start
+            a majority of the controllers. Otherwise check the network between this node and the controllers.
+
+      - alert: TidegateBackendLeaderChanges
+        # A rolling restart of five controllers may take five elections.
+        expr: max by (job) (changes(tidegate_backend_leader_epoch[15m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "The backend {{ $labels.job }} keeps electing leaders."
+          description: Writes wait during each election. Check the controllers' load, their disks and the network between them.
+
+      - alert: TidegateBackendSlowDisk
+        # `for` is longer than the range, so that a single pause of the disk does not fire.
+        expr: histogram_quantile(0.99, rate(tidegate_backend_sync_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Syncs of the backend's node {{ $labels.node_id }} take up to {{ $value | humanizeDuration }}."
+          description: >-
+            Each write waits for the syncs of a majority of the controllers. Look for other load on the disk of data_dir,
+            or move that to a faster disk.
+
+      - alert: TidegateBackendBrokerBehind
+        expr: tidegate_backend_broker_lag_records > 100
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node_id }} of the backend is {{ $value }} records behind."
+          description: Clients without a sidecar get old metadata from it. Check its load, and its replay_delay_ms.

@@ -1,8 +1,7 @@
-"""A real Prometheus reads a sidecar: rules and board have data, and a lost broker fires its alert."""
+"""A real Prometheus reads a sidecar and a backend: rules and board have data, and a lost broker fires its alert."""
 
 import asyncio
 import contextlib
-import json
 import re
 import subprocess
 from collections.abc import AsyncIterator
@@ -17,10 +16,11 @@ import yaml
 from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
+from tests.support.monitoring import backend_admin, queries, rules
 from tests.support.programs import program
 from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.waiting import until
-from tests.unit.deploy.test_monitoring import MONITORING, PACKAGE, read
+from tests.unit.deploy.test_monitoring import PACKAGE
 from tests.unit.sidecar.net.test_wire import request
 from tests.unit.sidecar.running import Running, running, settings
 from tidegate.codec.api_keys import ApiKey
@@ -43,20 +43,11 @@ FETCH: Final = request(
 )
 THRESHOLD: Final = re.compile(r" (==|<|>) [\d.* ]+?(?= or |$)")
 """The limit in an alert's expression, without which it has a value while all is well."""
-VARIABLES: Final = {"$__rate_interval": "5m", "$__range": "5m", "$job": "sidecar", "$instance": ".+"}
-
-
-def rules() -> list[dict[str, Any]]:
-    return [rule for group in read("rules.yaml")["groups"] for rule in group["rules"]]
 
 
 def expressions() -> set[str]:
     """Returns the expressions of rules and board, as they are while all is well."""
-    board = json.loads((MONITORING / "dashboard.json").read_text())
-    found = {target["expr"] for panel in board["panels"] for target in panel["targets"]}
-    for variable, value in VARIABLES.items():
-        found = {expression.replace(variable, value) for expression in found}
-    return found | {THRESHOLD.sub("", rule["expr"]) for rule in rules()}
+    return set(queries()) | {THRESHOLD.sub("", rule["expr"]) for rule in rules()}
 
 
 class Prometheus:
@@ -77,14 +68,14 @@ class Prometheus:
 
 
 @contextlib.asynccontextmanager
-async def prometheus(folder: Path, target: str) -> AsyncIterator[Prometheus]:
+async def prometheus(folder: Path, *targets: str) -> AsyncIterator[Prometheus]:
     """Runs Prometheus with the rules, whose alerts fire at once."""
     groups = [{"name": "all", "rules": [{k: v for k, v in rule.items() if k != "for"} for rule in rules()]}]
     (folder / "rules.yaml").write_text(yaml.safe_dump({"groups": groups}))
     config = {
         "global": {"scrape_interval": INTERVAL, "scrape_timeout": INTERVAL, "evaluation_interval": INTERVAL},
         "rule_files": ["rules.yaml"],
-        "scrape_configs": [{"job_name": "sidecar", "static_configs": [{"targets": [target]}]}],
+        "scrape_configs": [{"job_name": "sidecar", "static_configs": [{"targets": list(targets)}]}],
     }
     (folder / "prometheus.yaml").write_text(yaml.safe_dump(config))
     (port,) = free_ports(1)
@@ -130,8 +121,14 @@ async def wait_behind_the_head(sidecar: Running, cluster: FakeCluster) -> None:
             broker.position = cluster.offset
 
 
+@pytest.fixture
+def backend(tmp_path):
+    with backend_admin(tmp_path) as admin:
+        yield admin
+
+
 @pytest.mark.timeout(600)
-async def test_a_stopped_broker_fires_its_alert(tmp_path: Path) -> None:
+async def test_a_stopped_broker_fires_its_alert(tmp_path: Path, backend: str) -> None:
     program("prometheus", PACKAGE)
     own = Authority(tmp_path).sign("own")
     ports = sorted(free_ports(6))
@@ -144,7 +141,7 @@ async def test_a_stopped_broker_fires_its_alert(tmp_path: Path) -> None:
         for broker in cluster.brokers.values():
             broker.handlers[ApiKey.FETCH] = lambda request: {}
         config = settings(cluster.brokers[1].address, listeners=listeners)
-        async with running(config) as sidecar, prometheus(tmp_path, str(config.admin.bind)) as server:
+        async with running(config) as sidecar, prometheus(tmp_path, str(config.admin.bind), backend) as server:
             await sidecar.ready()
             missing = expressions()
             while missing:

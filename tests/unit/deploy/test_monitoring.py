@@ -1,15 +1,14 @@
 """The alert rules fire when they should; tests/integration/test_monitoring.py runs them with a real sidecar."""
 
 import subprocess
-from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from tests.support.monitoring import MONITORING
 from tests.support.programs import program
 
-MONITORING = Path(__file__).parents[3] / "deploy/monitoring"
 PACKAGE = "Debian's package prometheus"
 
 
