@@ -10,6 +10,7 @@ import random
 import socket
 import sys
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
@@ -57,6 +58,8 @@ RETRY_S: Final = 1.0
 """How long after an unexpected exception the interrupted task is restarted."""
 UPGRADE_CLOSE_S: Final = 0.1
 """How long an upgrade waits for closed connections to be gone: TLS would wait for the replies of its peers."""
+FAULTS_MAX: Final = 5
+"""How many brokers `/readyz` names with their faults while none is reachable."""
 EXCEPTIONS_MAX: Final = 1000
 """The maximum number of distinct unexpected exceptions that are logged."""
 
@@ -114,7 +117,7 @@ class App:
         self._access = connector.access
         driver = self.driver = Driver(core_of(config, start=random.randrange(1 << 16)), config)
         driver.responses = Responses(driver)
-        driver.broker_pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
+        driver.broker_pool = self._pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
         self._reachability = Reachability(pool, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
         driver.reachability = self._reachability
         self._listeners = [
@@ -247,7 +250,7 @@ class App:
     def readiness(self) -> reports.Readiness:
         """Returns the report at `/readyz`."""
         listeners = self._listeners
-        return reports.readiness(
+        found = reports.readiness(
             self.driver.core.cluster,
             fault=None if self.discovery.described.is_set() else self.discovery.fault,
             unbound=[f"broker {n} on listener {x.name}: {why}" for x in listeners for n, why in x.unbound.items()],
@@ -257,6 +260,9 @@ class App:
             draining=self.draining,
             needs_login=all(listener.lends_identity for listener in listeners),
         )
+        if self.driver.core.cluster.live:
+            return found
+        return replace(found, reasons=(*found.reasons, *self._pool.faults()[:FAULTS_MAX]))
 
     def rejected_login(self) -> str | None:
         """Returns why, while all live brokers reject the sidecar's configured credentials; None if it has none."""

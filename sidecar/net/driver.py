@@ -247,9 +247,9 @@ class Driver:
 
         Raises:
             OSError: the broker is unknown, or its name does not resolve.
-            BrokerUnavailable: it is not allowed, or a port of the sidecar.
+            BrokerUnavailable: it is not allowed, a port of the sidecar, or of another cluster.
         """
-        return await self.broker_pool.endpoint(node_id)
+        return await self.broker_pool.client_endpoint(node_id)
 
     def close_channels(self, identity: Identity) -> None:
         """Closes an identity's channels to all brokers without reporting it to the core."""

@@ -170,7 +170,7 @@ class BrokerReachability(Protocol):
 class BrokerConnections(Protocol):
     """The sidecar's own connections to brokers."""
 
-    async def endpoint(self, node_id: NodeId) -> Endpoint:
+    async def client_endpoint(self, node_id: NodeId) -> Endpoint:
         """Returns the endpoint for clients' connections to a broker; raises OSError or BrokerUnavailable."""
 
     def execute(self, action: Action) -> None:

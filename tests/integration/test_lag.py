@@ -24,6 +24,7 @@ from confluent_kafka.admin import (
 )
 
 from tests.support.kafka import KafkaCluster
+from tests.support.remedies import map_address
 
 pytestmark = pytest.mark.kafka
 
@@ -143,7 +144,12 @@ def test_stopped_broker_is_listed_with_the_reason(kafka: KafkaCluster) -> None:
             break
         kafka.heal()
     assert found == [
-        {"node_id": late, "offset": None, "lag_records": None, "reason": "cannot connect: Connection refused"}
+        {
+            "node_id": late,
+            "offset": None,
+            "lag_records": None,
+            "reason": f"cannot connect: Connection refused; {map_address(kafka.brokers[late])}",
+        }
     ]
 
 

@@ -43,13 +43,13 @@ class CatchingUp:
 
     def missing(self, survey: Survey) -> list[str]:
         """Returns what is missing in this snapshot, one clause for each broker; empty if all have caught up."""
-        if self.head is None and (reason := self._find_target(survey)):
-            return [reason]
+        if self.head is None and (reasons := self._find_target(survey)):
+            return reasons
         missing = []
         for broker in survey.brokers:
             name = f"broker {broker.node_id}"
             if _is_unreached(broker):
-                missing.append(f"{name}: {broker.reason}")
+                missing.append(broker.fault())
             elif broker.offset is None:
                 self.unproven = (NO_POSITIONS,)
             elif broker.offset < self.target:
@@ -61,20 +61,20 @@ class CatchingUp:
             return ["the list of brokers may be out of date"]
         return missing
 
-    def _find_target(self, survey: Survey) -> str | None:
+    def _find_target(self, survey: Survey) -> list[str]:
         """Takes the target from the first snapshot that has one; returns why this one has none."""
         offsets = [broker.offset for broker in survey.brokers if broker.offset is not None]
         has_no_positions = survey.answered and not offsets
         if isinstance(survey.head, Head) and not has_no_positions:
             self.head, self.target = survey.head, survey.head.offset
-            return None
+            return []
+        unreached = [broker.fault() for broker in survey.brokers if _is_unreached(broker)]
         if isinstance(survey.head, NoHead) and not (survey.head.refused or has_no_positions):
-            return f"the head is unknown: {survey.head.reason}"
-        for broker in survey.brokers:
-            if _is_unreached(broker):
-                return f"broker {broker.node_id}: {broker.reason}"
+            return [f"the head is unknown: {survey.head.reason}", *unreached]
+        if unreached:
+            return unreached
         self.head, self.target, self.unproven = survey.head, max(offsets, default=UNKNOWN_OFFSET), (NO_HEAD,)
-        return None
+        return []
 
 
 def _is_unreached(broker: BrokerPosition) -> bool:

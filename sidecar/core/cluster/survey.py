@@ -38,6 +38,12 @@ class BrokerPosition:
     offset: Offset | None = None
     reason: str | None = None
 
+    def fault(self) -> str:
+        """Returns the reason behind the broker's id and address, without control characters from the cluster."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        text = f"broker {self.node_id} at {host}:{self.port}: {self.reason}"
+        return text if text.isprintable() else ascii(text)[1:-1]
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoHead:

@@ -24,7 +24,7 @@ CAUSES: Final = frozenset(
         "broker_stalled",
         # connections to brokers
         "ours", "closed", "connect", "login", "negotiation", "protocol", "resolve", "timeout", "tls",
-        "versions",
+        "versions", "other_cluster",
     }
 )  # fmt: skip
 """Why connections were closed and probes failed."""

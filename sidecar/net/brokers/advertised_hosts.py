@@ -49,7 +49,7 @@ class AdvertisedHosts:
         address_map: Iterable[AddressMapping] = (),
     ) -> None:
         self._access = access
-        self._bootstrap = list(bootstrap)
+        self.bootstrap = list(bootstrap)
         self._allowed = allowed
         self._dialled = {mapping.advertised: mapping.dialled for mapping in address_map}
 
@@ -59,7 +59,7 @@ class AdvertisedHosts:
 
     def is_bootstrap(self, host: str) -> bool:
         """Returns whether a bootstrap server has this host."""
-        return any(server.host == host for server in self._bootstrap)
+        return any(server.host == host for server in self.bootstrap)
 
     async def resolve(self, host: str, port: int) -> list[tuple[str, int]]:
         """Returns the allowed addresses of a host, each with the port to dial.
@@ -87,7 +87,7 @@ class AdvertisedHosts:
         return private
 
     async def _has_public_bootstrap(self) -> bool:
-        for server in self._bootstrap:
+        for server in self.bootstrap:
             dialled = self.mapped(server) or server
             try:
                 addresses = await resolve(dialled.host, dialled.port)

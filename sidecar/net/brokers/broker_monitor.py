@@ -53,7 +53,9 @@ class BrokerMonitor:
         match action:
             case Watch(address):
                 spare = self._spare.pop(HostPort(address.host, address.port), None)
-                brokers[address.node_id] = BrokerProbe(self.owner, self.connector, address, self.probes, spare)
+                brokers[address.node_id] = BrokerProbe(
+                    self.owner, self.connector, address, self.probes, spare, self._found_other_cluster
+                )
             case Unwatch(node_id) if node_id in brokers:
                 brokers.pop(node_id).close()
             case Probe(node_id, sent) if node_id in brokers:
@@ -62,6 +64,13 @@ class BrokerMonitor:
                 brokers[via].probe_head(sent)
             case ResetProbe(node_id) if node_id in brokers:
                 brokers[node_id].reset_probe()
+
+    def _found_other_cluster(self, node_id: NodeId) -> None:
+        """A command has nothing to do: it has no clients, and lists the brokers for every snapshot."""
+
+    def faults(self) -> list[str]:
+        """Returns a clause for each broker that could not be connected to: its name, its address and the reason."""
+        return [f"{broker.name}: {broker.fault}" for _, broker in sorted(self._brokers.items()) if broker.fault]
 
     def close(self) -> None:
         """Closes all connections."""

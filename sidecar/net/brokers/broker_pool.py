@@ -57,12 +57,23 @@ class BrokerPool(BrokerMonitor):
                     broker.idle_pause.end()
 
     async def endpoint(self, node_id: NodeId) -> Endpoint:
-        """Returns the endpoint for clients' connections to a broker: the same address as the sidecar's own.
+        """Returns the endpoint of a broker, which is the same for all connections.
 
         Raises:
             BrokerUnavailable: it is unknown, or as `BrokerProbe.endpoint`.
         """
         return await self.broker(node_id).endpoint()
+
+    async def client_endpoint(self, node_id: NodeId) -> Endpoint:
+        """The same, unless the address leads to another cluster; see `BrokerProbe.client_endpoint`."""
+        return await self.broker(node_id).client_endpoint()
+
+    def _found_other_cluster(self, node_id: NodeId) -> None:
+        """Closes the clients that were faster than the check, and asks whether the cluster was formatted again."""
+        for client in self._driver.clients:
+            if client.connection.node_id == node_id:
+                client.close("broker_left")
+        self.discovery.refresh()
 
     async def call(
         self, node_id: NodeId, api_key: int, body: Mapping[str, Any], identity: Identity = OWN

@@ -6,6 +6,7 @@ use the same resolved address, so that a probed position holds for all of them (
 """
 
 import asyncio
+import contextlib
 import logging
 import random
 import socket
@@ -31,16 +32,17 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeOpened,
 )
 from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
-from tidegate.sidecar.core.cluster.ids import Seq, broker_name
+from tidegate.sidecar.core.cluster.ids import NodeId, Seq, broker_name
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry, state_in
 from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
-from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
+from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
-from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, BrokerUnavailable, in_time
+from tidegate.sidecar.net.brokers.broker_unavailable import CLOSED, OTHER_CLUSTER, BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
+from tidegate.sidecar.net.brokers.description import cluster_id_in, describe, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.node_check import NodeCheck
 from tidegate.sidecar.net.credentials.access import Endpoint
@@ -50,6 +52,8 @@ log = logging.getLogger("tidegate.links")
 
 REFUSED_CHECK_S: Final = 1.0
 """How often a broker that rejects the login is checked for being up; logins are tried less often."""
+FIRST_CHECK_S: Final = 0.5
+"""How long a client waits at most for the first check of its broker's cluster id."""
 SPREAD_S: Final = 5.0
 """Idle sidecars spread their logins to a broker that has joined or returned over this time."""
 
@@ -94,10 +98,12 @@ class BrokerProbe:
 
     Args:
         spare: a connection to this broker that has logged in.
+        on_other_cluster: called whenever a broker of another cluster has responded at its address.
 
     Attributes:
         fault: why there is no probe connection; None while there is one, or a closed one is being replaced.
         timeout_ms: that of a probe.
+        name: its node id and advertised address, for messages.
     """
 
     def __init__(
@@ -107,6 +113,7 @@ class BrokerProbe:
         address: Address,
         probes: ProbeSchedule,
         spare: BrokerConnection | None,
+        on_other_cluster: Callable[[NodeId], None] = lambda _node_id: None,
     ) -> None:
         self.node_id = address.node_id
         self.timeout_ms = probes.cluster.probe_settings.timeout_ms
@@ -114,11 +121,15 @@ class BrokerProbe:
         self.fault: BrokerUnavailable | None = None
         self.is_closed = False
         self._server = HostPort(address.host, address.port)
-        self._name = f"{broker_name(address.node_id)} at {self._server}"
+        self.name = f"{broker_name(address.node_id)} at {self._server}"
         self._owner = owner
         self._connector = connector
         self._resolved: HostPort | None = None
         self._was_tried = asyncio.Event()
+        self._members = probes.cluster.members
+        self._first_attempt_ended = asyncio.Event()
+        self._other_cluster: str | None = None
+        self._on_other_cluster = on_other_cluster
         self._probe_connection: BrokerConnection | None = None
         self._carries_state = False
         self._node_check = NodeCheck(address.node_id, probes.cluster, lambda: self.start_task(self._await_correction()))
@@ -165,6 +176,23 @@ class BrokerProbe:
                 address = self._resolved or address
         access = self._connector.access
         return Endpoint(address.host, address.port, access.tls(self._server.host), self.login)
+
+    async def client_endpoint(self) -> Endpoint:
+        """The same for a client, which must not be led to another cluster.
+
+        The first check is awaited only briefly: it needs the sidecar's login, and the client may have its own.
+
+        Raises:
+            BrokerUnavailable: as `endpoint`, or the address leads to another cluster.
+        """
+        if not self._first_attempt_ended.is_set():
+            self.idle_pause.end()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(FIRST_CHECK_S, self.timeout_ms / 2000)):
+                    await self._first_attempt_ended.wait()
+        if self._other_cluster is not None:
+            raise BrokerUnavailable(OTHER_CLUSTER, self._other_cluster)
+        return await self.endpoint()
 
     def accepts_at(self, address: HostPort) -> None:
         """Sends clients to an address that accepts connections, until there is a probe connection again."""
@@ -263,6 +291,9 @@ class BrokerProbe:
             except BrokerUnavailable as error:
                 self._failed(error)
                 delay_s = login_backoff.failed(self, LOGIN_BACKOFF_S_MAX) if self._is_refused else backoff.failed(self)
+                if error.cause == OTHER_CLUSTER:
+                    # If the cluster was formatted again, discovery needs the connections that the rate limit allows.
+                    delay_s = BACKOFF_S_MAX
                 await self._pause(delay_s * (0.5 + random.random()))
                 if not self._is_refused:
                     await self.idle_pause.take(SPREAD_S * random.random())
@@ -272,6 +303,8 @@ class BrokerProbe:
             backoff.succeeded(self)
             login_backoff.succeeded(self)
             self._lost.clear()
+            self._other_cluster = None
+            self._first_attempt_ended.set()
             self._probe_connection, self.fault = connection, None
             self._connections[connection] = self._probe_connection_lost
             self._owner.handle(ProbeOpened(self.node_id, connection.resolved_address, connection.round_trip_s * 1000))
@@ -286,7 +319,7 @@ class BrokerProbe:
             if spare is None:
                 await connection.log_in(self.login, self._connector.timeout_ms)
                 self._own(connection)
-            self._carries_state = await self._detect_state(connection)
+            await self._inspect(connection)
             connection.ensure_open()
             self._node_check.ask(connection)
         except BrokerUnavailable as error:
@@ -299,16 +332,27 @@ class BrokerProbe:
             return await self._open_probe_connection(None, again=True)
         return connection
 
-    async def _detect_state(self, connection: BrokerConnection) -> bool:
-        """Returns whether the broker supports ConsistencyState. A listener that misses a login closes instead."""
+    async def _inspect(self, connection: BrokerConnection) -> None:
+        """Checks the broker's cluster id, and finds out whether it supports ConsistencyState.
+
+        Raises:
+            BrokerUnavailable: it is of another cluster, or has closed the connection, as for a missing login.
+        """
+        self._carries_state = False
         version = connection.version(ApiKey.METADATA)
         if not version:
             # In version 0, no topics means all.
-            return False
+            return
         state = UNASKED if can_carry(ApiKey.METADATA, version) else None
         async with in_time(self._connector.timeout_ms):
             payload = await connection.response_to(ApiKey.METADATA, version, NO_TOPICS, state)
-        return state_in(payload, ApiKey.METADATA, version) is not None
+            cluster_id = cluster_id_in(payload, version)
+            if ids_differ(cluster_id, self._members.cluster_id):
+                # Asked again as discovery asks, because a gateway may replace the id in only one kind of response.
+                cluster_id = (await describe(connection)).cluster_id
+        if ids_differ(cluster_id, self._members.cluster_id):
+            raise self._connector.other_cluster(self._server, cluster_id, self._members.cluster_id)
+        self._carries_state = state_in(payload, ApiKey.METADATA, version) is not None
 
     async def _await_correction(self) -> None:
         """Replaces all connections once the address leads to its broker again: they may still lead to another."""
@@ -333,14 +377,20 @@ class BrokerProbe:
     def _failed(self, error: BrokerUnavailable) -> None:
         self.fault = error
         self._was_tried.set()
+        self._first_attempt_ended.set()
         self._owner.counters.probe_failures[self.node_id, error.cause] += 1
         if self._is_refused:
+            # Without a login the cluster is unknown, and clients with their own login must be served.
+            self._other_cluster = None
             self._owner.handle(LoginRefused(self.node_id, str(error)))
             return
         self._resolved = None
         if (throttle := self._owner.log_throttle) is not None:
-            throttle.log(log, logging.WARNING, f"{self._name} is down: {error}", self._name)
+            throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause))
         self._owner.handle(ProbeClosed(self.node_id, error.cause))
+        if error.cause == OTHER_CLUSTER:
+            self._other_cluster = str(error)
+            self._on_other_cluster(self.node_id)
 
     def _probe_delayed(self, delay_ms: float, throttled: bool) -> None:
         self._owner.handle(ProbeDelayed(self.node_id, delay_ms, throttled))
@@ -360,7 +410,7 @@ class BrokerProbe:
         self._owner.counters.probe_failures[self.node_id, cause] += 1
         if (throttle := self._owner.log_throttle) is not None:
             why = "it did not respond to a probe in time" if cause == "timeout" else "it closed the connection"
-            throttle.log_change(log, logging.WARNING, f"{self._name} is down: {why}", self._name)
+            throttle.log_change(log, logging.WARNING, f"{self.name} is down: {why}", self.name)
         self._owner.handle(ProbeClosed(self.node_id, cause))
 
     # The head

@@ -14,6 +14,8 @@ from typing import Final
 
 from tidegate.sidecar.net.credentials.access import CHECK_CERTIFICATE, ClientTls, explain_tls
 
+OTHER_CLUSTER: Final = "other_cluster"
+"""The cause if an advertised address leads to another cluster than the bootstrap servers."""
 _REASONS: Final[Mapping[str, str]] = MappingProxyType(
     {
         "tls_alert": "this port requires TLS; set cluster.security.protocol to SSL or SASL_SSL, or use another port",

@@ -100,6 +100,39 @@ class ClusterClient:
         """What a login waits for before it can turn to a broker, as a clause; None if nothing."""
         return self._monitor.connector.access.awaited
 
+    def unreached(self) -> list[str]:
+        """Returns a clause for each server that a survey is still waiting for, or has failed to connect to."""
+        connector = self._monitor.connector
+        if not self._listed:
+            return [f"{server}: no response yet; {connector.remedy(server)}" for server in connector.hosts.bootstrap]
+        clauses = []
+        for node_id, at in sorted(self._listed.items()):
+            if node_id not in self._cluster.logged_in:
+                silence = f"no response yet; {connector.remedy(HostPort(at.host, at.port))}"
+                reason = str(self._monitor.broker(node_id).fault or silence)
+                position = BrokerPosition(node_id=node_id, host=at.host, port=at.port, answered=False, reason=reason)
+                clauses.append(position.fault())
+        return clauses
+
+    async def reach_a_broker(self, also_ask: Sequence[HostPort] = (), cluster_id: str | None = None) -> bool:
+        """Returns whether any broker responds at its advertised address, and accepts the login.
+
+        Args:
+            also_ask, cluster_id: see `Discovery.also_ask`.
+
+        Raises:
+            ClusterUnreachable: no broker described the cluster.
+        """
+        self._discovery.also_ask(also_ask, cluster_id)
+        node_ids = await self.list_brokers()
+        await self._until(lambda: bool(self._cluster.logged_in) or all(map(self._is_away, node_ids)), self._broker_ms)
+        return bool(self._cluster.logged_in)
+
+    @property
+    def is_login_refused(self) -> bool:
+        """Whether a server has responded, but the login has failed."""
+        return self._discovery.is_login_refused or bool(self._cluster.obstacles.refused_logins)
+
     async def survey(self, head: Head | NoHead | None = None) -> Survey:
         """Queries all brokers once; takes at most a few times the longest timeout.
 

@@ -5,7 +5,6 @@ connections, and what the sidecar uses up its clients lack.
 """
 
 import asyncio
-import contextlib
 import time
 from collections import deque
 from collections.abc import Hashable, Sequence
@@ -16,7 +15,7 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, connect_error
+from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable, connect_error
 from tidegate.sidecar.net.brokers.staggered import first_success
 from tidegate.sidecar.net.credentials.access import Access
 
@@ -27,6 +26,7 @@ NEXT_ADDRESS_S: Final = 0.25
 CONNECTS_MAX: Final = 3
 WINDOW_S: Final = 1.05
 """`CONNECTS_MAX` connections to a broker begin in this time: a second, and a margin for their way there."""
+_REACHED_MAX: Final = 1000
 _YIELD_S: Final = 0.02
 
 
@@ -75,6 +75,7 @@ class Connector:
         self.timeout_ms = timeout_ms
         self.frame_bytes_max = frame_bytes_max
         self._begun: deque[tuple[float, Hashable]] = deque()
+        self._reached: deque[HostPort] = deque(maxlen=_REACHED_MAX)
 
     async def connect(self, server: HostPort) -> BrokerConnection:
         """Opens a connection and logs in.
@@ -130,18 +131,37 @@ class Connector:
             finally:
                 # Else the error and its traceback would be a reference cycle.
                 failures.clear()
+        if server not in self._reached:
+            self._reached.append(server)
         return connection
 
-    def _explained(self, error: BrokerUnavailable, server: HostPort) -> BrokerUnavailable:
-        """Adds the address that was dialled instead, or how to name one: callers show only the advertised address."""
-        if (dialled := self.hosts.mapped(server)) is not None:
-            return BrokerUnavailable(error.cause, f"mapped to {dialled}: {error}")
-        if error.cause == "resolve" and not self.hosts.is_bootstrap(server.host):
+    def other_cluster(self, server: HostPort, found: str | None, expected: str | None) -> BrokerUnavailable:
+        """Returns the error for an advertised address at which a broker of another cluster has responded."""
+        why = f"the address leads to cluster {found!r}, but the bootstrap servers led to cluster {expected!r}"
+        return self._explained(BrokerUnavailable(OTHER_CLUSTER, why), server)
+
+    def remedy(self, server: HostPort) -> str:
+        """Returns what to do about an address that does not lead to its node."""
+        if self.hosts.mapped(server) is not None:
+            return "check the mapping and its tunnel"
+        if server in self.hosts.bootstrap:
+            return "check the address, and that Kafka runs there"
+        try:
             # A broker may advertise any text, and this one may be pasted into a shell.
-            with contextlib.suppress(ValueError):
-                option = f"--map-address {HostPort.parse(str(server))}=HOST:PORT (in YAML, cluster.address_map)"
-                return BrokerUnavailable(error.cause, f"{error}; behind a tunnel or a published port, add {option}")
-        return error
+            option = f"--map-address {HostPort.parse(str(server))}=HOST:PORT (in YAML, cluster.address_map)"
+        except ValueError:
+            return "correct the broker's advertised.listeners"
+        return f"behind a tunnel or a published port, add {option}"
+
+    def _explained(self, error: BrokerUnavailable, server: HostPort) -> BrokerUnavailable:
+        """Adds the address that was dialled instead, and the remedy: callers show only the advertised address."""
+        dialled = self.hosts.mapped(server)
+        text = str(error) if dialled is None else f"mapped to {dialled}: {error}"
+        # An address that has worked before is right, and its broker is merely down.
+        is_untested = server not in self._reached and error.cause in ("connect", "resolve", "timeout")
+        if is_untested or error.cause == OTHER_CLUSTER:
+            text += f"; {self.remedy(server)}"
+        return BrokerUnavailable(error.cause, text)
 
     async def _wait_for_turn(self, broker: Hashable, priority: Priority) -> None:
         if priority is Priority.CLIENT:

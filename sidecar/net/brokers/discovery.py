@@ -3,6 +3,9 @@
 It sends a DescribeCluster request, which needs no privilege, on a connection that is open. If a thousand sidecars
 connected and logged in each time, they would keep the brokers busy, most of all while one is down.
 
+Only a bootstrap server can say which cluster this is: an advertised address may lead to another, such as a local Kafka
+beside a tunnel. A cluster that was formatted again is followed as soon as a bootstrap server reports the new id.
+
 A sidecar that cannot log in still serves clients that can: the bootstrap servers stand in as brokers, and the
 responses to the clients name the real ones.
 """
@@ -15,14 +18,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from tidegate.codec.api_keys import ApiKey
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset, is_bootstrap
 from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
-from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
+from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
+from tidegate.sidecar.net.brokers.description import describe, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.staggered import first_success
 
@@ -70,34 +73,6 @@ class Listing:
             self.connection.close()
 
 
-async def describe(connection: BrokerConnection) -> ClusterDescribed:
-    """Returns the cluster as this broker describes it.
-
-    Raises:
-        BrokerUnavailable: it does not respond, is a controller, or lists no brokers.
-    """
-    if ApiKey.METADATA not in connection.versions and ApiKey.VOTE in connection.versions:
-        raise BrokerUnavailable("versions", "this is the port of a controller; use the port of a broker")
-    response = None
-    if connection.version(ApiKey.DESCRIBE_CLUSTER) is not None:
-        response = await connection.call_newest(ApiKey.DESCRIBE_CLUSTER, {"include_fenced_brokers": True})
-    if response is None or response["error_code"]:
-        # What every client relies on; it lacks only the fenced brokers.
-        response = await connection.call_newest(ApiKey.METADATA, NO_TOPICS)
-    brokers: dict[bool, list[Address]] = {False: [], True: []}
-    for found in response["brokers"]:
-        node_id = NodeId(found["broker_id"] if "broker_id" in found else found["node_id"])
-        brokers[found.get("is_fenced", False)].append(Address(node_id, found["host"], found["port"], found.get("rack")))
-    if not brokers[False]:
-        raise BrokerUnavailable("protocol", "returned no brokers")
-    return ClusterDescribed(
-        cluster_id=response.get("cluster_id"),
-        controller_id=response.get("controller_id", -1),
-        brokers=tuple(brokers[False]),
-        fenced=tuple(brokers[True]),
-    )
-
-
 class Discovery:
     """Keeps a monitor's set of brokers up to date.
 
@@ -121,9 +96,15 @@ class Discovery:
         self._bootstrap = list(bootstrap)
         self._bootstrap_comes_first = False
         self._inherited: list[HostPort] = []
+        self._inherited_cluster_id: str | None = None
         self._refresh_requested = asyncio.Event()
         self._refusing: set[HostPort] = set()
         self._backoff = Backoff(LOGIN_BACKOFF_FACTOR)
+
+    @property
+    def is_login_refused(self) -> bool:
+        """Whether the login has failed at a server that responded to the last attempt."""
+        return bool(self._refusing)
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -148,12 +129,16 @@ class Discovery:
             self._bootstrap, self._bootstrap_comes_first, self._inherited = list(bootstrap), True, []
             self.refresh()
 
-    def also_ask(self, brokers: Sequence[HostPort]) -> None:
+    def also_ask(self, brokers: Sequence[HostPort], cluster_id: str | None = None) -> None:
         """Asks these after the first bootstrap server, until the cluster has been described.
 
         They were live a moment ago, so clients that wait for an upgrade lose time to one hung server at most.
+
+        Args:
+            cluster_id: the cluster that they have to belong to, if it is known.
         """
         self._inherited = list(brokers)
+        self._inherited_cluster_id = cluster_id
 
     async def list_brokers(self) -> Listing:
         """Asks once, and reports the brokers to the monitor.
@@ -220,19 +205,20 @@ class Discovery:
                 for index, server in enumerate(self._bootstrap)
                 if server in self._refusing
             )
+            self._bootstrap_comes_first = True
             self._monitor.owner.handle(BrokersSeen(stand_ins))
             self.described.set()
 
     async def _ask_broker(self, server: HostPort, node_id: NodeId) -> Listing:
         position = self._cluster.view.brokers[node_id].visible
-        return Listing(await self._describe(self._monitor.broker(node_id).probe_connection), server, position)
+        return Listing(await self._describe(server, self._monitor.broker(node_id).probe_connection), server, position)
 
     async def _ask_server(self, server: HostPort) -> Listing:
         connector = self._monitor.connector
         connection = await connector.open(server, await connector.resolve(server))
         try:
             await connection.log_in(connector.access.login_at(server.host), connector.timeout_ms)
-            found = await self._describe(connection)
+            found = await self._describe(server, connection)
         except BaseException as error:
             connection.close()
             if isinstance(error, BrokerUnavailable) and error.cause in ("login", "closed"):
@@ -240,9 +226,14 @@ class Discovery:
             raise
         return Listing(found, server, connection.position, connection)
 
-    async def _describe(self, connection: BrokerConnection) -> ClusterDescribed:
+    async def _describe(self, server: HostPort, connection: BrokerConnection) -> ClusterDescribed:
         async with in_time(self._timeout_ms, "the cluster was not described in time"):
-            return await describe(connection)
+            found = await describe(connection)
+        expected = self._cluster.members.cluster_id or self._inherited_cluster_id
+        if server not in self._bootstrap and ids_differ(found.cluster_id, expected):
+            connection.close()
+            raise self._monitor.connector.other_cluster(server, found.cluster_id, expected)
+        return found
 
     def _log(self, level: int, text: str) -> None:
         if (throttle := self._monitor.owner.log_throttle) is not None:

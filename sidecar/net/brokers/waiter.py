@@ -79,8 +79,7 @@ async def wait_caught_up(
             await waiter.run()
     except TimeoutError:
         if not waiter.has_result:
-            awaited = f": {client.awaited}" if client.awaited else ""
-            raise ClusterUnreachable(f"no broker has responded in time{awaited}") from None
+            raise ClusterUnreachable(no_response(client)) from None
         raise waiter.fault or NotCaughtUp(waiter.missing, timeout_s) from None
     return CaughtUp(
         offset=waiter.rules.target,
@@ -88,6 +87,13 @@ async def wait_caught_up(
         waited_ms=round((time.monotonic() - started_s) * 1000),
         unproven=(*waiter.rules.unproven, *waiter.unproven),
     )
+
+
+def no_response(client: ClusterClient) -> str:
+    """Returns what a client was waiting for when the time ran out before its first snapshot, a line for each server."""
+    if client.awaited:
+        return f"no broker has responded in time: {client.awaited}"
+    return "\n".join(client.unreached()[:_CLAUSES_MAX]) or "the brokers respond, but the head was not found in time"
 
 
 class _Waiter:

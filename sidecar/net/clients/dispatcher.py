@@ -19,6 +19,7 @@ from tidegate.codec.headers import client_id_of, peek_request, strip_response, w
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing, finish
 from tidegate.codec.software import software_of
 from tidegate.codec.walk import WALKED
+from tidegate.sidecar.core.cluster.ids import broker_name
 from tidegate.sidecar.core.exchanges.consistency_state import can_carry, state_in
 from tidegate.sidecar.core.exchanges.events import RequestReceived, ResponseBlocked, UseRequested
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
@@ -76,6 +77,7 @@ class Dispatcher:
         "_driver",
         "_expects_client_id",
         "_expects_tokens",
+        "_has_begun_login",
         "_relay",
         "_streamed_state",
         "_use_has_waited",
@@ -84,6 +86,7 @@ class Dispatcher:
 
     def __init__(self, driver: Driver, client: "Client") -> None:
         self.has_request = self._expects_tokens = self._use_has_waited = False
+        self._has_begun_login = False
         # That of the first request selects the session: later ones may omit it (KIP-1313).
         self._expects_client_id = driver.scope is Scope.CLIENT_ID
         self._streamed_state: ConsistencyState | None = None
@@ -121,6 +124,8 @@ class Dispatcher:
         self.has_request = True
         if self._client.first_request_id is None and api_key != ApiKey.API_VERSIONS and api_key not in LOGIN_KEYS:
             self._client.first_request_id = correlation_id
+            self._warn_of_missing_login()
+        self._has_begun_login |= api_key in LOGIN_KEYS
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
         if (wanted_bytes := self._look_at_use(api_key, data, start, end)) is not None:
@@ -136,6 +141,18 @@ class Dispatcher:
             return end
         self._relay.forward(template, correlation_id, size, self._driver.clock_s())
         return position
+
+    def _warn_of_missing_login(self) -> None:
+        """A broker with SASL closes the connection at such a first request, and tells the client nothing."""
+        # A sidecar without credentials knows of SASL only because the broker has closed its own connection.
+        is_refused = self._connection.node_id in self._driver.core.cluster.obstacles.refused_logins
+        needs_login = self._connection.awaits_login or (is_refused and not self._client.listener.lends_identity)
+        if needs_login and not self._has_begun_login:
+            self._driver.warn(
+                self._client.peer,
+                f"has not logged in, so {broker_name(self._connection.node_id)} will close it; set up SASL in the "
+                "client, or let the sidecar log in for it with --identity sidecar (in YAML, listeners[*].identity)",
+            )
 
     def gated(self, request: Request, correlation_id: int, received: bytes | None, now_ms: float) -> bool:
         """Sends a read on the fast path and returns True, or passes the request to the core.

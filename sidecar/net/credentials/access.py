@@ -31,6 +31,20 @@ if TYPE_CHECKING:
 log = logging.getLogger("tidegate.access")
 
 CHECK_CERTIFICATE: Final = "check ssl.keystore.location, or in YAML cluster.security.ssl.cert_file"
+_STRONGER: Final = "give the broker a certificate with a longer key and SHA-256, from such an authority"
+_REMEDIES: Final = {
+    3: "add the list of the broker's authority to cluster.security.ssl.crl_file",  # UNABLE_TO_GET_CRL
+    9: "check the clock of this machine",  # CERT_NOT_YET_VALID
+    10: "renew the certificate of the broker or of its authority, or correct this machine's clock",  # CERT_HAS_EXPIRED
+    11: "check the clock of this machine",  # CRL_NOT_YET_VALID
+    12: "renew cluster.security.ssl.crl_file",  # CRL_HAS_EXPIRED
+    23: "give the broker a new certificate",  # CERT_REVOKED
+    26: "give the broker a certificate with the extended key usage serverAuth",  # INVALID_PURPOSE
+    66: _STRONGER,  # EE_KEY_TOO_SMALL
+    67: _STRONGER,  # CA_KEY_TOO_SMALL
+    68: _STRONGER,  # CA_MD_TOO_WEAK
+}
+"""By OpenSSL's `X509_V_ERR_` code, the faults of a certificate that trusting its authority does not mend."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -247,9 +261,16 @@ def explain_tls(error: ssl.SSLError, host: str) -> str:
         if "mismatch" in what:
             keys = "an empty ssl.endpoint.identification.algorithm, or in YAML verify_hostname: false"
             return f"the certificate is not for {host}: {what}; connect to a name in it, or set {keys}"
+        if remedy := _REMEDIES.get(error.verify_code):
+            return f"the certificate is not accepted: {what}; {remedy}"
         keys = "ssl.truststore.location or ssl.ca.location, or in YAML to cluster.security.ssl.ca_file"
         return f"the certificate is not trusted: {what}; add its authority to {keys}"
     reason = (error.reason or "").upper()
+    if "CERTIFICATE_EXPIRED" in reason:
+        return f"the client certificate has expired ({reason}); renew it, and {CHECK_CERTIFICATE}"
+    if "PROTOCOL_VERSION" in reason or "UNSUPPORTED_PROTOCOL" in reason:
+        keys = "ssl.enabled.protocols, or in YAML cluster.security.ssl.min_version"
+        return f"the broker has no version of TLS in common with Tidegate ({reason}); check {keys}"
     if "CERTIFICATE" in reason or "UNKNOWN_CA" in reason:
         return f"the broker rejected the client certificate ({reason}); {CHECK_CERTIFICATE}"
     if reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.support.fake_controllers import FakeControllers, Written
+from tests.support.remedies import map_address
 from tidegate.changes.change import Change
 from tidegate.changes.following import OtherLog, follow
 from tidegate.changes.observer import ControllersUnreachable, Observer
@@ -174,7 +175,7 @@ async def test_unreachable_controllers_have_a_reason_each(controllers: FakeContr
     with pytest.raises(ControllersUnreachable) as error:
         await Reader(controllers).next()
     assert str(error.value).splitlines() == [
-        f"{first.address}: cannot connect: Connection refused",
+        f"{first.address}: cannot connect: Connection refused; {map_address(first.address)}",
         f"{second.address}: this is the port of a broker; use the port of a controller",
     ]
 
@@ -187,7 +188,7 @@ async def test_unreachable_leader_is_named(controllers: FakeControllers) -> None
         await Reader(controllers, 1).next()
     assert str(error.value).splitlines() == [
         f"{first}: NOT_LEADER_OR_FOLLOWER; the active controller is {second}",
-        f"{second}: cannot connect: Connection refused",
+        f"{second}: cannot connect: Connection refused; {map_address(second)}",
     ]
 
 

@@ -17,6 +17,7 @@ from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
 from tests.support.fake_controllers import FakeControllers
 from tests.support.fake_login import FakeSasl
+from tests.support.remedies import CHECK_ADDRESS
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Ssl
@@ -140,7 +141,7 @@ async def test_unreachable_brokers_exit_3() -> None:
             broker = cluster.brokers[1].address
         result = await changes("--controllers", str(controllers.nodes[1].address), "--bootstrap", str(broker))
     assert (result.exit_code, result.stdout) == (3, "")
-    assert result.stderr == f"tidegate changes: {broker}: cannot connect: Connection refused\n"
+    assert result.stderr == f"tidegate changes: {broker}: cannot connect: Connection refused; {CHECK_ADDRESS}\n"
 
 
 async def test_unreachable_controllers_exit_3() -> None:
@@ -148,7 +149,7 @@ async def test_unreachable_controllers_exit_3() -> None:
         address = controllers.nodes[1].address
     result = await changes("--controllers", str(address))
     assert (result.exit_code, result.stdout) == (3, "")
-    assert result.stderr == f"tidegate changes: {address}: cannot connect: Connection refused\n"
+    assert result.stderr == f"tidegate changes: {address}: cannot connect: Connection refused; {CHECK_ADDRESS}\n"
 
 
 @pytest.mark.parametrize(

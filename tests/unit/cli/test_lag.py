@@ -12,6 +12,7 @@ from click.testing import CliRunner, Result
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster, FakeRequest
+from tests.support.remedies import CHECK_ADDRESS
 from tests.support.waiting import end_at_first_pause
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
@@ -103,7 +104,7 @@ async def test_table_has_reasons_for_unknown_values(cluster: FakeCluster) -> Non
     title, _, first, second = result.stdout.partition("\n\n")[0].splitlines()
     assert title.startswith("head unknown: DescribeQuorum was refused with CLUSTER_AUTHORIZATION_FAILED")
     assert (int(first.split()[-2]) > 100, first.split()[-1]) == (True, "-")
-    assert second.endswith("-    -  cannot connect: Connection refused")
+    assert second.endswith(f"-    -  cannot connect: Connection refused; {CHECK_ADDRESS}")
     assert (result.exit_code, result.stderr) == (0, "")
 
 
@@ -128,7 +129,12 @@ async def test_json_has_a_reason_for_every_null(cluster: FakeCluster) -> None:
         "head": None,
         "brokers": [
             {"node_id": 1, "offset": 100, "lag_records": None},
-            {"node_id": 2, "offset": None, "lag_records": None, "reason": "cannot connect: Connection refused"},
+            {
+                "node_id": 2,
+                "offset": None,
+                "lag_records": None,
+                "reason": f"cannot connect: Connection refused; {CHECK_ADDRESS}",
+            },
         ],
     }
 
@@ -140,7 +146,7 @@ async def test_unreachable_cluster_exits_3(cluster: FakeCluster) -> None:
     result = await lag("--bootstrap", servers)
     assert (result.exit_code, result.stdout) == (3, "")
     assert result.stderr.splitlines() == [
-        f"tidegate lag: {server}: cannot connect: Connection refused" for server in servers.split(",")
+        f"tidegate lag: {server}: cannot connect: Connection refused; {CHECK_ADDRESS}" for server in servers.split(",")
     ]
     result = await lag("--bootstrap", servers, "--json")
     assert result.exit_code == 3

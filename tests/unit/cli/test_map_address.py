@@ -11,6 +11,7 @@ from tests.support.address import Address
 from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_controllers import FakeControllers
+from tests.support.remedies import CHECK_MAPPING, CORRECT_LISTENERS
 from tests.support.tunnels import advertise_inner_names, as_options, resolve_only_loopback
 from tests.unit.cli.test_changes import LEVEL, running
 from tidegate.cli.group import tidegate
@@ -78,13 +79,18 @@ async def test_a_fault_names_the_address_that_was_dialled():
         options = as_options(advertise_inner_names(cluster))
         await cluster.brokers[2].stop()
         found = await reasons(cluster, *options)
-    assert found == [None, f"mapped to {cluster.brokers[2].address}: cannot connect: Connection refused"]
+    assert found == [
+        None,
+        f"mapped to {cluster.brokers[2].address}: cannot connect: Connection refused; {CHECK_MAPPING}",
+    ]
 
 
 async def test_what_is_no_host_name_is_not_offered_for_a_shell():
     async with FakeCluster() as cluster:
         cluster.listed = {1: Address("$(kafka)", 9092)}
-        assert await reasons(cluster) == ["the host name does not resolve: Name or service not known"]
+        assert await reasons(cluster) == [
+            f"the host name does not resolve: Name or service not known; {CORRECT_LISTENERS}"
+        ]
 
 
 async def test_tls_checks_the_name_on_the_left(tmp_path):

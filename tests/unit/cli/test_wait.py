@@ -12,6 +12,7 @@ from click.testing import CliRunner, Result
 
 import tidegate as library
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest, Handler
+from tests.support.remedies import CHECK_ADDRESS
 from tests.support.waiting import end_at_first_pause
 from tests.unit.sidecar.net.brokers.test_node_check import checks_ids
 from tidegate.cli.group import tidegate
@@ -124,7 +125,7 @@ async def test_wait_does_not_count_a_misdirected_broker(refuses_quorum: bool) ->
         cluster.listed = {1: broker.address, 2: broker.address}
         result = await wait(cluster, "--brokers", "2")
     assert (result.exit_code, result.stdout) == (1, "")
-    assert result.stderr.endswith(f"broker 2: {MISDIRECTED}\n")
+    assert result.stderr.endswith(f"broker 2 at {broker.address}: {MISDIRECTED}\n")
 
 
 async def test_missing_privilege_is_said(cluster: FakeCluster) -> None:
@@ -140,7 +141,10 @@ async def test_unreachable_cluster_exits_3(cluster: FakeCluster) -> None:
         await broker.stop()
     result = await wait(cluster)
     assert (result.exit_code, result.stdout) == (3, "")
-    assert result.stderr == f"tidegate wait: {cluster.brokers[1].address}: cannot connect: Connection refused\n"
+    assert (
+        result.stderr
+        == f"tidegate wait: {cluster.brokers[1].address}: cannot connect: Connection refused; {CHECK_ADDRESS}\n"
+    )
 
 
 async def test_an_unready_cluster_is_not_flooded(cluster: FakeCluster, pauses: list[float]) -> None:
@@ -154,7 +158,10 @@ async def test_an_unready_cluster_is_not_flooded(cluster: FakeCluster, pauses: l
 async def test_a_broker_that_never_responds_is_not_waited_for(cluster: FakeCluster) -> None:
     cluster.brokers[1].handlers[ApiKey.API_VERSIONS] = lambda request: None
     result = await wait(cluster, "--timeout", "100ms")
-    assert (result.exit_code, result.stderr) == (3, "tidegate wait: no broker has responded in time\n")
+    assert (result.exit_code, result.stderr) == (
+        3,
+        f"tidegate wait: {cluster.brokers[1].address}: no response yet; {CHECK_ADDRESS}\n",
+    )
 
 
 async def test_a_controller_is_asked_only_once(cluster: FakeCluster) -> None:
@@ -283,3 +290,23 @@ async def test_the_number_of_brokers_is_checked(cluster):
         await library.wait_async("127.0.0.1:9", brokers=0)
     with pytest.raises(TypeError, match="their addresses belong into bootstrap"):
         await library.wait_async(brokers=["127.0.0.1:9"])
+
+
+@pytest.mark.usefixtures("pauses")
+async def test_effective_needs_a_later_position(cluster):
+    assert (await wait(cluster)).exit_code == 0
+    result = await wait(cluster, "--effective")
+    assert result.exit_code == 1
+    assert "broker 1 shows metadata offset 100, which may not be in effect yet" in result.stderr
+
+
+@pytest.mark.usefixtures("pauses")
+async def test_only_allowed_hosts_are_dialled(cluster, tmp_path):
+    cluster.host = "localhost"
+    file = tmp_path / "client.yaml"
+    file.write_text("cluster:\n  allowed_hosts: ['*.test']")
+    result = await wait(cluster, "--command-config", str(file))
+    assert (result.exit_code, cluster.brokers[2].accepted) == (1, 0)
+    assert "localhost is not an allowed host" in result.stderr
+    file.write_text("cluster:\n  allowed_hosts: [localhost]")
+    assert (await wait(cluster, "--command-config", str(file))).exit_code == 0

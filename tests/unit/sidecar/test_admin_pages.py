@@ -236,7 +236,9 @@ async def test_unready_while_no_broker_responds(caplog: pytest.LogCaptureFixture
         await sidecar.ready()
         await cluster.brokers[1].stop()
         found = await readiness(sidecar, False)
-        assert found == {"ready": False, "reasons": ["no broker is reachable"], "guarantee": "none"}
+        assert (found["ready"], found["reasons"][0], found["guarantee"]) == (False, "no broker is reachable", "none")
+        fault = f"broker 1 at {cluster.brokers[1].address}: cannot connect: Connection refused"
+        await until(lambda: fault in sidecar.app.readiness().reasons)
         await until(lambda: "not ready: no broker is reachable" in caplog.text)
         down = f"broker 1 at {cluster.brokers[1].address} is down: cannot connect: Connection refused"
         await until(lambda: down in caplog.text)

@@ -83,7 +83,7 @@ class FakeBrokerPool:
         self.relayed: list[bytes] = []
         self.reset: list[NodeId] = []
 
-    async def endpoint(self, node_id: NodeId) -> Endpoint:
+    async def client_endpoint(self, node_id: NodeId) -> Endpoint:
         raise AssertionError("no socket is opened here")
 
     def execute(self, action) -> None:

@@ -39,7 +39,7 @@ def test_every_broker_has_to_reach_the_first_head() -> None:
 
 def test_broker_without_response_is_missing() -> None:
     rules = CatchingUp(effective=False)
-    assert rules.missing(survey(10, None, head=head(10))) == ["broker 2: connection refused"]
+    assert rules.missing(survey(10, None, head=head(10))) == ["broker 2 at kafka:9092: connection refused"]
 
 
 def test_effect_needs_a_later_position() -> None:
@@ -67,7 +67,7 @@ def test_unknown_head_is_waited_for() -> None:
 
 def test_highest_position_replaces_a_refused_head() -> None:
     rules = CatchingUp(effective=False)
-    assert rules.missing(survey(10, None, head=REFUSED)) == ["broker 2: connection refused"]
+    assert rules.missing(survey(10, None, head=REFUSED)) == ["broker 2 at kafka:9092: connection refused"]
     assert rules.missing(survey(10, 7, head=REFUSED)) == ["broker 2 shows metadata offset 7, not yet 10"]
     assert rules.missing(survey(11, 10, head=REFUSED)) == []
     assert rules.unproven == (NO_HEAD,)

@@ -139,6 +139,7 @@ async def pooled(network, security=None, *, is_idle=False):
     broker = (await network.cluster(sasl=security and FakeSasl(passwords={"alice": "secret"}))).brokers[1]
     driver = Owner()
     driver.core = SimpleNamespace(probes=SimpleNamespace(cluster=Conversation().core.cluster, is_idle=is_idle))
+    driver.core.probes.cluster.members.cluster_id = "fake"
     driver.next_channel_id, driver.identities = lambda: 5, SimpleNamespace(login=lambda identity: None)
     pool = BrokerPool(driver, Connector(security or ClusterSecurity()), [HostPort(*broker.address)])
     with contextlib.closing(pool):

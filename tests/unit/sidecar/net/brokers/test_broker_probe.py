@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster, HangUp
 from tests.support.fake_login import FakeSasl
+from tests.support.remedies import map_address
 from tests.support.sidecar_app import FAST, serving
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.waiting import until
@@ -137,6 +138,7 @@ def watching(host="127.0.0.1", *, security=None, is_idle=False, spare=None, own=
     owner = Owner()
     owner.own_addresses.update(own)
     probes = SimpleNamespace(cluster=Conversation(brokers=1).core.cluster, is_idle=is_idle)
+    probes.cluster.members.cluster_id = "fake"
     probe = BrokerProbe(owner, Connector(security or ClusterSecurity()), Address(1, host, 9001), probes, spare)
     with contextlib.closing(probe):
         yield probe, owner
@@ -249,8 +251,9 @@ async def test_a_broker_that_is_down_is_tried_at_growing_random_intervals_until_
             [ProbeClosed(1, "connect")] * 7,
             {(1, "connect"): 7},
         )
-        assert await failure(connection_of(probe)) == ("closed", "cannot connect: Connection refused")
-        assert logged(caplog) == [("WARNING", "broker 1 at 127.0.0.1:9001 is down: cannot connect: Connection refused")]
+        why = f"cannot connect: Connection refused; {map_address('127.0.0.1:9001')}"
+        assert await failure(connection_of(probe)) == ("closed", why)
+        assert logged(caplog) == [("WARNING", f"broker 1 at 127.0.0.1:9001 is down: {why}")]
         broker = await started(network)
         await wait(1)
         network.dialled.clear()

@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest, HangUp
+from tests.support.remedies import CHECK_ADDRESS, map_address
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time
 from tests.support.waiting import PATIENCE_S
 from tests.unit.sidecar.net.brokers.network import SILENCE, failure, ignore, settle, wait
@@ -19,7 +20,16 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.probes.position_probes import PositionProbes
 from tidegate.sidecar.core.cluster.support import ClusterSupport
-from tidegate.sidecar.survey import ClusterClient, ClusterUnreachable, Head, NoHead, Survey, Timeouts, surveying
+from tidegate.sidecar.survey import (
+    ClusterClient,
+    ClusterUnreachable,
+    Head,
+    NoHead,
+    Survey,
+    Timeouts,
+    surveying,
+    wait_caught_up,
+)
 
 TIMEOUTS = Timeouts(connect_ms=10_000, response_ms=10_000, head_ms=20_000)
 HASTE = Timeouts(connect_ms=10_000, response_ms=3000, head_ms=4000)
@@ -212,7 +222,7 @@ async def test_a_broker_that_is_down(cluster: FakeCluster) -> None:
     await cluster.brokers[2].stop()
     survey = await look(cluster)
     assert lags(survey) == [0, None, 0]
-    assert survey.brokers[1].reason == "cannot connect: Connection refused"
+    assert survey.brokers[1].reason == f"cannot connect: Connection refused; {CHECK_ADDRESS}"
     assert survey.answered
 
 
@@ -303,7 +313,7 @@ async def test_a_cluster_that_cannot_be_reached_names_every_server(cluster: Fake
     with pytest.raises(ClusterUnreachable) as caught:
         await client.survey()
     assert str(caught.value).splitlines() == [
-        f"{server}: cannot connect: Connection refused" for server in servers(cluster)
+        f"{server}: cannot connect: Connection refused; {CHECK_ADDRESS}" for server in servers(cluster)
     ]
 
 
@@ -431,7 +441,9 @@ async def test_a_connection_and_a_call_may_take_five_seconds(network):
     network.faults["127.0.0.1", 9002] = SILENCE
     ignore(cluster.brokers[1], ApiKey.DESCRIBE_GROUPS)
     with client_of(cluster) as client:
-        assert (await client.survey()).brokers[1].reason == "no response within 5000 ms"
+        assert (await client.survey()).brokers[
+            1
+        ].reason == f"no response within 5000 ms; {map_address('127.0.0.1:9002')}"
         began_s = elapsed_s()
         assert await failure(client.call(1, ApiKey.DESCRIBE_GROUPS, {})) == ("timeout", "no response in time")
         assert elapsed_s() - began_s == pytest.approx(5)
@@ -497,3 +509,13 @@ async def test_a_closed_client_leaves_no_connection_nor_timer_and_knows_no_broke
     assert (network.open_wires, await client.position(1)) == ([], None)
     timers = [timer for timer in asyncio.get_running_loop()._scheduled if not timer.cancelled()]
     assert [timer for timer in timers if "ClusterClient" in repr(timer)] == []
+
+
+@in_simulated_time
+async def test_short_wait_names_a_silent_broker(network):
+    await network.cluster(2)
+    network.faults["127.0.0.1", 9002] = SILENCE
+    async with surveying([HostPort("127.0.0.1", 9001)], ClusterSecurity()) as client:
+        with pytest.raises(ClusterUnreachable) as caught:
+            await wait_caught_up(client, topics=[], effective=False, timeout_s=2)
+    assert str(caught.value) == f"broker 2 at 127.0.0.1:9002: no response yet; {map_address('127.0.0.1:9002')}"

@@ -12,6 +12,7 @@ import uvloop
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
+from tests.support.remedies import CHECK_ADDRESS, CHECK_MAPPING, CORRECT_LISTENERS, map_address
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.systems import needs_other_host
 from tests.unit.sidecar.net.brokers.network import SILENCE, amend, failure, plain_login, wait
@@ -121,14 +122,18 @@ async def test_the_next_address_is_tried_after_a_quarter_second_and_each_for_ten
     network.names["kafka"] = ["10.0.0.1", "10.0.0.2"]
     network.faults = dict.fromkeys([("10.0.0.1", 9092), ("10.0.0.2", 9092)], SILENCE)
     found = await failure(Connector(ClusterSecurity()).connect(HostPort("kafka", 9092)))
-    assert (found, network.times, elapsed_s()) == (("timeout", "no response within 10000 ms"), [0, 0.25], 10.25)
+    assert (found, network.times, elapsed_s()) == (
+        ("timeout", f"no response within 10000 ms; {map_address('kafka:9092')}"),
+        [0, 0.25],
+        10.25,
+    )
 
 
 @in_simulated_time
 async def test_a_lookup_has_the_same_timeout(network):
     network.names["kafka"] = SILENCE
     found = await failure(Connector(ClusterSecurity(), 2500).resolve(HostPort("kafka", 9092)))
-    assert (found, elapsed_s()) == (("timeout", "no response within 2500 ms"), 2.5)
+    assert (found, elapsed_s()) == (("timeout", f"no response within 2500 ms; {map_address('kafka:9092')}"), 2.5)
 
 
 @in_simulated_time
@@ -142,19 +147,19 @@ async def test_an_address_that_has_responded_gives_the_reason(network):
 @pytest.mark.parametrize(
     ("host", "expected"),
     [
-        ("first", UNKNOWN),
-        ("mapped", f"mapped to tunnel:1: {UNKNOWN}"),
+        ("first", f"{UNKNOWN}; {CHECK_ADDRESS}"),
+        ("mapped", f"mapped to tunnel:1: {UNKNOWN}; {CHECK_MAPPING}"),
         (
             "other",
             f"{UNKNOWN}; behind a tunnel or a published port, add --map-address other:9092=HOST:PORT "
             "(in YAML, cluster.address_map)",
         ),
-        ("any; text", UNKNOWN),
-        ("127.0.0.1", "cannot connect: Connection refused"),
+        ("any; text", f"{UNKNOWN}; {CORRECT_LISTENERS}"),
+        ("127.0.0.1", f"cannot connect: Connection refused; {map_address('127.0.0.1:9092')}"),
     ],
 )
 @in_simulated_time
-async def test_an_advertised_name_that_does_not_resolve_suggests_a_mapping(network, host, expected):
+async def test_remedy_fits_the_address(network, host, expected):
     mapping = AddressMapping.parse("mapped:9092=tunnel:1")
     connector = Connector(ClusterSecurity(), bootstrap=[HostPort("first", 9092)], address_map=[mapping])
     assert (await failure(connector.connect(HostPort(host, 9092))))[1] == expected

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.fake_login import FakeSasl
+from tests.support.remedies import CHECK_ADDRESS
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time
 from tests.unit.sidecar.core.conversation import Conversation
 from tests.unit.sidecar.net.brokers.network import Owner, amend, failure, ignore, logged, plain_login, settle, wait
@@ -17,7 +18,8 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed, LoginRefused
 from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.discovery import INTERVAL_S, RETRY_S, ClusterUnreachable, Discovery, describe
+from tidegate.sidecar.net.brokers.description import describe
+from tidegate.sidecar.net.brokers.discovery import INTERVAL_S, RETRY_S, ClusterUnreachable, Discovery
 
 
 @pytest.mark.parametrize(("up", "pause_s"), [((), RETRY_S), ((1,), RETRY_S), ((1, 2), INTERVAL_S)])
@@ -38,7 +40,7 @@ async def test_the_next_round_comes_soon_unless_all_brokers_are_up(up, pause_s):
 
 # In simulated time
 
-REFUSED = "cannot connect: Connection refused"
+REFUSED = f"cannot connect: Connection refused; {CHECK_ADDRESS}"
 
 
 def server(node_id):
@@ -54,7 +56,9 @@ def discovering(*node_ids, security=None, is_idle=False):
     talk = Conversation(brokers=0)
     owner = Owner(talk)
     probes = SimpleNamespace(cluster=talk.core.cluster, is_idle=is_idle)
-    monitor = BrokerMonitor(owner, probes, Connector(security or ClusterSecurity()))
+    monitor = BrokerMonitor(
+        owner, probes, Connector(security or ClusterSecurity(), bootstrap=list(map(server, node_ids)))
+    )
     found = Discovery(monitor, list(map(server, node_ids)), timeout_ms=2000)
     return SimpleNamespace(discovery=found, talk=talk, owner=owner, monitor=monitor)
 
@@ -279,3 +283,13 @@ async def test_a_server_that_hangs_does_not_stand_in(network):
     times = round_times(it)
     await wait(3)
     assert (times, it.owner.events, it.discovery.described.is_set()) == ([0, 2.5], [], False)
+
+
+@in_simulated_time
+async def test_only_bootstrap_changes_the_id(network):
+    it = await with_live_brokers(network, 3)
+    for node_id in (1, 2):
+        amend(it.brokers[node_id], ApiKey.DESCRIBE_CLUSTER, cluster_id="other")
+    assert (await it.discovery.list_brokers()).cluster.cluster_id == "fake"
+    amend(it.brokers[3], ApiKey.DESCRIBE_CLUSTER, cluster_id="other")
+    assert ((await it.discovery.list_brokers()).cluster.cluster_id, elapsed_s()) == ("other", 0)

@@ -253,7 +253,7 @@ async def test_a_broker_that_cannot_be_reached_is_reported_with_the_reason(
 ):
     caplog.set_level(logging.INFO)
     if isinstance(fault, ssl.SSLError):
-        fault.verify_message = None
+        fault.verify_message = fault.verify_code = None
     network.faults[BROKER] = fault or OSError(errno.ECONNREFUSED, "Connection refused")
     it, times = Scene(network, login=login), []
     it.handle = lambda event: times.append((type(event), elapsed_s()))

@@ -51,6 +51,9 @@ class Client:
             ApiKey.DESCRIBE_CONFIGS: configs(1),
         }
 
+    def unreached(self):
+        return ["kafka:9092: no response yet"]
+
     async def survey(self, head):
         self.times.append(round(elapsed_s(), 6))
         found = self._snapshots.pop(0) if len(self._snapshots) > 1 else self._snapshots[0]
@@ -114,7 +117,7 @@ async def test_one_broker_is_enough_by_default():
 @pytest.mark.parametrize(
     ("snapshots", "awaited", "text", "ends_s"),
     [
-        ([None], None, "no broker has responded in time", 1),
+        ([None], None, "kafka:9092: no response yet", 1),
         ([None], "no token yet", "no broker has responded in time: no token yet", 1),
         ([[7], DOWN], None, "all are down", 1),
         ([DOWN], None, "all are down", 1),

@@ -21,6 +21,10 @@ from tidegate.sidecar.core.exchanges.head_of_line import is_blocked
 from tidegate.sidecar.core.sessions.session import Scope
 from tidegate.sidecar.net.admin.reports import held_rows
 
+NO_LOGIN = (
+    f"connection from {PEER} has not logged in, so broker 1 will close it; set up SASL in the client, "
+    "or let the sidecar log in for it with --identity sidecar (in YAML, listeners[*].identity)"
+)
 MEBIBYTE = 1_048_576
 
 
@@ -68,7 +72,8 @@ async def test_before_the_login_a_request_is_limited_as_a_broker_limits_it(caplo
         await scene.sends(beginning(size))
         assert scene.client.closing() is is_refused
     why = "a frame of 524289 bytes is above the limit before the login (524288)"
-    assert caplog.messages == [f"connection from {PEER} closed: {why}"] * is_refused
+    otherwise = [] if has_logged_in else [NO_LOGIN]
+    assert caplog.messages == ([f"connection from {PEER} closed: {why}"] if is_refused else otherwise)
 
 
 @pytest.mark.parametrize(("api_key", "name"), [(ApiKey.METADATA, "Metadata"), (ApiKey.CREATE_TOPICS, "CreateTopics")])
@@ -89,7 +94,7 @@ async def test_a_gated_request_above_a_mebibyte_is_forwarded_unread_and_a_write_
 async def test_before_the_login_gated_requests_are_left_to_the_broker_to_refuse(caplog):
     with connected(needs_login=True) as scene:
         await scene.sends(READ + WRITE)
-        assert (scene.forwarded, caplog.messages) == (READ + WRITE, [])
+        assert (scene.forwarded, caplog.messages) == (READ + WRITE, [NO_LOGIN])
 
 
 @in_simulated_time

@@ -167,10 +167,16 @@ def test_the_resolved_address_is_that_of_the_peer(peer, address):
     ("kind", "said", "explanation"),
     [
         (ssl.SSLCertVerificationError, "Hostname mismatch", "the certificate is not for host: Hostname mismatch; conn"),
-        (ssl.SSLCertVerificationError, "expired", "the certificate is not trusted: expired; add its authority to"),
+        (
+            ssl.SSLCertVerificationError,
+            "self-signed",
+            "the certificate is not trusted: self-signed; add its authority to",
+        ),
         (ssl.SSLCertVerificationError, None, "the certificate is not trusted: not valid; "),
         (ssl.SSLError, "TLSV13_ALERT_CERTIFICATE_REQUIRED", "the broker rejected the client certificate (TLSV13_"),
         (ssl.SSLError, "TLSV1_ALERT_UNKNOWN_CA", "the broker rejected the client certificate (TLSV1_"),
+        (ssl.SSLError, "SSLV3_ALERT_CERTIFICATE_EXPIRED", "the client certificate has expired"),
+        (ssl.SSLError, "TLSV1_ALERT_PROTOCOL_VERSION", "the broker has no version of TLS in common"),
         (ssl.SSLError, "WRONG_VERSION_NUMBER", "this port has no TLS; "),
         (ssl.SSLError, "NO_SHARED_CIPHER", "TLS failed: NO_SHARED_CIPHER"),
         (ssl.SSLEOFError, None, "TLS failed: SSLEOFError"),
@@ -178,6 +184,7 @@ def test_the_resolved_address_is_that_of_the_peer(peer, address):
 )
 def test_a_failure_of_tls_is_explained(kind, said, explanation):
     error = kind()
+    error.verify_code = 18
     error.reason = error.verify_message = said
     assert explain_tls(error, "host").startswith(explanation)
 
