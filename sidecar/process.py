@@ -51,7 +51,7 @@ async def serve(
         systemd.notify_started(line)
 
     app = App(config, ready, source, sockets=sockets)
-    app.discovery.also_ask(upgrade.inherited_brokers(config))
+    app.discovery.also_ask(upgrade.inherited_brokers(config), upgrade.inherited_cluster_id())
     upgrader = upgrade.Upgrader(app)
     loop = asyncio.get_running_loop()
     without_kafka = loop.call_later(systemd.START_TIMEOUT_S, systemd.notify_started, "waiting for Kafka")

@@ -1,12 +1,12 @@
 """Replaces the running sidecar by the installed version, under the same process id and with its ports open.
 
-    SIGUSR2 -> trial: the same command line in a child, which loads the configuration and its files, and ends
+    SIGUSR2 -> trial: the same command line in a child, which loads the configuration and its files, and connects
                  └ it fails: the reason is logged, and nothing changes
             -> `App.hand_over`: connections are ended, new ones queue at the ports
                  └ a broker is slow to take records: that is postponed, and then the trial is repeated
             -> exec, with the listening sockets passed in systemd's way, and signals blocked
 
-The two variables, the trial's line of output and the names of the sockets are what versions agree on. They must stay.
+The variables, the trial's line of output and the names of the sockets are what versions agree on. They must stay.
 """
 
 import asyncio
@@ -22,10 +22,12 @@ from ipaddress import ip_address
 from itertools import islice
 from pathlib import Path
 from typing import Final
+from urllib.parse import quote, unquote
 
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
-from tidegate.sidecar import systemd
+from tidegate.daemon_thread import run_in_daemon_thread
+from tidegate.sidecar import systemd, trial_connection
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
 from tidegate.sidecar.reloading import SecurityFiles, configured_files
@@ -41,6 +43,10 @@ _BROKERS: Final = "TIDEGATE_UPGRADE_BROKERS"
 
 The form is `HOST:PORT,... HOST:PORT,...`.
 """
+_CLUSTER_ID: Final = "TIDEGATE_UPGRADE_CLUSTER_ID"
+"""For both as well: the cluster of these brokers, percent-encoded."""
+_REACH: Final = "TIDEGATE_UPGRADE_REACH"
+"""For the trial: how far the running sidecar gets, a value of `trial_connection.Reach`."""
 _BROKERS_MAX: Final = 32
 _ACCEPTED: Final = "accepted by tidegate "
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
@@ -79,7 +85,7 @@ class Upgrader:
                 each.socket.close()
             return
         command = _command()
-        environment = {**os.environ, _BROKERS: _known_brokers(app)}
+        environment = {**os.environ, **_known_cluster(app)}
         try:
             os.execve(command[0], command, environment | systemd.pass_on(app.for_successor))  # noqa: S606 - its job
         except OSError as error:
@@ -114,6 +120,15 @@ def inherited_brokers(config: SidecarConfig) -> list[HostPort]:
     return found
 
 
+def inherited_cluster_id() -> str | None:
+    """Returns the cluster of `inherited_brokers`, if the former version has named it."""
+    return unquote(os.environ.pop(_CLUSTER_ID, "")) or None
+
+
+def _known_cluster(app: App) -> dict[str, str]:
+    return {_BROKERS: _known_brokers(app), _CLUSTER_ID: quote(app.driver.core.cluster.members.cluster_id or "")}
+
+
 def _known_brokers(app: App) -> str:
     cluster = app.driver.core.cluster
     live_first = sorted(cluster.members.addresses.values(), key=lambda at: not cluster.view.brokers[at.node_id].up)
@@ -138,12 +153,14 @@ async def _run_trial_process(app: App) -> str:
     Raises:
         UpgradeRefused: it does not accept the configuration, or does not run.
     """
-    if why := _unrepeatable_file(app.config, app.source):
+    checking = run_in_daemon_thread("tidegate upgrade", lambda: _unrepeatable_file(app.config, app.source))
+    if why := await asyncio.wrap_future(checking):
         raise UpgradeRefused(why)
     command, output = _command(), b""
     environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
     environment[_TRIAL] = ",".join(f"{at.port}-{at.port},{at}" for at in app.addresses())
-    environment[_BROKERS] = _known_brokers(app)
+    environment[_REACH] = trial_connection.reach_of(app.driver.core.cluster)
+    environment |= _known_cluster(app)
     pipes = asyncio.subprocess
     try:
         # It has our standard input, like the next version: that may be a file of the configuration.
@@ -192,22 +209,23 @@ def is_trial() -> bool:
 
 
 def run_trial(config: SidecarConfig) -> None:
-    """Opens the files of a configuration and tries its new ports; prints the line that accepts it.
+    """Opens the files of a configuration, tries its new ports, and connects; prints the line that accepts it.
 
     Raises:
-        StartError: a port cannot be bound, or a file is a pipe.
+        StartError: a port cannot be bound, a file is a pipe, or only the running sidecar can connect.
         config.faults.ConfigError: a configured file cannot be used.
     """
     if why := _unrepeatable_file(config):
         raise StartError(why)
     without_audit = config.model_copy(update={"logging": config.logging.model_copy(update={"audit_file": None})})
-    SecurityFiles(config, former=without_audit)
+    files = SecurityFiles(config, former=without_audit)
     running = _RunningSidecar(os.environ[_TRIAL])
     binds = {f"listeners[{index}].bind": listener.bind for index, listener in enumerate(config.listeners)}
     for key, bind in {**binds, "admin.bind": config.admin.bind}.items():
         if why := running.obstacle(bind):
             raise StartError(f"cannot listen on {bind}: {why}; change {key}")
-    brokers = max(1, len(inherited_brokers(config)))
+    inherited = inherited_brokers(config)
+    brokers = max(1, len(inherited))
     for index, listener in enumerate(config.listeners):
         ports = range(listener.node_ports.first, listener.node_ports.last + 1)
         free = (port for port in ports if not running.obstacle(HostPort(listener.bind.host, port)))
@@ -216,6 +234,9 @@ def run_trial(config: SidecarConfig) -> None:
                 f"cannot listen on a port from {ports[0]} to {ports[-1]} for each broker: {count} of {brokers} are free"
             )
             raise StartError(f"{why}; change listeners[{index}].node_ports")
+    needed = running.reach(files.admin_token)
+    if why := asyncio.run(trial_connection.connection_fault(config, needed, inherited, inherited_cluster_id())):
+        raise StartError(f"the running sidecar is connected, but the installed version cannot connect: {why}")
     os.write(1, f"{_ACCEPTED}{version('tidegate')}\n".encode())
 
 
@@ -232,6 +253,15 @@ class _RunningSidecar:
             else:
                 with suppress(ValueError):
                     self._addresses.append(HostPort.parse(entry))
+
+    def reach(self, admin_token: str | None) -> str:
+        """Returns how far it gets at the brokers."""
+        if _REACH in os.environ:
+            return os.environ[_REACH]
+        if not self._addresses:
+            return trial_connection.Reach.NOTHING
+        # The admin address comes first.
+        return trial_connection.reach_at(self._addresses[0], admin_token)
 
     def obstacle(self, address: HostPort) -> str:
         """Returns why the next version could not listen there; of an address of ours, only the host is tried."""
