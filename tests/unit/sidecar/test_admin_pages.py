@@ -228,6 +228,7 @@ async def test_brokers_without_positions_are_served_with_no_promise() -> None:
                 assert (await client.ask(ALL_TOPICS, MetadataResponse)).brokers
 
 
+@pytest.mark.logs("not ready:")
 @pytest.mark.row("6.6")
 @pytest.mark.logs("is down:")
 async def test_unready_while_no_broker_responds(caplog: pytest.LogCaptureFixture) -> None:

@@ -1,5 +1,7 @@
 """Causes the warnings of docs/operate.md that no other test of a running sidecar does."""
 
+import os
+
 import pytest
 from kio.schema.metadata.v12 import MetadataResponse
 
@@ -10,6 +12,7 @@ from tests.support.workload.topics import metadata_of
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.sidecar import systemd
 
 
 @pytest.fixture
@@ -54,3 +57,24 @@ async def test_a_read_that_times_out_with_a_stale_response(cluster):
         cluster.commit(seen_by=())
         async with await RawConnection.open(sidecar.bootstrap) as client:
             assert (await client.ask(metadata_of([]), MetadataResponse)).brokers
+
+
+@pytest.mark.logs("a broker reports a cluster id other than")
+async def test_response_of_another_cluster(cluster):
+    cluster.brokers[1].carries_state = True
+    async with running(settings(cluster.brokers[1].address)) as sidecar:
+        await sidecar.ready()
+        description = cluster.description()
+        cluster.brokers[1].handlers[ApiKey.DESCRIBE_CLUSTER] = lambda _: description
+        cluster.cluster_id = "other"
+        async with await RawConnection.open(sidecar.bootstrap) as client:
+            assert (await client.ask(metadata_of([]), MetadataResponse)).brokers
+
+
+@pytest.mark.logs("from systemd is ignored")
+def test_inherited_file_is_no_socket(monkeypatch):
+    monkeypatch.setenv("LISTEN_PID", str(os.getpid()))
+    monkeypatch.setenv("LISTEN_FDS", "1")
+    with open(os.devnull) as file:
+        monkeypatch.setattr(systemd, "_FIRST_DESCRIPTOR", file.fileno())
+        assert systemd.inherited_sockets() == []

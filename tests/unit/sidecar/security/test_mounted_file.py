@@ -23,6 +23,7 @@ def warnings(caplog):
     return [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
 
 
+@pytest.mark.logs("is mounted as a single file")
 async def test_a_warning_when_it_is_replaced_and_at_each_reload(tmp_path, monkeypatch, caplog):
     file, new = tmp_path / "sidecar.yaml", tmp_path / "new"
     file.write_text(CONFIG)

@@ -77,7 +77,9 @@ async def test_before_the_login_a_request_is_limited_as_a_broker_limits_it(caplo
 
 
 @pytest.mark.parametrize(("api_key", "name"), [(ApiKey.METADATA, "Metadata"), (ApiKey.CREATE_TOPICS, "CreateTopics")])
-@pytest.mark.parametrize("size", [MEBIBYTE, MEBIBYTE + 1])
+@pytest.mark.parametrize(
+    "size", [MEBIBYTE, pytest.param(MEBIBYTE + 1, marks=pytest.mark.logs("its response may be stale"))]
+)
 @in_simulated_time
 async def test_a_gated_request_above_a_mebibyte_is_forwarded_unread_and_a_write_is_audited(caplog, api_key, name, size):
     with connected() as scene:

@@ -39,7 +39,15 @@ def has_taken(time_s):
 
 
 @pytest.mark.parametrize(
-    ("connected", "warnings"), [(0, []), (2, ["closing 2 client connections that are still open"])]
+    ("connected", "warnings"),
+    [
+        (0, []),
+        pytest.param(
+            2,
+            ["closing 2 client connections that are still open"],
+            marks=pytest.mark.logs("client connections that are still open"),
+        ),
+    ],
 )
 async def test_clients_that_outlast_the_timeout_are_logged(caplog, connected, warnings):
     counters = Counters()

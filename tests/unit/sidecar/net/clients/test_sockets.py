@@ -92,6 +92,7 @@ def test_a_socket_on_all_addresses_of_both_families_stands_for_one_on_all_of_ipv
     assert (sockets.take(HostPort(configured, 9092), "admin") is not None) is is_taken
 
 
+@pytest.mark.logs("from systemd is not in the configuration")
 def test_sockets_that_the_configuration_no_longer_has_are_closed(inherit, caplog):
     sockets, bound, told = inherit("own/admin", "own/node/a/1", "own/node/a/2", "tidegate.socket")
     first = port_of(bound[0])

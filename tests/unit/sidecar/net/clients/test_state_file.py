@@ -174,6 +174,7 @@ async def test_the_copy_of_an_unreadable_file_survives_later_writes(tmp_path, sy
     ]
 
 
+@pytest.mark.logs("cannot be written:")
 async def test_a_file_that_cannot_be_written_is_only_logged(tmp_path, caplog):
     path = tmp_path / "nowhere" / "state.json"
     file = state.StateFile(path)

@@ -95,7 +95,10 @@ async def test_a_file_that_is_lost_a_second_time_is_reported_again(tmp_path, cap
     assert len(caplog.messages) == 2
 
 
-@pytest.mark.parametrize(("password", "warnings"), [("secret\n", 0), ("secret \n", 1)])
+@pytest.mark.parametrize(
+    ("password", "warnings"),
+    [("secret\n", 0), pytest.param("secret \n", 1, marks=pytest.mark.logs("blanks around the secret"))],
+)
 def test_blanks_around_a_password_get_a_warning(tmp_path, caplog, password, warnings):
     (file := tmp_path / "password").write_text(password)
     Access(sasl(mechanism="PLAIN", username="alice", password_file=str(file)))

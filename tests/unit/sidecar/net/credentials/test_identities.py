@@ -202,7 +202,14 @@ def test_refused_credentials_are_left_alone_for_a_while() -> None:
     assert len(driver.identities) == 1
 
 
-@pytest.mark.parametrize(("mechanism", "warns"), [("AWS_MSK_IAM", True), ("GSSAPI", True), ("OAUTHBEARER", False)])
+@pytest.mark.parametrize(
+    ("mechanism", "warns"),
+    [
+        ("AWS_MSK_IAM", True),
+        pytest.param("GSSAPI", True, marks=pytest.mark.logs("which names the sidecar's host")),
+        ("OAUTHBEARER", False),
+    ],
+)
 def test_a_login_that_cannot_pass_a_proxy_gets_a_remedy(mechanism, warns, caplog):
     driver = FakeDriver()
     driver.handshakes(driver.client(), mechanism)

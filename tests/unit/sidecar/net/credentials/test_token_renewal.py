@@ -61,6 +61,7 @@ async def test_a_token_without_any_lifetime_is_a_failure():
     assert await Source(0).login() == ("no token: the new one has expired already; check the clock of this machine", 0)
 
 
+@pytest.mark.logs("cannot be renewed, and remains in use")
 @in_simulated_time
 async def test_the_pauses_of_an_outage_double_up_to_30_s_and_each_outage_is_logged_once(caplog):
     caplog.set_level(logging.INFO)
