@@ -24,6 +24,7 @@ EncodePiecewise = Callable[[Any, bytearray], Pausing[None] | None]
 
 _INT16: Final = struct.Struct(">h")
 _INT32: Final = struct.Struct(">i")
+_FEW: Final = 8
 _NOTHING: Final[Mapping[str, Any]] = {}
 
 
@@ -209,7 +210,20 @@ def _array_encoder(of: Array, version: int, flexible: bool, nullable: bool, path
         for element in value:
             encode_element(element, out)
 
-    return encode
+    if of.element is not Scalar.INT32:
+        return encode
+    short = [(write_count(count), struct.Struct(f">{count}i").pack) for count in range(_FEW)]
+
+    def encode_ids(value: Any, out: bytearray) -> None:
+        """Each partition has several short lists of broker ids; one call packs a list."""
+        try:
+            count, pack = short[len(value)]
+            out += count + pack(*value)
+        except (IndexError, TypeError, struct.error):
+            # Long, null or invalid.
+            encode(value, out)
+
+    return encode_ids
 
 
 def _nullable_struct(encode: Encode) -> Encode:

@@ -3,7 +3,13 @@
 Lengths in the protocol itself are unsigned (`codec.primitives`). Source: Kafka's ByteUtils, after protobuf.
 """
 
+from typing import Final
+
 from tidegate.codec.errors import CodecError, Truncated
+from tidegate.codec.primitives import write_unsigned_varint
+
+_SHORT: Final = tuple(write_unsigned_varint(value << 1) for value in range(256))
+"""The bytes of small numbers, which most lengths and deltas in a log are."""
 
 
 def read_varint(buffer: bytes, offset: int, field: str) -> tuple[int, int]:
@@ -56,6 +62,8 @@ def _read(buffer: bytes, offset: int, bits: int, field: str) -> tuple[int, int]:
 
 
 def _write(value: int, bits: int, field: str) -> bytes:
+    if 0 <= value < len(_SHORT):
+        return _SHORT[value]
     if not -1 << bits - 1 <= value < 1 << bits - 1:
         raise CodecError(0, field, f"{value} does not fit in {bits} bits")
     left = value << 1 if value >= 0 else ~(value << 1)
