@@ -63,8 +63,13 @@ class OurCluster:
         self._nodes.wait_ready(*self._ids, timeout_s=TIMEOUT_S)
 
     def stop(self):
-        with ThreadPoolExecutor(1 if self._brokers_first else len(self._ids)) as pool:
-            assert not any(list(pool.map(self._nodes.stop, self._ids)))
+        if self._brokers_first:
+            assert not any(map(self._nodes.stop, self.brokers))
+            # The active controller answers a write only after it has moved all leaders.
+            for address in self._nodes.controllers.values():
+                errors(address, ApiKey.CREATE_TOPICS, 7, about(0))
+        with ThreadPoolExecutor(len(self._ids)) as pool:
+            assert not any(list(pool.map(self._nodes.stop, filter(self._nodes.is_running, self._ids))))
 
 
 class TheirCluster:
@@ -233,9 +238,7 @@ def main(arguments=None):
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.scale", description=main.__doc__)
     parser.add_argument("--topics", type=int, default=2000, help="of the small cluster; the large has ten times more")
     parser.add_argument("--without-kafka", action="store_true")
-    parser.add_argument(
-        "--brokers-first", action="store_true", help="stop the processes one by one, which moves leaders"
-    )
+    parser.add_argument("--brokers-first", action="store_true", help="stop the controllers only when no leader is left")
     args = parser.parse_args(arguments)
     sizes = (args.topics, 10 * args.topics)
     show("| Cluster | Topics | Create, s (CPU) | Restart, s (CPU) | Elections | Peak MB | List, ms | Small read, ms |")

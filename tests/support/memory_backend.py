@@ -91,9 +91,9 @@ class MemoryBackend:
         self.image = Image.empty(CLUSTER_ID)
         self.commit(records)
 
-    def commit(self, records: Iterable[Record]) -> None:
+    def commit(self, records: Iterable[Record | None]) -> None:
         """Apply records to the image, as one batch."""
-        batch = Batch(base_offset=self.image.highest_offset + 1, leader_epoch=1, records=tuple(records))
+        batch = Batch(base_offset=self.image.highest_offset + 1, leader_epoch=1, records=tuple(filter(None, records)))
         self.image = self.image.apply(batch)
 
     def ask_as(self, user: str | None) -> Callable[[int, int, dict[str, Any]], dict[str, Any]]:

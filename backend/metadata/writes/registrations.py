@@ -5,6 +5,9 @@ broker from every ISR that has another member, and moves its leaderships. Unfenc
 partitions if it is in their ISR, and adds its replicas to the ISR at once, because they have no data to fetch first;
 this may complete a reassignment. So active replicas are in the ISR unless the partition has no leader; only then can
 there be an unclean election.
+
+`fence` and `unfence` visit every topic, which takes long even if few of them change. They yield None after each topic,
+where the caller may pause.
 """
 
 from collections.abc import Iterator
@@ -54,7 +57,7 @@ def register(
     )
 
 
-def fence(image: Image, broker_id: int) -> Iterator[Record]:
+def fence(image: Image, broker_id: int) -> Iterator[Record | None]:
     """The records that fence a broker; none if it is already fenced completely or not registered.
 
     There is one for each partition, so they may be committed in several batches, as in Kafka. If the controller fails
@@ -69,7 +72,7 @@ def fence(image: Image, broker_id: int) -> Iterator[Record]:
     yield from _without(image, broker_id)
 
 
-def unfence(image: Image, broker_id: int) -> Iterator[Record]:
+def unfence(image: Image, broker_id: int) -> Iterator[Record | None]:
     """The records that unfence a broker; none if it is not fenced.
 
     The last one unfences it: if the controller fails before, it leaves what an incomplete `fence` leaves.
@@ -87,6 +90,7 @@ def unfence(image: Image, broker_id: int) -> Iterator[Record]:
             else:
                 change = _with(image, tp, partition, broker_id)
             yield from with_alter_partition(tp, partition, change, is_active)
+        yield None
     yield unfencing
 
 
@@ -102,14 +106,15 @@ def unregister_broker(request: WriteRequest, image: Image) -> Pausing[Controller
         return ControllerResult(records=(), response={"throttle_time_ms": 0, **error_fields(error)})
     records: list[Record] = []
     for record in fence(image, broker_id):
-        records.append(record)
+        if record is not None:
+            records.append(record)
         yield
     records.append(UnregisterBrokerRecord(broker_id=broker_id, broker_epoch=broker.broker_epoch))
     response = {"throttle_time_ms": 0, "error_code": ErrorCode.NONE.value, "error_message": ""}
     return ControllerResult(records=tuple(records), response=response)
 
 
-def _without(image: Image, broker_id: int) -> Iterator[PartitionChangeRecord]:
+def _without(image: Image, broker_id: int) -> Iterator[PartitionChangeRecord | None]:
     """The changes of all partitions that lose the broker."""
     for topic in image.topics.by_name.values():
         for partition_id, partition in topic.partitions.losing(broker_id):
@@ -121,6 +126,7 @@ def _without(image: Image, broker_id: int) -> Iterator[PartitionChangeRecord]:
             yield PartitionChangeRecord(
                 partition_id=partition_id, topic_id=topic.topic_id, isr=isr or None, leader=leader
             )
+        yield None
 
 
 def _with(image: Image, tp: TopicIdPartition, partition: Partition, broker_id: int) -> PartitionChangeRecord | None:

@@ -86,14 +86,18 @@ class ControllerResult:
     response: Body
 
 
-def in_batches(records: Iterable[Record]) -> Iterator[tuple[Record, ...]]:
+def in_batches(records: Iterable[Record | None]) -> Iterator[tuple[Record, ...]]:
     """Split the records of a write into batches that are committed one after the other.
 
     Kafka commits a CreateTopics as a whole, but reports each topic by itself. So only a topic is never split, nor are
-    the changes of a partition, nor anything else that a request changes.
+    the changes of a partition, nor anything else that a request changes. A None, which offers a pause, becomes an
+    empty batch.
     """
     batch: list[Record] = []
     for record in records:
+        if record is None:
+            yield ()
+            continue
         if len(batch) >= RECORDS_PER_BATCH and _may_be_split(batch[-1], record):
             yield tuple(batch)
             batch = []

@@ -268,7 +268,9 @@ class Broker:
     async def _send_heartbeats(self, run: "_Run", controller: ActiveController) -> None:
         while True:
             await asyncio.sleep(HEARTBEAT_INTERVAL_MS / 1000)
-            await self._heartbeat(controller, run.publication.offset)
+            # During a controlled shutdown, an ordinary heartbeat would have the broker unfenced again.
+            if self._serving:
+                await self._heartbeat(controller, run.publication.offset)
 
     async def _heartbeat(self, controller: ActiveController, offset: int) -> None:
         """Send one heartbeat.

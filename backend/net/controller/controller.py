@@ -44,6 +44,7 @@ from tidegate.backend.net.listener.security import NO_SECURITY, Security
 from tidegate.backend.net.quorum.snapshots import SnapshotGenerator
 from tidegate.backend.net.quorum.turns import in_turns
 from tidegate.backend.raft.interfaces import Leader, NotLeader, QuorumState
+from tidegate.codec.pausing import Pausing
 
 log = logging.getLogger("tidegate.controller")
 
@@ -57,7 +58,7 @@ FETCH_RECORDS_MAX: Final = 1000
 UNFENCE_WAIT_S: Final = 1.0
 """How long a heartbeat's response waits for the unfencing. The broker must go on sending heartbeats meanwhile."""
 
-_BrokerChange: TypeAlias = Callable[[Image, int], Iterator[Record]]
+_BrokerChange: TypeAlias = Callable[[Image, int], Iterator[Record | None]]
 
 
 @final
@@ -311,12 +312,14 @@ class Controller:
             committed = self._commit(active, ())
         await committed
 
-    async def _propose_all(self, active: "_Active", records: Iterable[Record]) -> None:
+    async def _propose_all(self, active: "_Active", records: Iterable[Record | None]) -> None:
         """Propose records in batches, one per turn of the event loop."""
         batches = in_batches(records)
-        self._propose(active, next(batches, ()))
-        for batch in batches:
-            await asyncio.sleep(0)
+        is_first = True
+        while batch := await in_turns(_next_batch(batches)):
+            if not is_first:
+                await asyncio.sleep(0)
+            is_first = False
             if not (self._leader.leads and self._leader.leader_epoch == active.leader_epoch):
                 raise NotLeader
             self._propose(active, batch)
@@ -378,6 +381,15 @@ class _Active:
         if broker.broker_epoch != broker_epoch:
             raise StaleBrokerEpoch
         return broker
+
+
+def _next_batch(batches: Iterator[tuple[Record, ...]]) -> Pausing[tuple[Record, ...]]:
+    """The next batch with records; empty at the end."""
+    for batch in batches:
+        if batch:
+            return batch
+        yield
+    return ()
 
 
 async def _offset_when_committed(last_commit: "asyncio.Future[None] | None", offset: int) -> int:

@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from tests.support.state_client import StateClient
 from tidegate.backend import cluster as backend_cluster
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import embedded
@@ -17,6 +18,7 @@ from tidegate.backend.net.broker.replay import Delay
 from tidegate.backend.net.controller.active_controller import Registration
 from tidegate.backend.net.quorum import snapshots as snapshots_module
 from tidegate.backend.storage.memory import MemoryStorage
+from tidegate.codec.api_keys import ApiKey
 
 TIMEOUT_S: Final = 60
 
@@ -213,3 +215,18 @@ async def test_failed_task_is_logged_and_makes_cluster_unready(
     await asyncio.sleep(0)
     assert cluster.reasons() == ["broker 2: replay has failed"]
     assert "unexpected, please report: broker 2: replay" in caplog.text
+
+
+async def test_stopping_broker_stays_fenced(monkeypatch):
+    monkeypatch.setattr("tidegate.backend.net.broker.node.HEARTBEAT_INTERVAL_MS", 1)
+    monkeypatch.setattr("tidegate.backend.metadata.writes.write.RECORDS_PER_BATCH", 1)
+    request = {"topics": [{"name": "orders", "num_partitions": 100, "replication_factor": 2}]}
+    async with (
+        Backend(embedded(controllers=1, brokers=2)) as backend,
+        await StateClient.open(backend.broker(1).address) as client,
+    ):
+        assert (await client.ask(ApiKey.CREATE_TOPICS, 7, request)).errors() == {0}
+        await backend.broker(2).stop()
+        # A write waits for all changes of brokers before it.
+        await client.ask(ApiKey.CREATE_TOPICS, 7, request)
+        assert backend.controller.image.cluster.brokers[2].fenced

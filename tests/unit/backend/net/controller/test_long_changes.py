@@ -107,3 +107,16 @@ async def test_heartbeat_returns_while_unfencing(cluster, monkeypatch):
     monkeypatch.setattr("tidegate.backend.net.controller.controller.UNFENCE_WAIT_S", 0)
     assert await cluster.heartbeat(1)
     await until(lambda: not cluster.controller.image.cluster.brokers[1].fenced)
+
+
+async def test_unfencing_pauses_without_records(cluster, monkeypatch):
+    await cluster.open(1)
+    await cluster.create(*(f"topic-{number}" for number in range(50)))
+    await cluster.register(1)
+    monkeypatch.setattr(turns, "TURN_S", 0)
+    unfencing = asyncio.create_task(cluster.heartbeat(1))
+    for _ in range(50):
+        await asyncio.sleep(0)
+    assert cluster.controller.image.cluster.brokers[1].fenced
+    await unfencing
+    await until(lambda: not cluster.controller.image.cluster.brokers[1].fenced)
