@@ -55,7 +55,7 @@ class OurCluster:
         return [self._nodes.pid(node_id) for node_id in self._ids]
 
     def epoch(self):
-        states = (self._nodes.directory(node_id) / "quorum-state" for node_id in self._nodes.controllers)
+        states = self._nodes.folder.glob("data/*/*/quorum-state")
         return max(json.loads(state.read_text())["leaderEpoch"] for state in states)
 
     def start(self):

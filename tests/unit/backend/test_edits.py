@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.backend import steady
 from tests.support.backend_processes import BackendProcesses
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.recipes import ROOT, blocks
@@ -123,7 +124,7 @@ async def test_lost_directories(data, tmp_path):
 
 @pytest.mark.ci
 async def test_voter_outlives_empty_majority(data, tmp_path):
-    settings = cluster(data, THREE)
+    settings = steady(cluster(data, THREE))
     await run(settings, "orders")
     async with process(replace(settings, data_dir=tmp_path / "empty"), 11, 12, 1) as others:
         await others.controller.append([NoOpRecord()] * 100)
