@@ -49,7 +49,8 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v5
         with: {python-version: "3.11"}
-      - run: make test-lowest LOWEST="-n 4 --stages=quick"
+      # The comparison's own clients need a newer confluent-kafka.
+      - run: make test-lowest LOWEST="-n 4 --stages=quick --ignore tests/unit/comparison"
 
   image:
     runs-on: ubuntu-24.04

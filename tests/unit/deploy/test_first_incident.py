@@ -88,10 +88,13 @@ def expect(tmp_path):
 
     def check(expression, minute, samples, *targets):
         series = []
+        # promtool is slow to load series, and no rule reads most of them.
+        used = set(re.findall(r"\w+", expression + (MONITORING / "rules.yaml").read_text()))
         for number, target in enumerate(targets):
             for text, values in target.items():
                 name, _, labels = text.removesuffix("}").partition("{")
-                series.append({"series": f'{name}{{job="a",instance="{number}",{labels}}}', "values": values})
+                if name in used:
+                    series.append({"series": f'{name}{{job="a",instance="{number}",{labels}}}', "values": values})
         expected = [{"labels": labels, "value": value} for labels, value in samples.items()]
         query = {"expr": expression, "eval_time": f"{minute}m", "exp_samples": expected}
         test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
