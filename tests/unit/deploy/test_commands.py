@@ -82,7 +82,7 @@ CHECKS: Final[dict[str, Callable[[str, list[str]], None]]] = {
     "kafka-topics.sh": is_followed,
     "kafka-acls.sh": is_followed,
     "curl": is_followed,
-    **dict.fromkeys((".", "echo", "grep", "./application"), needs_no_check),
+    **dict.fromkeys((".", "cp", "echo", "grep", "mv", "./application"), needs_no_check),
 }
 
 
