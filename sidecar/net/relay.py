@@ -163,7 +163,7 @@ class Relay:
         request_left: the bytes of the request being streamed that have not arrived.
         behind: requests to send after that one, or when they are no longer `held`.
         held: no further request is processed or sent, because the upstream connection has to authenticate again.
-        suspended: no request is processed, because a long one is being read in pieces.
+        suspended: no request is processed, because one is held, deferred, or being read in pieces.
         watched: the dispatcher hears of all progress, because the client is paused or about to be closed.
         has_responded: the broker has sent data.
         looks_for_state: the dispatcher gets every response whose header can have a ConsistencyState.
@@ -226,6 +226,19 @@ class Relay:
         if kept_bytes:
             self._requests(self.client.take(b""))
         return self.client.kept_bytes != kept_bytes
+
+    def look_ahead(self, read: Callable[[], bytes]) -> bytes:
+        """Keeps the client's input that ``read`` returns, and returns all kept requests without processing them."""
+        if self.broker.corked:
+            # Earlier input is being processed, and the new input would overtake the rest of it.
+            return b""
+        data = read()
+        self._counters.client_bytes_in += len(data)
+        self.client.keep(data, 0)
+        data = self.client.take(b"")
+        if data:
+            self.client.keep(data, 0)
+        return data[self.request_left :]
 
     def remember(self, api: int, template: RequestTemplate) -> None:
         """Replaces the template of an API and version, given as one 32-bit number."""

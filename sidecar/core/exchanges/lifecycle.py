@@ -175,7 +175,7 @@ class Facts(Protocol):
 
     @property
     def is_broker_slow(self) -> bool:
-        """The upstream connection takes no more for now; it has its own time limit."""
+        """The upstream connection takes no more for now, or a use is held. Both waits have their own time limit."""
 
 
 class Rule(NamedTuple):

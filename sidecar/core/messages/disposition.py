@@ -3,13 +3,15 @@
 The API key and version are enough, except for Produce: with ``acks=0`` it has no response.
 """
 
+import struct
 from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
 from typing import Final
 
-from tidegate.codec import Truncated
+from tidegate.codec import CodecError, Truncated
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.frames import SIZE_BYTES
 from tidegate.codec.headers import request_body_offset
 from tidegate.codec.produce_acks import acks_of, acks_offset
 from tidegate.sidecar.core.exchanges.exchange import Request
@@ -36,6 +38,9 @@ class UnsupportedVersion(Exception):
     """A request that the sidecar must read, in a version that it does not support and never offers."""
 
 
+_SIZE_AND_API_KEY: Final = struct.Struct(">Ih")
+_LOOK_AHEAD_FRAMES_MAX: Final = 1000
+"""Far more requests than clients have in flight; reading so many delays other clients by a few milliseconds."""
 _ACKS_BYTES: Final = 2
 _AFTER_CORRELATION_ID: Final = 8
 _ACKS_WITHIN_BYTES: Final = 512
@@ -86,6 +91,19 @@ def classify(data: bytes, start: int, end: int, api_key: int, api_version: int) 
         if end <= len(data):
             raise
         return Disposition.INCOMPLETE
+
+
+def contains_acks_zero(frames: bytes) -> bool:
+    """Returns whether unprocessed requests include a Produce with ``acks=0``. The last frame may be incomplete."""
+    end = 0
+    with suppress(CodecError, struct.error):
+        for _ in range(_LOOK_AHEAD_FRAMES_MAX):
+            size, api_key = _SIZE_AND_API_KEY.unpack_from(frames, end)
+            start = end + SIZE_BYTES
+            end = start + size
+            if api_key == ApiKey.PRODUCE and _acks(frames, start, end) == 0:
+                return True
+    return False
 
 
 def decisive_bytes(data: bytes, start: int, api_key: int) -> bytes | None:

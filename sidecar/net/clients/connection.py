@@ -13,7 +13,7 @@ from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.lifecycle import DRAINED, DRAINING, FAILING, ONLY_FORWARDING, OPEN, Event
-from tidegate.sidecar.core.messages.disposition import Disposition, plain_request
+from tidegate.sidecar.core.messages.disposition import Disposition, contains_acks_zero, plain_request
 from tidegate.sidecar.net.admin.log_throttle import host_of
 from tidegate.sidecar.net.backoff import has_left
 from tidegate.sidecar.net.brokers.upstream import Upstream
@@ -274,12 +274,12 @@ class Client(ClientProtocol):
     def _watch(self, had_left: bool) -> None:
         """Looks whether the client has left: while reading is paused, the event loop does not notice.
 
-        It is kept as long as its input moves, or waits for a broker that reads slowly.
+        It is kept as long as its input moves, or waits for a slow broker.
         """
         self._watching = None
         if self._reading or self.closing():
             return
-        is_stuck = not (self._has_resumed or self.upstream.is_congested) and has_left(self.transport)
+        is_stuck = not (self._has_resumed or self.waits_for_broker) and has_left(self.transport)
         if is_stuck and had_left:
             self.ending.handle(Event.CLIENT_STUCK, "client_closed")
         else:
@@ -310,6 +310,24 @@ class Client(ClientProtocol):
         return self.is_admitted and bool(
             self._has_backlog or relay.suspended or self.connection.writes_queued or (relay.held and relay.behind)
         )
+
+    @property
+    def waits_for_broker(self) -> bool:
+        """Whether input waits for a broker that reads slowly, or behind a held use. Both waits have their own limit."""
+        return self.upstream.is_congested or self.relay.suspended
+
+    def discover_acks_zero(self) -> bool:
+        """Searches the input of a paused client for its first Produce with `acks=0`; returns whether one was found.
+
+        This empties the socket's buffer in spite of flow control, so it is done only once, as the connection ends.
+        """
+        is_paused = self.has_waiting_input or not self._reading
+        if self.has_unacknowledged or not is_paused or self.connection.awaits_login:
+            return False
+        waiting = self.relay.look_ahead(lambda: take_unread(self.transport))
+        self._has_backlog |= bool(waiting)
+        self.has_unacknowledged = contains_acks_zero(waiting)
+        return self.has_unacknowledged
 
     @property
     def relies_on_delivery(self) -> bool:

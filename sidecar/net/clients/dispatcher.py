@@ -128,6 +128,7 @@ class Dispatcher:
         self._has_begun_login |= api_key in LOGIN_KEYS
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
+        self._client.has_unacknowledged |= disposition is Disposition.SILENT
         if (wanted_bytes := self._look_at_use(api_key, data, start, end)) is not None:
             return self._wait(data, position, wanted_bytes)
         if disposition in (Disposition.PLAIN, Disposition.SILENT):
@@ -264,7 +265,6 @@ class Dispatcher:
         connection, request = self._connection, plain_request(*key_and_version(api))
         if request.api_key == ApiKey.API_VERSIONS:
             self._client.software = software_of(data[start:end])
-        self._client.has_unacknowledged |= is_silent
         connection.carries_data |= request.is_data and not is_silent
         connection.forwards(request, self._driver.core.turn.seq)
         if connection.client_id is None and (connection.is_running or connection.has_committed):

@@ -102,11 +102,16 @@ class Ending:
 
     def _rule_for(self, event: Event) -> Rule | None:
         rule = TABLE.rule_for(self.state, event, self)
-        ends_responses = rule is not None and rule.to not in (None, State.CLOSED, *RESPONDING)
-        if ends_responses and self.state in RESPONDING and self._client.release_writes():
+        if self._ends_responses(rule) and self._client.discover_acks_zero():
+            rule = TABLE.rule_for(self.state, event, self)
+        can_respond = rule is not None and rule.to is not State.CLOSED
+        if self._ends_responses(rule) and can_respond and self._client.release_writes():
             # Their responses may have been the last that it waited for.
             return TABLE.rule_for(self.state, event, self)
         return rule
+
+    def _ends_responses(self, rule: Rule | None) -> bool:
+        return rule is not None and rule.to not in (None, *RESPONDING) and self.state in RESPONDING
 
     def _enter(self, state: State) -> None:
         self.state, self.is_relaying = state, state in RELAYING
@@ -288,5 +293,5 @@ class Ending:
 
     @property
     def is_broker_slow(self) -> bool:
-        """That is congested."""
-        return self._client.upstream.is_congested
+        """The upstream connection is congested, or a use is held."""
+        return self._client.waits_for_broker

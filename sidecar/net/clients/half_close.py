@@ -56,8 +56,8 @@ class HalfClose:
         if not self._is_shut_down and not transport.get_write_buffer_size():
             self._is_shut_down, self._began_s = True, now_s
             shut_down_output(transport)
-        if client.upstream.is_congested and not client.relay.broker.ended:
-            # The upstream connection has the deadline for that.
+        if client.waits_for_broker and not client.relay.broker.ended:
+            # The upstream connection, or the held use, has the deadline for that.
             self._active_s = now_s
         is_between_requests = not (client.half_read or client.has_waiting_input or unread_bytes(transport))
         if (

@@ -13,6 +13,7 @@ from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.messages.disposition import (
     Disposition,
     classify,
+    contains_acks_zero,
     decisive_bytes,
     key_and_version,
     plain_request,
@@ -89,3 +90,13 @@ def test_a_large_produce_is_not_copied_to_read_its_acks():
         assert tracemalloc.get_traced_memory()[1] < len(data) // 10
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize(("ahead", "is_found"), [(0, True), (999, True), (1000, False)])
+def test_look_ahead_is_bounded(ahead, is_found):
+    assert contains_acks_zero(produce(9, 1) * ahead + produce(9, 2, acks=0)[:-1]) is is_found
+
+
+@pytest.mark.parametrize("frames", [b"", bytes(100), b"\xff" * 100, produce(9, 1), produce(9, 1, acks=0)[:15]])
+def test_look_ahead_finds_nothing(frames):
+    assert not contains_acks_zero(frames)

@@ -76,6 +76,7 @@ class Wire(asyncio.Transport):
         self.is_paused, self.ended = False, None
         self._is_lost = False
         self._unread = deque()
+        self._unsent = None
 
     def set_protocol(self, protocol):
         self.protocol = protocol
@@ -91,8 +92,24 @@ class Wire(asyncio.Transport):
 
     def write(self, data):
         self.written += data
-        if self.peer is not None and not self.ended:
+        if self._unsent is not None:
+            self._unsent += data
+            self.buffered_bytes = len(self._unsent)
+        elif self.peer is not None and not self.ended:
             self.peer.comes(bytes(data))
+
+    def stall(self):
+        """Buffers all further output until `transmit`, as if the peer had stopped reading."""
+        self._unsent = b""
+
+    def transmit(self, size=None):
+        """Passes so many buffered bytes on to the peer; all by default."""
+        if data := self._unsent[:size]:
+            self.peer.comes(data)
+        self._unsent = self._unsent[len(data) :]
+        self.buffered_bytes = len(self._unsent)
+        if self.ended:
+            self.close()
 
     def pause_reading(self):
         self.is_paused = True

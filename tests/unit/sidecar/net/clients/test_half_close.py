@@ -18,13 +18,13 @@ class Client:
         timed_out_s: when it was given up.
     """
 
-    half_read = has_waiting_input = is_congested = ended = False
+    half_read = has_waiting_input = waits_for_broker = ended = False
     unsent_bytes = forwarded_bytes = 0
 
     def __init__(self, stack):
         self._socket, self.peer = map(stack.enter_context, socket.socketpair())
         self.peer.setblocking(False)
-        self.transport = self.upstream = self
+        self.transport = self
         self.relay = SimpleNamespace(from_client=self._forward, broker=self)
         self.timed_out_s = []
 
@@ -87,11 +87,11 @@ async def test_input_that_is_under_way_is_waited_for_until_five_seconds_after_th
 @pytest.mark.parametrize(("has_ended", "ends_s"), [(False, 9), (True, 5)])
 @in_simulated_time
 async def test_silence_does_not_count_while_a_slow_broker_is_its_cause(client, has_ended, ends_s):
-    client.half_read, client.is_congested, client.ended = True, True, has_ended
+    client.half_read, client.waits_for_broker, client.ended = True, True, has_ended
     client.half_close()
     skip_to(3.99)
     await sleep_until(4)
-    client.is_congested = False
+    client.waits_for_broker = False
     assert await client.is_given_up_at(ends_s)
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.simulated_time import elapsed_s, skip_to
 from tests.unit.sidecar.net.brokers.network import Network
+from tidegate.sidecar.net import driver
 from tidegate.sidecar.net.brokers import (
     broker_connection,
     broker_probe,
@@ -28,14 +29,15 @@ def _a_little_later():
 
 @pytest.fixture
 def network(monkeypatch):
-    """A `Network`; the modules about brokers read the loop's clock, and draw its `chance`."""
+    """A `Network`; the driver and the modules about brokers read the loop's clock, and draw its `chance`."""
     found = Network()
     for name in ("getaddrinfo", "sock_connect", "create_connection", "create_server"):
         monkeypatch.setattr(asyncio.SelectorEventLoop, name, getattr(found, name))
     clock = SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time())
     for module in (broker_connection, broker_probe, connector, reachability, waiter):
         monkeypatch.setattr(module, "time", clock)
-    monkeypatch.setattr(cluster_client, "time", SimpleNamespace(monotonic=_a_little_later))
+    for module in (cluster_client, driver):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=_a_little_later))
     dice = SimpleNamespace(random=lambda: found.chance, uniform=lambda low, high: low + (high - low) * found.chance)
     for module in (broker_connection, broker_probe, discovery):
         monkeypatch.setattr(module, "random", dice)
