@@ -47,7 +47,7 @@ class UpstreamOwner(Protocol):
     peer: str
     software: Software
     gets_state: bool
-    has_unacknowledged: bool
+    sent_acks_zero: bool
     connection: ClientConnection
 
     @property
@@ -129,7 +129,7 @@ class Delivery(Protocol):
     """An upstream connection that still sends what a closed client has handed over."""
 
     @property
-    def has_unacknowledged(self) -> bool:
+    def sent_acks_zero(self) -> bool:
         """Whether it carries records with `acks=0`."""
 
     @property

@@ -118,7 +118,7 @@ class Facts(Protocol):
         """The client library, if it has named itself."""
 
     @property
-    def has_unacknowledged(self) -> bool:
+    def sent_acks_zero(self) -> bool:
         """The client has sent a Produce with `acks=0`, so it takes what it has written for delivered."""
 
     @property
@@ -234,15 +234,15 @@ def _may_reset(it: Facts) -> bool:
 
 def _may_still_write(it: Facts) -> bool:
     """Whether input may be on its way that the client will not send again."""
-    return it.can_forward and not it.has_ended and (it.has_unacknowledged or it.has_left)
+    return it.can_forward and not it.has_ended and (it.sent_acks_zero or it.has_left)
 
 
 def _has_left_input(it: Facts) -> bool:
     return it.has_ended and it.has_waiting_input and it.can_forward
 
 
-def _has_unacknowledged_input(it: Facts) -> bool:
-    return it.has_waiting_input and it.has_unacknowledged
+def _has_acks_zero_input(it: Facts) -> bool:
+    return it.has_waiting_input and it.sent_acks_zero
 
 
 def _is_done(it: Facts) -> bool:
@@ -268,7 +268,7 @@ RULES: Final = (
     Rule((OPEN, DRAINING, DRAINED), (Event.CLIENT_EOF,), CLIENT_DONE, then=_PROGRESS),
     Rule((HALF_CLOSED,), (Event.CLIENT_EOF,), FORWARDING, then=_PROGRESS, keeps_cause=True),
     Rule(RESPONDING, (Event.DISCONNECTED,), FORWARDING, _REPLACE, lambda it: it.has_waiting_input),
-    Rule(RESPONDING, (Event.CLIENT_RESET,), FORWARDING, _REPLACE, _has_unacknowledged_input),
+    Rule(RESPONDING, (Event.CLIENT_RESET,), FORWARDING, _REPLACE, _has_acks_zero_input),
     Rule(RESPONDING, _LOST, CLOSED, _REMOVE),
     Rule(ONLY_FORWARDING, _LOST, FORWARDING, _REPLACE, lambda it: it.has_waiting_input, keeps_cause=True),
     Rule(ONLY_FORWARDING, _LOST, CLOSED, _REMOVE, keeps_cause=True),
@@ -285,7 +285,7 @@ RULES: Final = (
 
     # We end it, after some responses. A client that has left is read to its end instead.
     Rule((OPEN,), (Event.DRAIN,), DRAINING, when=lambda it: not it.has_left, then=_PROGRESS),
-    Rule((DRAINING, DRAINED), (_PROGRESS,), None, when=lambda it: it.is_idle and it.has_unacknowledged,
+    Rule((DRAINING, DRAINED), (_PROGRESS,), None, when=lambda it: it.is_idle and it.sent_acks_zero,
          then=Event.DISMISSED),
     Rule((DRAINING,), (_PROGRESS,), DRAINED, when=lambda it: it.is_idle and not it.is_half_read),
     Rule((DRAINED,), (_PROGRESS,), DRAINING, when=lambda it: it.has_begun and not it.is_idle),

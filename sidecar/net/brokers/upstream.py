@@ -115,7 +115,7 @@ class Upstream(asyncio.Protocol):
     def _hurry_setup(self) -> None:
         """A client that has given up waiting for its first response must not keep a shutdown waiting much longer."""
         limit = self._setup_limit
-        if limit is not None and not (limit.expired() or self._client.has_unacknowledged):
+        if limit is not None and not (limit.expired() or self._client.sent_acks_zero):
             limit.reschedule(asyncio.get_running_loop().time() + CLOSE_TIMEOUT_S)
 
     def _close_transport(self, transport: asyncio.Transport, *, delivers: bool) -> None:
@@ -150,9 +150,9 @@ class Upstream(asyncio.Protocol):
         return self._side.written_bytes + self._side.unsent_bytes - self.undelivered_bytes
 
     @property
-    def has_unacknowledged(self) -> bool:
+    def sent_acks_zero(self) -> bool:
         """Whether it carries records with `acks=0`."""
-        return self._client.has_unacknowledged
+        return self._client.sent_acks_zero
 
     def give_up(self, cause: str) -> None:
         """Aborts the connection, and reports what the client relies on and the broker has not received."""
@@ -221,7 +221,7 @@ class Upstream(asyncio.Protocol):
             self._transport.pause_reading()
 
     def _may_wait_for_room(self) -> bool:
-        if self._side.ended or self._relay.held or self._client.has_unacknowledged:
+        if self._side.ended or self._relay.held or self._client.sent_acks_zero:
             return False
         return has_only_reads(self._client.connection)
 
@@ -244,7 +244,7 @@ class Upstream(asyncio.Protocol):
         except (OSError, TimeoutError, BrokerUnavailable) as error:
             self._log_unreachable(error)
             is_needed = not (self._side.ended or self._finishing)
-            if self in driver.deliveries or (is_needed and self._client.has_unacknowledged):
+            if self in driver.deliveries or (is_needed and self._client.sent_acks_zero):
                 driver.deliveries.discard(self)
                 driver.dropped(self._client.peer, self._side.unsent_bytes, "broker_unreachable")
             self._end()
@@ -415,7 +415,7 @@ class Upstream(asyncio.Protocol):
             if self._watch is not None:
                 driver.dropped(self._client.peer, self._watch.unsent_bytes, "broker_closed")
         if not self._side.ended:
-            if self._client.has_unacknowledged and not self._finishing:
+            if self._client.sent_acks_zero and not self._finishing:
                 watched_bytes = 0 if self._watch is None else self._watch.unsent_bytes
                 size = max(watched_bytes, self._undelivered_at_eof, self.undelivered_bytes)
                 driver.dropped(self._client.peer, size, "broker_closed")

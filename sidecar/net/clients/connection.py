@@ -59,7 +59,7 @@ class Client(ClientProtocol):
         upstream: the connection to its own broker.
         software: the client library, if it names itself.
         gets_state: the ConsistencyState stays in its responses.
-        has_unacknowledged: it has sent a Produce with `acks=0`.
+        sent_acks_zero: it has sent a Produce with `acks=0`.
         is_admitted: it has a broker.
         first_request_id: the correlation id of its first request after ApiVersions and the login; None before.
     """
@@ -84,7 +84,7 @@ class Client(ClientProtocol):
         self._watching: asyncio.TimerHandle | None = None
         self.peer = "?"
         self.software = Software.UNNAMED
-        self.gets_state = self.has_unacknowledged = self.is_admitted = False
+        self.gets_state = self.sent_acks_zero = self.is_admitted = False
         self.first_request_id: int | None = None
 
     def closing(self) -> bool:
@@ -188,7 +188,7 @@ class Client(ClientProtocol):
         if exc is None:
             self.ending.handle(Event.DISCONNECTED, "client_closed")
             return
-        if self.has_unacknowledged and not self.closing() and (rest := take_unread(self.transport)):
+        if self.sent_acks_zero and not self.closing() and (rest := take_unread(self.transport)):
             self.relay.from_client(rest)
         self.ending.handle(Event.CLIENT_RESET, "client_reset")
 
@@ -322,17 +322,17 @@ class Client(ClientProtocol):
         This empties the socket's buffer in spite of flow control, so it is done only once, as the connection ends.
         """
         is_paused = self.has_waiting_input or not self._reading
-        if self.has_unacknowledged or not is_paused or self.connection.awaits_login:
+        if self.sent_acks_zero or not is_paused or self.connection.awaits_login:
             return False
         waiting = self.relay.look_ahead(lambda: take_unread(self.transport))
         self._has_backlog |= bool(waiting)
-        self.has_unacknowledged = contains_acks_zero(waiting)
-        return self.has_unacknowledged
+        self.sent_acks_zero = contains_acks_zero(waiting)
+        return self.sent_acks_zero
 
     @property
     def relies_on_delivery(self) -> bool:
         """Whether it takes its requests for delivered: it uses `acks=0`, or has closed after more than its setup."""
-        return self.has_unacknowledged or (self.ending.is_by_client and self.first_request_id is not None)
+        return self.sent_acks_zero or (self.ending.is_by_client and self.first_request_id is not None)
 
     @property
     def is_delivering(self) -> bool:

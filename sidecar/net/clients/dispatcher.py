@@ -128,7 +128,7 @@ class Dispatcher:
         self._has_begun_login |= api_key in LOGIN_KEYS
         if disposition is Disposition.INCOMPLETE:
             return self._wait(data, position, min(end - position, 2 * arrived))
-        self._client.has_unacknowledged |= disposition is Disposition.SILENT
+        self._client.sent_acks_zero |= disposition is Disposition.SILENT
         if (wanted_bytes := self._look_at_use(api_key, data, start, end)) is not None:
             return self._wait(data, position, wanted_bytes)
         if disposition in (Disposition.PLAIN, Disposition.SILENT):

@@ -173,7 +173,7 @@ class Ending:
                 self._discard_responses(client.transport)
             case Action.STOP_RELAYING:
                 client.relay.client.end()
-                if client.has_unacknowledged and self.state is not State.CLOSED:
+                if client.sent_acks_zero and self.state is not State.CLOSED:
                     client.pass_input_to(self._discard)
             case Action.REPORT_DROPPED:
                 self._report_dropped()
@@ -199,7 +199,7 @@ class Ending:
 
     def _report_dropped(self) -> None:
         client = self._client
-        if not client.has_unacknowledged:
+        if not client.sent_acks_zero:
             return
         # The beginning of a request whose client has left was never handed over.
         kept_bytes = 0 if self._is_truncated() else client.relay.client.kept_bytes + client.relay.request_left
@@ -221,9 +221,9 @@ class Ending:
         return self._client.software
 
     @property
-    def has_unacknowledged(self) -> bool:
+    def sent_acks_zero(self) -> bool:
         """It uses `acks=0`."""
-        return self._client.has_unacknowledged
+        return self._client.sent_acks_zero
 
     @property
     def has_left(self) -> bool:

@@ -107,8 +107,8 @@ class HandOver:
     def _undelivered(self) -> dict[Delivery, int]:
         """Returns how many bytes of producers with `acks=0` wait for each upstream connection, if any do."""
         driver = self._driver
-        sizes = {each: each.undelivered_bytes for each in driver.deliveries if each.has_unacknowledged}
-        sizes |= {each.upstream: each.undelivered_bytes for each in driver.clients if each.has_unacknowledged}
+        sizes = {each: each.undelivered_bytes for each in driver.deliveries if each.sent_acks_zero}
+        sizes |= {each.upstream: each.undelivered_bytes for each in driver.clients if each.sent_acks_zero}
         return {upstream: size for upstream, size in sizes.items() if size}
 
     async def _unfinished_write(self) -> str:
@@ -160,7 +160,7 @@ class HandOver:
 
         def is_delivering() -> bool:
             found: list[ClientHandle | Delivery] = [client for client in driver.clients if client.is_delivering]
-            return any(sender.has_unacknowledged for sender in (*found, *driver.deliveries))
+            return any(sender.sent_acks_zero for sender in (*found, *driver.deliveries))
 
         def all_are_delivered() -> bool:
             for client in driver.clients:
@@ -171,7 +171,7 @@ class HandOver:
         await until(all_are_drained, paused_s + responses_s - self._now_s())
         await until(all_are_delivered, paused_s + PAUSE_S - self._now_s())
         # A broker need not have closed its side, if its kernel has everything.
-        writing = [each.upstream for each in driver.clients if each.has_unacknowledged and not each.closing()]
+        writing = [each.upstream for each in driver.clients if each.sent_acks_zero and not each.closing()]
         for upstream in (*self._undelivered(), *writing):
             return _slow_to_read(upstream)
         return await self._unfinished_write()

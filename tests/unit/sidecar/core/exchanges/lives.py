@@ -31,7 +31,7 @@ class World(NamedTuple):
     """
 
     software: Software
-    has_unacknowledged: bool
+    sent_acks_zero: bool
     awaits_login: bool
     in_flight: int
     has_responded: bool
@@ -85,7 +85,7 @@ def _moves(it):
     if it.request == "unread" and is_open and relays and it.state is not State.FAILING:
         yield it._replace(request="waiting"), Event.PROGRESS
     if it.request == "waiting" and relays and not it.is_broker_slow:
-        yield it._replace(request="forwarded", in_flight=it.in_flight + (not it.has_unacknowledged)), Event.PROGRESS
+        yield it._replace(request="forwarded", in_flight=it.in_flight + (not it.sent_acks_zero)), Event.PROGRESS
     if it.in_flight and relays:
         is_written = it.has_unsent_output or it.state in RESPONDING
         yield it._replace(in_flight=it.in_flight - 1, has_responded=True, has_unsent_output=is_written), Event.PROGRESS
@@ -94,8 +94,8 @@ def _moves(it):
     if is_open:
         yield it._replace(has_left=True), None
         # What is still in the socket is read before the table hears of the reset.
-        request = "waiting" if it.request == "unread" and relays and it.has_unacknowledged else it.request
-        gave_up = it.gave_up or not it.has_unacknowledged
+        request = "waiting" if it.request == "unread" and relays and it.sent_acks_zero else it.request
+        gave_up = it.gave_up or not it.sent_acks_zero
         yield it._replace(transport="gone", request=request, gave_up=gave_up), Event.CLIENT_RESET
     if is_open and it.has_left and it.request != "unread" and not it.has_ended:
         yield it._replace(has_ended=True), Event.CLIENT_EOF
@@ -136,7 +136,7 @@ def _handle(table, it, event, used):
 def _execute(it, action):
     if action is Action.REPLACE_TRANSPORT:
         return it._replace(has_ended=True, has_unsent_output=False)
-    if action is Action.REPORT_DROPPED and it.has_unacknowledged and it.has_input:
+    if action is Action.REPORT_DROPPED and it.sent_acks_zero and it.has_input:
         _require(not it.is_counted, "input", "it is counted twice", it)
         return it._replace(is_counted=True)
     if action in (Action.CLOSE, Action.RESET, Action.ABORT):
@@ -153,9 +153,9 @@ def _execute(it, action):
 
 def _check(before, event, it):
     if it.state is State.CLOSED:
-        _require(it.is_counted == (it.has_unacknowledged and it.has_input), "input", "dropped is not counted", it)
+        _require(it.is_counted == (it.sent_acks_zero and it.has_input), "input", "dropped is not counted", it)
     if before.state in RELAYING and it.state not in RELAYING and it.has_input:
-        is_handed_over = it.has_unacknowledged or it.has_left
+        is_handed_over = it.sent_acks_zero or it.has_left
         _require(not is_handed_over or it.gave_up or not it.can_forward, "input", "it could be delivered", it)
     if it.origin is Event.DRAIN and before.state in RESPONDING and it.state not in RESPONDING:
         _require(not it.in_flight or event is Event.TIMEOUT, "responses", "a drain does not wait for one", it)

@@ -98,7 +98,7 @@ def test_the_architecture_shows_every_state_with_its_successors():
 
 @pytest.mark.parametrize(("is_idle", "is_half_read"), [(True, False), (True, True), (False, False), (False, True)])
 def test_a_connection_is_drained_once_no_request_is_in_flight_or_has_begun(is_idle, is_half_read):
-    facts = SimpleNamespace(is_idle=is_idle, is_half_read=is_half_read, has_unacknowledged=False)
+    facts = SimpleNamespace(is_idle=is_idle, is_half_read=is_half_read, sent_acks_zero=False)
     rule = TABLE.rule_for(State.DRAINING, Event.PROGRESS, facts)
     assert (rule and rule.to) is (State.DRAINED if (is_idle, is_half_read) == (True, False) else None)
 
@@ -123,9 +123,9 @@ def ending(state, *events, facts=""):
         ("OPEN", "CLIENT_EOF", "needs_no_response", "CLOSING"),
         ("OPEN", "CLIENT_EOF", "", "CLIENT_DONE"),
         ("OPEN", "CLIENT_EOF", "needs_no_response has_waiting_input", "CLIENT_DONE"),
-        ("OPEN", "CLIENT_RESET", "has_waiting_input has_unacknowledged", "FORWARDING"),
+        ("OPEN", "CLIENT_RESET", "has_waiting_input sent_acks_zero", "FORWARDING"),
         ("OPEN", "CLIENT_RESET", "has_waiting_input", "CLOSED"),
-        ("OPEN", "CLIENT_RESET", "has_unacknowledged", "CLOSED"),
+        ("OPEN", "CLIENT_RESET", "sent_acks_zero", "CLOSED"),
         ("FORWARDING", "PROGRESS", "has_waiting_input", "FORWARDING"),
         ("FORWARDING", "PROGRESS", "", "CLOSING"),
         ("FORWARDING", "TIMEOUT", "has_waiting_input is_broker_slow", "FORWARDING"),
@@ -138,9 +138,9 @@ def ending(state, *events, facts=""):
         ("DRAINED", "PROGRESS", "has_begun", "DRAINING"),
         ("DRAINED", "PROGRESS", "has_begun is_idle", "DRAINED"),
         ("DRAINED", "PROGRESS", "", "DRAINED"),
-        ("OPEN", "DISMISSED", "can_forward has_unacknowledged", "HALF_CLOSED"),
+        ("OPEN", "DISMISSED", "can_forward sent_acks_zero", "HALF_CLOSED"),
         ("OPEN", "DISMISSED", "can_forward has_left", "HALF_CLOSED"),
-        ("OPEN", "DISMISSED", "has_unacknowledged", "CLOSING"),
+        ("OPEN", "DISMISSED", "sent_acks_zero", "CLOSING"),
         ("OPEN", "DISMISSED", "can_forward has_waiting_input", "CLOSING"),
         ("OPEN", "DISMISSED", "can_forward has_left has_ended", "CLOSING"),
         ("OPEN", "DISMISSED", "can_forward has_ended has_waiting_input", "FORWARDING"),
@@ -157,9 +157,9 @@ def test_an_ending_waits_only_for_what_can_still_be_delivered(state, event, fact
 @pytest.mark.parametrize(
     ("events", "facts", "state"),
     [
-        ("DISMISSED CLIENT_EOF", "can_forward has_unacknowledged", "CLOSING"),
-        ("DISMISSED DISCONNECTED", "can_forward has_unacknowledged", "CLOSED"),
-        ("DISMISSED DISCONNECTED", "can_forward has_unacknowledged has_waiting_input", "FORWARDING"),
+        ("DISMISSED CLIENT_EOF", "can_forward sent_acks_zero", "CLOSING"),
+        ("DISMISSED DISCONNECTED", "can_forward sent_acks_zero", "CLOSED"),
+        ("DISMISSED DISCONNECTED", "can_forward sent_acks_zero has_waiting_input", "FORWARDING"),
         ("CLIENT_EOF DISMISSED", "can_forward has_ended has_waiting_input", "FORWARDING"),
         ("BROKER_RESET ABORT", "", "CLOSING"),
         ("BROKER_CLOSED ABORT", "", "CLOSING"),

@@ -76,7 +76,7 @@ REQUEST = frame(
 class Client:
     """Keeps what its upstream connection tells it."""
 
-    peer, relies_on_delivery, has_unacknowledged = PEER, False, False
+    peer, relies_on_delivery, sent_acks_zero = PEER, False, False
 
     def __init__(self):
         self.listener = SimpleNamespace(lends_identity=True)
@@ -271,9 +271,9 @@ async def test_a_broker_that_cannot_be_reached_is_reported_with_the_reason(
 @pytest.mark.parametrize(
     ("client", "closes", "drops", "kinds"),
     [
-        ({"has_unacknowledged": True}, False, [(5, "broker_unreachable")], [UpstreamClosed]),
+        ({"sent_acks_zero": True}, False, [(5, "broker_unreachable")], [UpstreamClosed]),
         ({"relies_on_delivery": True}, True, [(5, "broker_unreachable")], []),
-        ({"has_unacknowledged": True}, True, [], []),
+        ({"sent_acks_zero": True}, True, [], []),
     ],
 )
 @in_simulated_time
@@ -282,7 +282,7 @@ async def test_what_a_client_relies_on_is_dropped_if_the_broker_cannot_be_reache
 ):
     it = Scene(network, **client)
     it.relay.broker.write(b"12345")
-    assert it.upstream.has_unacknowledged is ("has_unacknowledged" in client)
+    assert it.upstream.sent_acks_zero is ("sent_acks_zero" in client)
     if closes:
         it.upstream.close()
     await settle()
@@ -323,14 +323,14 @@ async def test_a_broker_that_accepts_gets_two_minutes_for_tls_whatever_its_probe
 
 
 @pytest.mark.parametrize(
-    ("closes_s", "has_unacknowledged", "ends_s"), [(0.5, False, 6), (3, False, 8), (0.5, True, 121), (3, True, 121)]
+    ("closes_s", "sent_acks_zero", "ends_s"), [(0.5, False, 6), (3, False, 8), (0.5, True, 121), (3, True, 121)]
 )
 @in_simulated_time
 async def test_a_login_that_hangs_gets_five_seconds_after_a_close_unless_records_would_be_lost(
-    network, closes_s, has_unacknowledged, ends_s
+    network, closes_s, sent_acks_zero, ends_s
 ):
     accepting_at(network, 1)
-    it = Scene(network, login=ALICE, has_unacknowledged=has_unacknowledged)
+    it = Scene(network, login=ALICE, sent_acks_zero=sent_acks_zero)
     it.relay.broker.write(b"12345")
     at(closes_s, it.upstream.close)
     await wait(130)
@@ -484,14 +484,12 @@ async def test_responses_that_arrived_before_a_write_failed_are_delivered(
     assert it.relay.received == received
 
 
-@pytest.mark.parametrize("has_unacknowledged", [True, False])
+@pytest.mark.parametrize("sent_acks_zero", [True, False])
 @pytest.mark.parametrize("sizes", [(0, 0, 0), (9, 2, 3), (1, 9, 3), (1, 2, 9)])
 @in_simulated_time
-async def test_records_without_acks_count_as_dropped_by_the_most_that_was_seen_waiting(
-    network, has_unacknowledged, sizes
-):
+async def test_records_without_acks_count_as_dropped_by_the_most_that_was_seen_waiting(network, sent_acks_zero, sizes):
     """A transport forgets its buffer when it breaks."""
-    it = await opened(network, has_unacknowledged=has_unacknowledged)
+    it = await opened(network, sent_acks_zero=sent_acks_zero)
     watched, at_eof, at_last = sizes
     if watched:
         it.wire.buffered_bytes = watched
@@ -502,7 +500,7 @@ async def test_records_without_acks_count_as_dropped_by_the_most_that_was_seen_w
     it.wire.buffered_bytes = at_last
     it.wire.breaks()
     await wait(300)
-    assert it.drops == [(9, "broker_closed")] * (has_unacknowledged and any(sizes))
+    assert it.drops == [(9, "broker_closed")] * (sent_acks_zero and any(sizes))
     assert (it.client.closes, it.upstream.undelivered_bytes) == ([], 0)
 
 
@@ -600,7 +598,7 @@ async def test_only_large_responses_to_gated_reads_need_room(network):
     [
         lambda it: it.upstream.close(),
         lambda it: it.relay.hold(),
-        lambda it: setattr(it.client, "has_unacknowledged", True),
+        lambda it: setattr(it.client, "sent_acks_zero", True),
         lambda it: setattr(it.client.connection.relayed, "count", 1),
     ],
     ids=["closed", "a login is due", "acks=0", "a plain request"],
@@ -690,7 +688,7 @@ async def test_a_renewal_reads_its_responses_although_the_client_is_slow(network
 @pytest.mark.parametrize("succeeds", [True, False])
 @in_simulated_time
 async def test_a_close_during_a_renewal_waits_for_its_end(network, succeeds):
-    it = await logged_in(network, has_unacknowledged=True)
+    it = await logged_in(network, sent_acks_zero=True)
     await wait(9)
     it.broker.handlers[ApiKey.SASL_HANDSHAKE] = lambda request: asyncio.sleep(1, {"error_code": 0 if succeeds else 33})
     it.upstream.reauthenticate()

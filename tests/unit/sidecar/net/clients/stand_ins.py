@@ -41,7 +41,7 @@ class Upstream:
     """A connection to a broker."""
 
     node_id: int = 7
-    has_unacknowledged: bool = True
+    sent_acks_zero: bool = True
     undelivered_bytes: int = 0
     delivered_bytes: int = 0
 
@@ -58,7 +58,7 @@ class Client:
     """
 
     is_open = True
-    is_new = awaits_login = is_delivering = has_unacknowledged = lingers = _has_ended = False
+    is_new = awaits_login = is_delivering = sent_acks_zero = lingers = _has_ended = False
 
     def __init__(self, driver, name="client", **facts):
         self.upstream, self.connection = Upstream(), self

@@ -192,7 +192,7 @@ async def test_a_client_is_known_by_the_client_id_of_its_first_commit_or_request
 async def test_only_a_producer_with_acks_has_responses_to_lose(acks, carries_data):
     with connected() as scene:
         await scene.sends(produce(acks) + VERSIONS)
-        assert (scene.client.connection.carries_data, scene.client.has_unacknowledged) == (carries_data, not acks)
+        assert (scene.client.connection.carries_data, scene.client.sent_acks_zero) == (carries_data, not acks)
 
 
 @in_simulated_time

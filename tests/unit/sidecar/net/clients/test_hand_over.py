@@ -97,7 +97,7 @@ async def test_records_without_acks_that_take_more_than_a_second_postpone_it(dri
     caplog.set_level(logging.INFO, "tidegate.upgrade")
     upstream = Upstream(undelivered_bytes=100, delivered_bytes=5000)
     if has_client:
-        Client(driver, upstream=upstream, has_unacknowledged=True)
+        Client(driver, upstream=upstream, sent_acks_zero=True)
     else:
         driver.deliveries.add(upstream)
     at(0.5, upstream.deliver, 99)
@@ -110,7 +110,7 @@ async def test_records_without_acks_that_take_more_than_a_second_postpone_it(dri
 
 @in_simulated_time
 async def test_a_broker_is_not_slow_because_more_records_keep_coming(driver):
-    first, second = (Client(driver, name, has_unacknowledged=True).upstream for name in ("first", "second"))
+    first, second = (Client(driver, name, sent_acks_zero=True).upstream for name in ("first", "second"))
     first.undelivered_bytes = 100
     for upstream in (first, second):
         at(0.25, setattr, upstream, "undelivered_bytes", 300)
@@ -123,7 +123,7 @@ async def test_a_broker_is_not_slow_because_more_records_keep_coming(driver):
 @in_simulated_time
 async def test_requests_that_their_client_would_send_again_are_not_waited_for(driver):
     Client(driver, upstream=Upstream(undelivered_bytes=100))
-    driver.deliveries.add(Upstream(has_unacknowledged=False, undelivered_bytes=100))
+    driver.deliveries.add(Upstream(sent_acks_zero=False, undelivered_bytes=100))
     assert await upgrade(driver) == [(0, "paused"), (0, "client drained"), (0, "done")]
 
 
@@ -145,12 +145,12 @@ async def test_clients_that_have_just_come_get_a_quarter_of_a_second_to_set_up(d
     )
 
 
-@pytest.mark.parametrize(("has_unacknowledged", "done_s"), [(True, 4), (False, 3)])
+@pytest.mark.parametrize(("sent_acks_zero", "done_s"), [(True, 4), (False, 3)])
 @in_simulated_time
-async def test_after_three_seconds_the_pause_lasts_only_for_records_without_acks(driver, has_unacknowledged, done_s):
+async def test_after_three_seconds_the_pause_lasts_only_for_records_without_acks(driver, sent_acks_zero, done_s):
     Client(driver, "idle")
-    at(4, setattr, Client(driver, is_delivering=True, has_unacknowledged=has_unacknowledged), "is_delivering", False)
-    driver.deliveries.add(Upstream(has_unacknowledged=False))
+    at(4, setattr, Client(driver, is_delivering=True, sent_acks_zero=sent_acks_zero), "is_delivering", False)
+    driver.deliveries.add(Upstream(sent_acks_zero=False))
     assert (await upgrade(driver))[-1:] == about((done_s, "done"))
 
 
@@ -163,7 +163,7 @@ async def test_a_broker_need_not_close_its_side_if_it_has_all_records(driver):
 @pytest.mark.parametrize("obstacle", ["a client still writes", "a broker does not read"])
 @in_simulated_time
 async def test_a_pause_that_cannot_deliver_all_records_ends_and_is_repeated_ten_seconds_later(driver, caplog, obstacle):
-    client = Client(driver, has_unacknowledged=True, is_delivering=True, lingers=obstacle == "a client still writes")
+    client = Client(driver, sent_acks_zero=True, is_delivering=True, lingers=obstacle == "a client still writes")
     at(1, setattr, client.upstream, "undelivered_bytes", 100 * (not client.lingers))
     at(5, driver.clients.clear)
     assert await upgrade(driver) == about(
