@@ -118,11 +118,6 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     return _parse(SidecarConfig, document)
 
 
-def load_security(path: str | Path | None) -> ClusterSecurity:
-    """Load the section `cluster.security` from a file as `read_command_config` reads it; None: its defaults."""
-    return ClusterSecurity.model_validate({} if path is None else read_command_config(path)["security"])
-
-
 def read_command_config(
     path: str | Path, *, needs_servers: bool = False, command: Sequence[str] = ()
 ) -> dict[str, Any]:

@@ -31,7 +31,6 @@ from tidegate.sidecar.core.cluster.guarantee import obstacle_of
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap, without_stand_ins
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel
-from tidegate.sidecar.core.exchanges import lifecycle
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
     AskBroker,
@@ -454,8 +453,9 @@ class Driver:
             is_same_cluster = former.cluster_id in (None, now.cluster_id)
             # One that has lost its upstream connection only stayed for responses, which have been released by now.
             if is_same_cluster and now.address is None and not (is_bootstrap(node_id) or connection.end_cause):
-                client.report(lifecycle.Event.BROKER_FENCED)
-            elif not is_same_cluster or now.address != former.address:
+                # The broker is only fenced, and Kafka closes no connection for that.
+                continue
+            if not is_same_cluster or now.address != former.address:
                 client.deliver()
                 client.close("broker_left")
 

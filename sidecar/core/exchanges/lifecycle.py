@@ -55,7 +55,6 @@ class Event(Enum):
         BROKER_CLOSED, BROKER_RESET: the broker has ended the upstream connection.
         BROKER_FAILED: there is no broker, it cannot be reached, or it does not speak Kafka's protocol.
         BROKER_STALLED: it has read nothing for minutes.
-        BROKER_FENCED: the cluster no longer lists it. Kafka closes no connection for that, so there is no rule.
         REJECTED: the client has broken the protocol, or is not allowed.
         READ_FAILED: a gated read has timed out, and no error would tell this client so.
         DISMISSED: a limit, a broker's new address, a shutdown or an upgrade ends it, whatever is in flight.
@@ -73,7 +72,6 @@ class Event(Enum):
     BROKER_RESET = auto()
     BROKER_FAILED = auto()
     BROKER_STALLED = auto()
-    BROKER_FENCED = auto()
     REJECTED = auto()
     READ_FAILED = auto()
     DISMISSED = auto()

@@ -11,11 +11,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.support.command_config import load_security
 from tidegate.config.changes import RestartRequired, changes
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
-from tidegate.config.load import from_arguments, load_security, load_sidecar, parse_sidecar
+from tidegate.config.load import from_arguments, load_sidecar, parse_sidecar
 from tidegate.sidecar.reloading import Reloader
 
 SSL = "security.protocol=SSL\n"

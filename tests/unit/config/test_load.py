@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
+from tests.support.command_config import load_security
 from tidegate.config.faults import ConfigError
-from tidegate.config.load import from_arguments, load_security, load_sidecar, parse_sidecar
+from tidegate.config.load import from_arguments, load_sidecar, parse_sidecar
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 

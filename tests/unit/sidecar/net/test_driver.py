@@ -23,7 +23,7 @@ from tidegate.config.sidecar import Limits, SidecarConfig
 from tidegate.sidecar.core.cluster.actions import Unwatch, Watch
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId, Seq
-from tidegate.sidecar.core.exchanges import actions, lifecycle
+from tidegate.sidecar.core.exchanges import actions
 from tidegate.sidecar.core.exchanges.events import ClientClosed, ClientClosing, StateRequested, Tick
 from tidegate.sidecar.core.messages.requests import read_request
 from tidegate.sidecar.core.sessions.session import Scope
@@ -367,7 +367,7 @@ async def test_a_broker_gets_a_port_and_is_watched_until_it_leaves(node_id, serv
     ]
 
 
-CLOSED, FENCED = [call.deliver(), call.close("broker_left")], [call.report(lifecycle.Event.BROKER_FENCED)]
+CLOSED, FENCED = [call.deliver(), call.close("broker_left")], []
 
 
 @pytest.mark.parametrize(

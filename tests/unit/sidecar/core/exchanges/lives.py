@@ -104,7 +104,7 @@ def _moves(it):
     if relays:
         yield it._replace(is_broker_slow=not it.is_broker_slow), None
         yield from ((it._replace(can_forward=False, is_broker_slow=False), event) for event in BY_BROKER)
-        yield from ((it, event) for event in (Event.BROKER_FENCED, Event.READ_FAILED, Event.DISMISSED, Event.DRAIN))
+        yield from ((it, event) for event in (Event.READ_FAILED, Event.DISMISSED, Event.DRAIN))
         yield it._replace(gave_up=True), Event.REJECTED
         if it.has_left and it.has_input and not it.is_broker_slow:
             yield it._replace(gave_up=True), Event.CLIENT_STUCK
@@ -118,7 +118,7 @@ def _moves(it):
 def _handle(table, it, event, used):
     """Does what `Ending.handle` does."""
     before, first = it, event
-    has_cause = event not in (Event.PROGRESS, Event.TIMEOUT, Event.BROKER_FENCED)
+    has_cause = event not in (Event.PROGRESS, Event.TIMEOUT)
     while event is not None and (rule := table.rule_for(it.state, event, it)) is not None:
         used.add(rule)
         if has_cause and not (rule.keeps_cause and it.origin):
@@ -159,8 +159,6 @@ def _check(before, event, it):
         _require(not is_handed_over or it.gave_up or not it.can_forward, "input", "it could be delivered", it)
     if it.origin is Event.DRAIN and before.state in RESPONDING and it.state not in RESPONDING:
         _require(not it.in_flight or event is Event.TIMEOUT, "responses", "a drain does not wait for one", it)
-    if event is Event.BROKER_FENCED:
-        _require(it == before, "ending", "the broker's silence is broken", it)
     if event in BY_BROKER:
         _require(it.state not in RELAYING, "ending", "the client outlives its upstream connection", it)
 

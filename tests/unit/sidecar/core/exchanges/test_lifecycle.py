@@ -15,7 +15,6 @@ from tidegate.sidecar.core.exchanges.lifecycle import (
     Action,
     Event,
     Facts,
-    Rule,
     State,
     Table,
     ends_by_reset,
@@ -61,7 +60,6 @@ MUTATIONS = {
     "a drain does not wait": ("responses", changed(State.DRAINING, Event.PROGRESS, None, when=None)),
     "a reset becomes a close": ("ending", resets_if(lambda it: not is_brokers(it) and ends_by_reset(it))),
     "a close becomes a reset": ("ending", resets_if(lambda it: is_brokers(it) or ends_by_reset(it))),
-    "fencing closes": ("ending", [Rule(RELAYING, (Event.BROKER_FENCED,), None, then=Event.DISMISSED), *RULES]),
     "only a client with a name is reset": (
         "retry",
         resets_if(lambda it: ends_by_reset(it) and (is_brokers(it) or bool(it.software.value))),

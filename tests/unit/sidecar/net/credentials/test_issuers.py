@@ -8,9 +8,9 @@ import pytest
 
 from tests.support.aws import Sts, use_made_up_credentials
 from tests.support.certificates import Authority
+from tests.support.command_config import load_security
 from tests.support.issuer import Issuer
 from tests.support.waiting import until
-from tidegate.config.load import load_security
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import server_context
 from tidegate.sidecar.net.credentials import token_renewal

@@ -14,9 +14,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from scramp import ScramException, ScramMechanism
 
+from tests.support.command_config import load_security
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.config.load import load_security
 from tidegate.sidecar.net.credentials.sasl import (
     ITERATIONS_MAX,
     Credentials,
