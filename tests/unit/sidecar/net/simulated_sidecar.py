@@ -15,9 +15,10 @@ from functools import partial
 
 import pytest
 
+from tests.support.fake_login import FakeSasl
 from tests.support.kafka.ports import free_ports
 from tests.support.simulated_time import elapsed_s
-from tests.unit.sidecar.net.brokers.network import wait
+from tests.unit.sidecar.net.brokers.network import delay, plain_login, wait
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
@@ -30,13 +31,15 @@ from tidegate.sidecar.net.clients.connection import Client
 PEER = "127.0.0.1:50000"
 ORDERS = {"topics": [{"name": "orders"}]}
 VERSIONS = request(ApiKey.API_VERSIONS, 0, 1, {})
-METADATA = request(ApiKey.METADATA, 12, 2, {"topics": []})
+METADATA = request(ApiKey.METADATA, 12, 2, {"topics": [], "allow_auto_topic_creation": False})
 CREATE = request(ApiKey.CREATE_TOPICS, 7, 3, {**ORDERS, "timeout_ms": 600_000})
 LIST_OFFSETS = request(ApiKey.LIST_OFFSETS, 7, 4, ORDERS)
 FETCH = request(ApiKey.FETCH, 12, 5, {})
 ACKS_ZERO = request(ApiKey.PRODUCE, 9, 6, {"acks": 0, "topic_data": ORDERS["topics"]})
 ACKS_ONE = request(ApiKey.PRODUCE, 9, 7, {"acks": 1, "topic_data": ORDERS["topics"]})
 
+NO_BARRIER = {"write_barrier": "none"}
+"""Consistency settings with which a read at the late broker is routed."""
 ON_USE = {"write_barrier": "on_use", "wait_timeout_ms": 300_000}
 """Consistency settings with which a use waits for minutes."""
 FEW_PROBES = {"min_interval_ms": 500}
@@ -46,6 +49,11 @@ FEW_PROBES = {"min_interval_ms": 500}
 def about(time_s, late_s=0.25):
     """Equals this time, or one that polling has delayed a little."""
     return pytest.approx(time_s + late_s / 2, abs=late_s / 2 + 0.001)
+
+
+def with_logins(**sasl):
+    """Returns arguments for `simulated` with which the sidecar logs in as alice, and clients may as bob."""
+    return {"sasl": FakeSasl({"alice": "secret", "bob": "secret"}, **sasl), "cluster": {"security": plain_login()}}
 
 
 async def instant():
@@ -88,6 +96,10 @@ class KafkaClient(asyncio.Protocol):
         api_key, version, _ = peek_request(data[4:])
         payload = self.responses[before]
         return decode_response(api_key, version, payload, response_body_offset(payload, api_key, version))
+
+    async def log_in(self, user):
+        await self.ask(request(ApiKey.SASL_HANDSHAKE, 1, 8, {"mechanism": "PLAIN"}))
+        await self.ask(request(ApiKey.SASL_AUTHENTICATE, 1, 9, {"auth_bytes": f"\0{user}\0secret".encode()}))
 
     def close(self):
         self.transport.abort()
@@ -139,12 +151,43 @@ class SimulatedSidecar:
         client.upstream = next((wire for wire in self._network.wires if wire.protocol is accepted.upstream), None)
         return client
 
+    async def stalled_producer(self, data=ACKS_ZERO, *, has_left=False):
+        """Returns a client whose broker reads its request only after ``upstream.transmit``."""
+        producer = await self.connect(1)
+        producer.upstream.stall()
+        await producer.send(data)
+        if has_left:
+            producer.close()
+            await instant()
+        return producer
+
+    async def waiting_client(self, data, response_s):
+        """Returns a client with a request in flight, to which broker 1 responds after so many seconds."""
+        client = await self.connect(1)
+        delay(self.brokers[1], peek_request(data[4:])[0], response_s)
+        await client.send(data)
+        return client
+
     async def create_topic(self):
         """Has a client create the topic "orders", which only broker 1 shows until `catch_up`."""
         admin = await self.connect(1)
         await admin.ask(CREATE)
         admin.close()
         await instant()
+
+    async def hold_reads(self):
+        """Has a client create a topic that no broker shows until `catch_up`; needs `NO_BARRIER`."""
+
+        def create(request):
+            self.cluster.commit(seen_by=())
+            return ORDERS
+
+        self.brokers[1].handlers[ApiKey.CREATE_TOPICS] = create
+        await self.create_topic()
+
+    def reads(self, node_id):
+        """Returns the clients' Metadata requests that a broker has received."""
+        return [each for each in self.brokers[node_id].asked_for(ApiKey.METADATA) if not each.client_id]
 
     def catch_up(self):
         """Lets all brokers show all writes, and a further record every 500 ms, as an idle cluster does."""
@@ -162,7 +205,7 @@ class SimulatedSidecar:
 
 
 @contextlib.asynccontextmanager
-async def simulated(network, *, broker_count=2, sasl=None, **sections):
+async def simulated(network, *, broker_count=2, sasl=None, carries_state=False, **sections):
     """Yields a `SimulatedSidecar` with these sections of the configuration; almost no time has passed by then."""
     cluster = await network.cluster(broker_count, sasl=sasl)
 
@@ -171,6 +214,7 @@ async def simulated(network, *, broker_count=2, sasl=None, **sections):
         return ORDERS
 
     for broker in cluster.brokers.values():
+        broker.carries_state = carries_state
         broker.handlers[ApiKey.CREATE_TOPICS] = create
         broker.handlers[ApiKey.LIST_OFFSETS] = broker.handlers[ApiKey.FETCH] = lambda request: {}
         broker.handlers[ApiKey.PRODUCE] = lambda request: {} if request.body["acks"] else None
