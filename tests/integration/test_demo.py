@@ -16,6 +16,7 @@ from tests.support.programs import program
 from tests.support.recipes import ROOT
 
 COMMAND = (sys.executable, "-P", "-m", "tidegate", "demo")
+PATHS = ("direct", "sidecar", "routing")
 READS_MIN = 50
 """Long enough for a busy machine."""
 TIMEOUT_S = 120.0
@@ -41,17 +42,19 @@ def test_only_direct_reads_are_stale() -> None:
     assert process.returncode == 0, errors
     (line,) = out.splitlines()
     document = json.loads(line)
-    assert document.keys() == {"direct", "sidecar", "seconds", "lag_ms", "read_ms_p50", "write_ms_p50", "admin"}
-    direct, sidecar = document["direct"], document["sidecar"]
-    assert min(direct["reads"], sidecar["reads"]) >= READS_MIN
+    assert document.keys() == {*PATHS, "seconds", "lag_ms", "read_ms_p50", "write_ms_p50", "admin"}
+    direct, sidecar, routing = (document[path] for path in PATHS)
+    assert min(direct["reads"], sidecar["reads"], routing["reads"]) >= READS_MIN
     # One broker in three lags, but on a busy machine some reads come too late to be stale.
     assert direct["stale"] >= direct["reads"] / 20
-    assert sidecar["stale"] == 0
-    assert (direct["failed"], sidecar["failed"]) == (0, 0)
+    assert (sidecar["stale"], routing["stale"]) == (0, 0)
+    assert (direct["failed"], sidecar["failed"], routing["failed"]) == (0, 0, 0)
     assert document["lag_ms"] == 500
     assert 15 <= document["seconds"] <= took_s + 0.1
-    assert all(document["read_ms_p50"][route] > 0 for route in ("direct", "sidecar"))
-    assert document["write_ms_p50"]["sidecar"] >= 500, "a write waits for the late broker"
+    assert all(document["read_ms_p50"][route] > 0 for route in PATHS)
+    write_ms = document["write_ms_p50"]
+    assert write_ms["sidecar"] >= 500, "a write waits for the late broker"
+    assert write_ms["routing"] < (write_ms["direct"] + write_ms["sidecar"]) / 2, "routing alone holds no write"
     assert errors.startswith("tidegate demo: broker 3 applies every change 500 ms late; ")
 
 
@@ -76,6 +79,7 @@ def test_make_run_ends_with_the_table_without_a_terminal():
     command = [program("make", "make"), "-o", ".venv/runtime", "run", f"BIN={Path(sys.executable).parent}"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT_S, check=True)
     assert re.search(r"^direct +\d+ +[1-9].*\nthrough the sidecar +[1-9]\d* +0 ", ended.stdout, re.MULTILINE)
+    assert re.search(r"^routing alone +[1-9]\d* +0 ", ended.stdout, re.MULTILINE)
 
 
 @pytest.mark.parametrize(

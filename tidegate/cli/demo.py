@@ -31,8 +31,9 @@ def demo(ctx: click.Context, seconds: float | None, as_json: bool, lag_ms: int) 
     """Show stale reads, and how the sidecar prevents them.
 
     Starts a sidecar and a cluster of 3 controllers and 3 brokers, one of which lags, all on free
-    loopback ports. A workload changes topics, configs and ACLs, and reads each change back at once,
-    both directly from the brokers and through the sidecar. Stop it with Ctrl-C.
+    loopback ports. A workload changes topics, configs and ACLs, and reads each change back at once:
+    directly from the brokers, through the sidecar, and through a second sidecar that only routes reads
+    and holds no write. Stop it with Ctrl-C.
 
     \b
     Example:

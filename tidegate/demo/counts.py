@@ -1,4 +1,4 @@
-"""The workload's counts for each path, direct and through the sidecar, and the results of the demo."""
+"""The workload's counts for each path, direct and through each sidecar, and the results of the demo."""
 
 from __future__ import annotations
 
@@ -62,27 +62,27 @@ class Results:
     """The results at one moment.
 
     Attributes:
-        admin: `HOST:PORT` of the sidecar's admin listener.
+        sidecar: through the main sidecar, which holds writes.
+        routing: through the sidecar without a write barrier.
+        admin: `HOST:PORT` of the main sidecar's admin listener.
     """
 
     direct: ReadCounts
     sidecar: ReadCounts
+    routing: ReadCounts
     seconds: float
     lag_ms: int
     admin: str
 
     def document(self) -> dict[str, Any]:
         """Return the JSON object that `--json` prints."""
+        paths = {"direct": self.direct, "sidecar": self.sidecar, "routing": self.routing}
         return {
-            "direct": _counts(self.direct),
-            "sidecar": _counts(self.sidecar),
+            **{path: _counts(counts) for path, counts in paths.items()},
             "seconds": round(self.seconds, 1),
             "lag_ms": self.lag_ms,
-            "read_ms_p50": {"direct": _rounded(self.direct.read_ms_p50), "sidecar": _rounded(self.sidecar.read_ms_p50)},
-            "write_ms_p50": {
-                "direct": _rounded(self.direct.write_ms_p50),
-                "sidecar": _rounded(self.sidecar.write_ms_p50),
-            },
+            "read_ms_p50": {path: _rounded(counts.read_ms_p50) for path, counts in paths.items()},
+            "write_ms_p50": {path: _rounded(counts.write_ms_p50) for path, counts in paths.items()},
             "admin": self.admin,
         }
 

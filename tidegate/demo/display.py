@@ -47,12 +47,13 @@ def page(snapshot: Snapshot) -> Group:
     results = snapshot.results
     return Group(
         Text(
-            f"Tidegate demo, {results.seconds:.0f} s, until Ctrl-C. Watch it at http://{results.admin}/\n\n"
+            f"Tidegate demo, {results.seconds:.0f} s, until Ctrl-C. Watch it at http://{results.admin}/\n"
             f"Broker {snapshot.lagging} applies every change {results.lag_ms} ms late.\n"
             "Each change, once acknowledged or seen, is read at once through every broker.\n"
         ),
         reads(results),
         Text("\nThe sidecar sends reads where the change is, and holds writes for all brokers.", style="dim"),
+        Text("With routing alone (write_barrier: none), writes return at once.", style="dim"),
         Text("\nMetadata records behind the head"),
         _bars(snapshot.lags),
         Text(""),
@@ -65,10 +66,8 @@ def line(snapshot: Snapshot) -> str:
     """Return the line for a pipe or a file."""
     results = snapshot.results
     lags = " ".join(f"{node_id}={lag}" for node_id, lag in snapshot.lags.items())
-    return (
-        f"{results.seconds:5.1f} s  direct: {_summary(results.direct)}  "
-        f"through the sidecar: {_summary(results.sidecar)}  lag: {lags}"
-    )
+    paths = "  ".join(f"{name}: {_summary(counts)}" for name, counts in _paths(results).items())
+    return f"{results.seconds:5.1f} s  {paths}  lag: {lags}"
 
 
 def opening(snapshot: Snapshot) -> str:
@@ -81,12 +80,12 @@ def opening(snapshot: Snapshot) -> str:
 
 
 def reads(results: Results) -> Table:
-    """Return the table that compares both routes."""
+    """Return the table that compares the paths."""
     table = Table(box=None, pad_edge=False, padding=(0, 3, 0, 0))
     table.add_column("")
     for name in ("reads", "stale", "", "read ms", "write ms", "failed"):
         table.add_column(name, justify="right")
-    for name, counts in (("direct", results.direct), ("through the sidecar", results.sidecar)):
+    for name, counts in _paths(results).items():
         table.add_row(
             name,
             str(counts.reads),
@@ -96,6 +95,10 @@ def reads(results: Results) -> Table:
             str(counts.failed),
         )
     return table
+
+
+def _paths(results: Results) -> dict[str, ReadCounts]:
+    return {"direct": results.direct, "through the sidecar": results.sidecar, "routing alone": results.routing}
 
 
 def _bars(lags: Mapping[int, int]) -> Table:

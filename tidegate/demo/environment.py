@@ -1,10 +1,13 @@
-"""Starts the demo's cluster, with a lagging broker, and a sidecar, in this process and on free loopback ports."""
+"""Starts the demo's cluster, with a lagging broker, and two sidecars, in this process and on free loopback ports.
+
+The main sidecar holds every write, and serves the status page. The other has no write barrier, to show routing alone.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final, final
 
@@ -26,7 +29,10 @@ DRAIN_TIMEOUT_MS: Final = 2000
 """Short, because a user's client may still be connected when the demo ends."""
 
 _TRIES: Final = 5
-_PORTS: Final = 3 + BROKERS
+_SIDECAR_PORTS: Final = 2 + BROKERS
+"""Bootstrap, admin, and a port for each broker."""
+_PORTS: Final = 2 * _SIDECAR_PORTS + 1
+"""The last port is the backend's admin port."""
 
 
 class StartFailed(Exception):
@@ -36,12 +42,13 @@ class StartFailed(Exception):
 @final
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """A running cluster with a sidecar.
+    """A running cluster with its sidecars.
 
     Attributes:
-        bootstrap: the sidecar's `bootstrap.servers`.
-        admin: the sidecar's admin address; `backend_admin` is the cluster's.
-        brokers: the brokers' addresses, by node id; `nodes` are the sidecar's ports for them.
+        bootstrap: the main sidecar's `bootstrap.servers`.
+        admin: the main sidecar's admin address; `backend_admin` is the cluster's.
+        brokers: the brokers' addresses, by node id; `nodes` are the main sidecar's ports for them.
+        routing_nodes: the ports of the sidecar without a write barrier.
     """
 
     backend: Backend
@@ -50,6 +57,7 @@ class Environment:
     backend_admin: str
     brokers: tuple[tuple[str, int], ...]
     nodes: tuple[tuple[str, int], ...]
+    routing_nodes: tuple[tuple[str, int], ...]
 
     def lags(self) -> dict[int, int]:
         """Return how many records each broker is behind the head, by node id."""
@@ -59,7 +67,7 @@ class Environment:
 
 @contextlib.asynccontextmanager
 async def start_environment(lag_ms: int, report: Callable[[str], Any]) -> AsyncIterator[Environment]:
-    """Start the cluster and the sidecar, and stop them on exit.
+    """Start the cluster and the sidecars, and stop them on exit.
 
     Args:
         lag_ms: The delay with which the lagging broker applies committed records.
@@ -83,39 +91,50 @@ async def start_environment(lag_ms: int, report: Callable[[str], Any]) -> AsyncI
 
 
 async def _start(stack: contextlib.AsyncExitStack, ports: range, report: Callable[[str], Any]) -> Environment:
-    bootstrap, admin, backend_admin, *nodes = ports
+    main_ports = ports[:_SIDECAR_PORTS]
+    routing_ports = ports[_SIDECAR_PORTS:-1]
+    backend_admin = ports[-1]
     cluster = replace(
         embedded(controllers=CONTROLLERS, brokers=BROKERS), admin=(LOOPBACK, backend_admin), refuses_missing_topics=True
     )
     backend = await stack.enter_async_context(Backend(cluster))
+    # The workers write without a pause, so `auto` would take them for a bulk job after ten seconds.
+    main = _sidecar_config(backend, main_ports, write_barrier="effective")
+    admin = str(main.admin.bind)
+    await _start_sidecar(stack, main, {"/demo": lambda: report(admin)})
+    await _start_sidecar(stack, _sidecar_config(backend, routing_ports, write_barrier="none"), {})
+    return Environment(
+        backend=backend,
+        bootstrap=str(main.listeners[0].bind),
+        admin=admin,
+        backend_admin=str(HostPort(LOOPBACK, backend_admin)),
+        brokers=tuple(broker.address for broker in backend.brokers.values()),
+        nodes=tuple((LOOPBACK, port) for port in main_ports[-BROKERS:]),
+        routing_nodes=tuple((LOOPBACK, port) for port in routing_ports[-BROKERS:]),
+    )
+
+
+def _sidecar_config(backend: Backend, ports: range, *, write_barrier: str) -> SidecarConfig:
+    bootstrap, admin, *nodes = ports
     config, faults = validate(
         SidecarConfig,
         {
             "cluster": {"bootstrap_servers": backend.bootstrap_servers},
             "listeners": [{"bind": f"{LOOPBACK}:{bootstrap}", "node_ports": f"{nodes[0]}-{nodes[-1]}"}],
-            # The workers write without a pause, so `auto` would take them for a bulk job after ten seconds.
-            "consistency": {"write_barrier": "effective"},
+            "consistency": {"write_barrier": write_barrier},
             "limits": {"drain_timeout_ms": DRAIN_TIMEOUT_MS},
             "admin": {"bind": f"{LOOPBACK}:{admin}"},
         },
     )
     assert config is not None, faults
-    await _start_sidecar(stack, config, report)
-    return Environment(
-        backend=backend,
-        bootstrap=str(HostPort(LOOPBACK, bootstrap)),
-        admin=str(HostPort(LOOPBACK, admin)),
-        backend_admin=str(HostPort(LOOPBACK, backend_admin)),
-        brokers=tuple(broker.address for broker in backend.brokers.values()),
-        nodes=tuple((LOOPBACK, port) for port in nodes),
-    )
+    return config
 
 
-async def _start_sidecar(stack: contextlib.AsyncExitStack, config: SidecarConfig, report: Callable[[str], Any]) -> None:
+async def _start_sidecar(
+    stack: contextlib.AsyncExitStack, config: SidecarConfig, documents: Mapping[str, Callable[[], Any]]
+) -> None:
     ready = asyncio.Event()
-    app = sidecar_app.App(
-        config, lambda _line: ready.set(), documents={"/demo": lambda: report(str(config.admin.bind))}
-    )
+    app = sidecar_app.App(config, lambda _line: ready.set(), documents=documents)
     running = asyncio.create_task(app.run())
 
     async def end() -> None:

@@ -1,4 +1,4 @@
-"""Runs the demo: starts the cluster and the sidecar, runs the workload, and prints the results until time is up."""
+"""Runs the demo: starts the cluster and the sidecars, runs the workload, and prints the results until time is up."""
 
 from __future__ import annotations
 
@@ -61,14 +61,22 @@ async def _play(console: Console, seconds: float | None, lag_ms: int, *, quiet: 
     stopping = asyncio.Event()
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, stopping.set)
-    direct, sidecar, begun_s = ReadCounts(), ReadCounts(), loop.time()
+    direct = ReadCounts()
+    sidecar = ReadCounts()
+    routing = ReadCounts()
+    begun_s = loop.time()
 
     def results(admin: str) -> Results:
-        return Results(direct=direct, sidecar=sidecar, seconds=loop.time() - begun_s, lag_ms=lag_ms, admin=admin)
+        elapsed_s = loop.time() - begun_s
+        return Results(direct=direct, sidecar=sidecar, routing=routing, seconds=elapsed_s, lag_ms=lag_ms, admin=admin)
 
     async with start_environment(lag_ms, lambda admin: results(admin).document()) as environment:
         begun_s = loop.time()
-        paths = {"direct": (environment.brokers, direct), "sidecar": (environment.nodes, sidecar)}
+        paths = {
+            "direct": (environment.brokers, direct),
+            "sidecar": (environment.nodes, sidecar),
+            "routing": (environment.routing_nodes, routing),
+        }
         working = asyncio.create_task(workload.run(paths))
         showing = asyncio.create_task(_show(console, environment, results, quiet=quiet))
         ending = asyncio.create_task(stopping.wait())

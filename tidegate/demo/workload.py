@@ -1,10 +1,10 @@
 """The workload: makes a change, and once it is acknowledged or seen, reads it through every broker at once.
 
-The sidecar acknowledges a write when all brokers have it. Another client of the service sees it sooner, and from then
-on its reads have to be kept from the late broker.
+The main sidecar acknowledges a write when all brokers have it. Another client of the service sees it sooner, and from
+then on its reads have to be kept from the late broker.
 
-Each worker makes every change on two paths at the same time, directly and through the sidecar, so that both have the
-same load. The workload treats both alike: it only gets their addresses.
+Each worker makes every change on all paths at the same time, directly and through each sidecar, so that all have the
+same load. The workload treats the paths alike: it only gets their addresses.
 """
 
 from __future__ import annotations

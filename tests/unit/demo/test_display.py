@@ -25,6 +25,7 @@ def snapshot() -> Snapshot:
     results = Results(
         direct=counts(fresh=6, stale=3),
         sidecar=counts(fresh=9, stale=0, latency_ms=2.5),
+        routing=counts(fresh=8, stale=0, latency_ms=1.5),
         seconds=12.04,
         lag_ms=500,
         admin="127.0.0.1:9464",
@@ -55,17 +56,18 @@ def test_json_results(snapshot: Snapshot) -> None:
     assert snapshot.results.document() == {
         "direct": {"reads": 9, "stale": 3, "failed": 0},
         "sidecar": {"reads": 9, "stale": 0, "failed": 0},
+        "routing": {"reads": 8, "stale": 0, "failed": 0},
         "seconds": 12.0,
         "lag_ms": 500,
-        "read_ms_p50": {"direct": 1.23, "sidecar": 2.5},
-        "write_ms_p50": {"direct": 123.4, "sidecar": 250.0},
+        "read_ms_p50": {"direct": 1.23, "sidecar": 2.5, "routing": 1.5},
+        "write_ms_p50": {"direct": 123.4, "sidecar": 250.0, "routing": 150.0},
         "admin": "127.0.0.1:9464",
     }
 
 
 def test_no_median_before_the_first_read(snapshot: Snapshot) -> None:
-    nothing = replace(snapshot.results, direct=ReadCounts(), sidecar=ReadCounts())
-    assert nothing.document()["read_ms_p50"] == {"direct": None, "sidecar": None}
+    nothing = replace(snapshot.results, direct=ReadCounts(), sidecar=ReadCounts(), routing=ReadCounts())
+    assert nothing.document()["read_ms_p50"] == {"direct": None, "sidecar": None, "routing": None}
     assert row(rendered(replace(snapshot, results=nothing)), "direct") == ["0", "0", "0.0", "%", "-", "-", "0"]
 
 
@@ -80,6 +82,7 @@ def test_table_has_a_row_for_each_path(snapshot: Snapshot) -> None:
     lines = rendered(snapshot)
     assert row(lines, "direct") == ["9", "3", "33.3", "%", "1.2", "123.4", "0"]
     assert row(lines, "through the sidecar") == ["9", "0", "0.0", "%", "2.5", "250.0", "0"]
+    assert row(lines, "routing alone") == ["8", "0", "0.0", "%", "1.5", "150.0", "0"]
 
 
 def test_bar_length_is_the_lag(snapshot: Snapshot) -> None:
@@ -118,7 +121,8 @@ def test_line_without_a_terminal(snapshot: Snapshot) -> None:
     snapshot.results.direct.failed = 2
     assert display.line(snapshot) == (
         " 12.0 s  direct: 9 reads, 3 stale, p50 1.2 ms, writes 123.4 ms, 2 failed  "
-        "through the sidecar: 9 reads, 0 stale, p50 2.5 ms, writes 250.0 ms  lag: 1=0 2=1 3=30"
+        "through the sidecar: 9 reads, 0 stale, p50 2.5 ms, writes 250.0 ms  "
+        "routing alone: 8 reads, 0 stale, p50 1.5 ms, writes 150.0 ms  lag: 1=0 2=1 3=30"
     )
     assert "page http://127.0.0.1:9464/, sidecar 127.0.0.1:19092, brokers 127.0.0.1:1,127.0.0.1:2" in display.opening(
         snapshot

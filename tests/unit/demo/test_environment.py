@@ -27,14 +27,14 @@ async def test_only_the_last_broker_lags() -> None:
 
 async def test_each_broker_has_a_port_that_is_closed_on_exit() -> None:
     async with start_environment(0, str) as running:
-        addresses = {*running.brokers, *running.nodes}
-        assert len(addresses) == 6
+        addresses = {*running.brokers, *running.nodes, *running.routing_nodes}
+        assert len(addresses) == 9
         assert not any(is_free(address) for address in addresses)
     assert all(is_free(address) for address in addresses)
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-@pytest.mark.parametrize("lost", range(6), ids=["bootstrap", "admin", "backend admin", "node 1", "node 2", "node 3"])
+@pytest.mark.parametrize("lost", range(module._PORTS))
 async def test_retries_when_a_port_was_taken(monkeypatch: pytest.MonkeyPatch, lost: int) -> None:
     both = free_ports(2 * module._PORTS)
     taken, free = both[: module._PORTS], both[module._PORTS :]
