@@ -39,8 +39,9 @@ Row: TypeAlias = Mapping[str, Any]
 def status(ctx: click.Context, admin: str, token_file: str | None, watch: bool, as_json: bool) -> None:
     """Show the state of a running sidecar.
 
-    Shows the end of the metadata log, how far each broker has read it and how late it shows changes, which
-    requests are held, and what became of recent ones. The exit code is 3 if no sidecar responds.
+    Shows the end of the metadata log, how far each broker has read it, how late it shows changes and how
+    quickly it responds, which requests are held, and what became of recent ones.
+    The exit code is 3 if no sidecar responds.
 
     \b
     Example:
@@ -100,6 +101,7 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
         Text(f"{_head(head)}; {len(sessions)} session{'s' * (len(sessions) != 1)}"),
         _table("Brokers", brokers, _BROKER_COLUMNS, "none known yet", rows_max),
         *_delays(brokers),
+        *_response_times(brokers, rows_max),
         _table("Held requests", _get(admin, "held"), _HELD_COLUMNS, "none", rows_max),
         _recent(_get(admin, "recent")),
     )
@@ -149,8 +151,22 @@ def _delays(brokers: Sequence[Row]) -> list[Text]:
     return [Text(f"\nDelay after the first broker: {delays}{_more(len(known))}")] if known else []
 
 
-def _more(count: int) -> str:
-    return f" and {count - NAMED_MAX} more" if count > NAMED_MAX else ""
+def _response_times(brokers: Sequence[Row], named_max: int) -> list[Text]:
+    """Returns a line with the avoided brokers first, then the slowest. Older sidecars report neither."""
+    known = [row for row in brokers if row.get("response_ms") is not None or row.get("avoided")]
+    known.sort(key=lambda row: (not row.get("avoided"), -(row.get("response_ms") or 0)))
+    times = ", ".join(map(_response_time, known[:named_max]))
+    return [Text(f"\nResponse time: {times}{_more(len(known), named_max)}")] if known else []
+
+
+def _response_time(broker: Row) -> str:
+    response_ms = broker.get("response_ms")
+    duration = "unknown" if response_ms is None else f"{response_ms} ms"
+    return f"broker {broker.get('node_id')} {duration}" + (" (avoided)" if broker.get("avoided") else "")
+
+
+def _more(count: int, named_max: int = NAMED_MAX) -> str:
+    return f" and {count - named_max} more" if count > named_max else ""
 
 
 def _table(title: str, rows: Sequence[Row], columns: Mapping[str, str], empty: str, rows_max: int) -> Table | Text:

@@ -114,6 +114,28 @@ def test_the_late_broker_is_named() -> None:
     assert "[red]app CreateTopics - 42 2, 3" in " ".join(shown.split())
 
 
+def test_avoided_brokers_come_first():
+    states = (1, 0.8, False), (2, None, True), (3, 203.4, True), (4, None, False)
+    brokers = [{**BROKER, "node_id": node_id, "response_ms": ms, "avoided": avoided} for node_id, ms, avoided in states]
+    with http_server({**RESPONSES, "/brokers": brokers}) as admin:
+        shown = run("--admin", admin).stdout
+    assert "Response time: broker 3 203.4 ms (avoided), broker 2 unknown (avoided), broker 1 0.8 ms\n" in shown
+
+
+def test_response_times_are_limited():
+    brokers = [{**BROKER, "node_id": number, "response_ms": number} for number in range(command.ROWS_MAX + 2)]
+    with http_server({**RESPONSES, "/brokers": brokers}) as admin:
+        shown = run("--admin", admin).stdout
+    assert "broker 2 2 ms and 2 more" in " ".join(shown.split())
+
+
+def test_older_sidecar_has_no_times():
+    with http_server(RESPONSES) as admin:
+        result = run("--admin", admin)
+    assert result.exit_code == 0
+    assert "Response time" not in result.stdout
+
+
 def test_brokers_fit_into_80_columns(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tidegate.cli.pages.PIPE_WIDTH", 80)
     broker = {

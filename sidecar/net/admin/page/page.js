@@ -161,7 +161,7 @@ function samples(text, name) {
 
 function showBrokers(brokers, head) {
   const shown = brokers.length > BROKERS_MAX
-    ? [...brokers].sort((one, other) => lateness(other) - lateness(one)).slice(0, BROKERS_MAX) : brokers;
+    ? [...brokers].sort((one, other) => other.avoided - one.avoided || lateness(other) - lateness(one)).slice(0, BROKERS_MAX) : brokers;
   const full = Math.max(2 * LATE_MS, ...shown.flatMap((broker) => broker.delay_history_ms));
   const ids = new Set(shown.map((broker) => broker.node_id));
   for (const [id, row] of rows) {
@@ -173,27 +173,36 @@ function showBrokers(brokers, head) {
   for (const broker of shown) {
     if (!rows.has(broker.node_id)) rows.set(broker.node_id, brokerRow());
     const row = rows.get(broker.node_id);
-    const [id, address, offset, text, history] = row.querySelectorAll("b, span, td:nth-child(2), em, .history");
+    const [id, address, offset, response, text, history] = row.querySelectorAll("b, span, td:nth-child(2), .response, em, .history");
     const [words, tone] = lagOf(broker);
     id.textContent = broker.node_id;
     const port = broker.address.lastIndexOf(":");
     address.replaceChildren(broker.address.slice(0, port), element("wbr"), broker.address.slice(port));
     offset.textContent = broker.visible_offset === null ? "–" : number(broker.visible_offset);
+    showResponse(response, broker);
     drawHistory(history, broker.delay_history_ms, full);
     text.textContent = words;
     row.lastElementChild.firstElementChild.dataset.tone = tone;
     at("brokers").append(row);
   }
-  const more = brokers.length > BROKERS_MAX ? ` The ${BROKERS_MAX} of ${brokers.length} brokers that are furthest behind are shown.` : "";
+  const more = brokers.length > BROKERS_MAX ? ` The ${BROKERS_MAX} of ${brokers.length} brokers that are avoided or furthest behind are shown.` : "";
   // The brokers' report may be the later one, and no broker can be beyond the end.
   const end = Math.max(head.offset, ...brokers.map((broker) => (broker.visible_offset ?? -1) + (broker.lag_records ?? 0)));
   at("head").textContent = (head.offset === null
     ? "The end of the metadata log is not known yet."
     : `The metadata log ends at ${number(end)}, confirmed ${age(head.age_ms)} ago.`) + more
-    + ` The bars show how long after the first broker each one showed changes in the last 15\u00a0minutes, up to ${age(full)}.`;
+    + ` The bars show how long after the first broker each one showed changes in the last 15\u00a0minutes, up to ${age(full)}.`
+    + (shown.some((broker) => broker.avoided) ? " Reads avoid a broker that is down, or responds much more slowly than the others." : "");
 }
 
 const lateness = (broker) => Math.max(broker.lag_ms, broker.delay_ms ?? 0);
+
+function showResponse(cell, { response_ms: ms, avoided }) {
+  if (ms === null) cell.textContent = "–";
+  else cell.textContent = ms < 10 ? `${ms.toFixed(1)}\u00a0ms` : age(ms);
+  if (avoided) cell.append(element("strong", {}, "avoided"));
+  cell.dataset.tone = avoided ? "warn" : "quiet";
+}
 
 function drawHistory(history, delays, full) {
   while (history.children.length < delays.length) history.append(element("i"));
@@ -210,7 +219,7 @@ function brokerRow() {
     element("em"), element("div", { className: "history", ariaHidden: "true" }));
   return element("tr", {},
     element("th", { scope: "row" }, element("b"), element("span", { className: "detail" })),
-    element("td"), element("td", {}, behind));
+    element("td"), element("td", { className: "response" }), element("td", {}, behind));
 }
 
 function lagOf(broker) {
@@ -242,6 +251,7 @@ function awaited(held) {
   if (held.why === "broker position") return "the next probe of the broker that responded";
   if (held.why === "new coordinator") return "the coordinator to be ready";
   if (held.why === "connecting") return "a connection to its broker";
+  if (held.why === "slow broker") return "a quicker broker to confirm that it has caught up";
   if (held.waits_for === null) return "the end of the metadata log";
   const offset = `offset ${number(held.waits_for)}`;
   if (held.waits_for_effect) return `${offset} to take effect`;
@@ -286,7 +296,7 @@ function clauses(text) {
 
 function showDemo(demo) {
   at("demo").hidden = false;
-  for (const path of ["direct", "sidecar"]) {
+  for (const path of ["direct", "sidecar", "routing"]) {
     const { reads, stale } = demo[path];
     const [read, write] = [demo.read_ms_p50[path], demo.write_ms_p50[path]];
     at(`${path}-stale`).textContent = reads ? `${digits((100 * stale) / reads)} %` : "0 %";
@@ -296,7 +306,8 @@ function showDemo(demo) {
   }
   at("demo-detail").textContent =
     `One broker in three applies each change ${milliseconds(demo.lag_ms)} late. Once a change is acknowledged or seen, it is read through all of them.`
-    + " Through Tidegate, a read goes to a broker that has the change, and a write returns when all have it.";
+    + " Through Tidegate, a read goes to a broker that has the change, and a write returns when all have it."
+    + " With routing alone, in a second sidecar, a write returns at once.";
   at("cost-title").textContent = "What it costs, together with the demo's cluster and clients";
 }
 
