@@ -15,7 +15,7 @@ LOCK := $(BIN)/uv pip compile -q --no-strip-extras --universal --python-version 
 # Without byte code on disk, each process would compile and rewrite some hundred test modules anew, for ten seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-ci test-lowest test-slow coverage check lint style types-linux types-darwin bench mutants nightly soak compare sbom dist lock format clean
+.PHONY: run example test test-ci test-lowest test-slow coverage check lint style types-linux types-darwin bench mutants nightly soak compare sbom dist lock format clean
 
 # The demo, which ends by itself where nobody can press Ctrl-C; with BOOTSTRAP=HOST:PORT the sidecar in front of that Kafka.
 run: .venv/runtime
@@ -24,6 +24,10 @@ ifdef BOOTSTRAP
 else
 	@if [ -t 1 ]; then exec $(BIN)/tidegate demo; else exec $(BIN)/tidegate demo --seconds 10; fi
 endif
+
+# The Factory example of docs/python.md on real Kafka with a late broker, with and without the sidecar.
+example: .venv/dev
+	$(BIN)/python -m tests.support.factory_example
 
 # Two processes for each core, because these tests wait for almost half of their time.
 test: .venv/dev

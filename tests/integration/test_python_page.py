@@ -7,7 +7,8 @@ from typing import Any, Final
 
 import pytest
 
-from tests.support import change_then_use
+from tests.support import factory_example
+from tests.support.backend import BackendThread
 from tests.support.kafka import KafkaCluster
 from tests.support.recipes import ROOT, blocks, run_in_shell
 from tests.support.sidecar import SidecarProcess
@@ -16,7 +17,6 @@ from tidegate.sidecar_admin import SidecarAdmin
 pytestmark = pytest.mark.kafka
 
 PAGE: Final = ROOT / "docs/python.md"
-LAG_MS: Final = 600
 JAVA: Final = """
 import java.net.URI;
 import java.net.http.*;
@@ -46,19 +46,34 @@ func main() {
 
 
 def test_python_clients_produce_and_consume_at_once(kafka: KafkaCluster, topic_name: str) -> None:
-    direct = change_then_use.Access(kafka.sasl_brokers, kafka.lagging_broker)
-    change_then_use.prepare(direct, change_then_use.grant_then_produce_and_consume, [topic_name], kafka.wait_caught_up)
-    kafka.lag(LAG_MS)
-    first, text, second = blocks("python", PAGE, "Factory")
-    names = {'"orders"': f'"{topic_name}"', '"admin': '"alice', '"billing': '"bob', "User:billing": "User:bob"}
-    for name, here in names.items():
-        first, second = first.replace(name, here), second.replace(name, here)
+    factory_example.restrict(kafka, [topic_name])
+    kafka.lag(factory_example.LAG_MS)
+    first, text, second = factory_example.code_blocks(topic_name)
     shown: list[Any] = []
     variables: dict[str, Any] = {"print": shown.append}
     exec(first.replace("kafka:9092", kafka.sasl_bootstrap) + text, variables)  # noqa: S102 - the page is ours
     program = f"text = {variables['text']!r}\n{second.replace('kafka:9092', kafka.bootstrap)}"
     other = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, text=True, check=True)
     assert (shown, other.stdout) == ([b"first"], "b'second'\n")
+
+
+def test_example_needs_the_sidecar(kafka, topic_name):
+    # A run succeeds if its clients happen to miss the late broker.
+    topics = [f"{topic_name}-{number}" for number in range(20)]
+    factory_example.restrict(kafka, topics)
+    kafka.lag(factory_example.LAG_MS)
+    outcomes = (factory_example.run(kafka, topic, has_sidecar=False) for topic in topics)
+    assert any("AUTHORIZATION_FAILED" in outcome for outcome in outcomes)
+    assert factory_example.run(kafka, topic_name, has_sidecar=True) == factory_example.EXPECTED
+
+
+def test_example_fails_on_backend():
+    with BackendThread() as backend:
+        program = blocks("python", PAGE, "Factory")[0].replace("kafka:9092", backend.bootstrap)
+        program = program.replace("SASL_PLAINTEXT", "PLAINTEXT")
+        ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stdout) == (1, "")
+    assert "POLICY_VIOLATION" in ended.stderr
 
 
 @pytest.fixture
