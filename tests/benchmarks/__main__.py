@@ -25,6 +25,7 @@ from tests.benchmarks import (
     proxy_cost,
     quorum,
     scale,
+    slow_broker,
     slowest_broker,
     starts,
     tls_memory,
@@ -82,6 +83,10 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "readers": Benchmark(
         title="24 clients that read Metadata, on the backend and on real Kafka if Java is installed",
         run=lambda quick: many_readers.main(["--rounds", "1"] if quick else []),
+    ),
+    "slow": Benchmark(
+        title="reads while one broker responds slowly, on the backend and on real Kafka if Java is installed",
+        run=lambda quick: slow_broker.main(["--reads", "3"] if quick else []),
     ),
     "tokens": Benchmark(
         title="probes saved by ConsistencyState",

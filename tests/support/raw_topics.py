@@ -29,7 +29,7 @@ from kio.schema.types import BrokerId, TopicName
 from kio.static.primitive import i16, i32, i32Timedelta
 
 from tests.support.address import Address
-from tests.support.raw_client import ask_once
+from tests.support.raw_client import TIMEOUT_S, ask_once
 from tests.support.raw_records import fetch_request, response_type
 
 TIMEOUT = i32Timedelta.parse(dt.timedelta(seconds=30))
@@ -77,14 +77,14 @@ def create(address: Address, topic: str, replicas: list[int], **config: str) -> 
             raise RawTopicError(f"{topic} was not created: {found.error_code.name}: {found.error_message}")
 
 
-def partition(address: Address, topic: str) -> Partition | None:
+def partition(address: Address, topic: str, *, timeout_s: float = TIMEOUT_S) -> Partition | None:
     """Returns the partition of a topic according to the broker at `address`; None if it is unknown there."""
     request = MetadataRequest(
         topics=(MetadataRequestTopic(topic_id=None, name=TopicName(topic)),),
         allow_auto_topic_creation=False,
         include_topic_authorized_operations=False,
     )
-    (found,) = ask_once(address, request, MetadataResponse).topics
+    (found,) = ask_once(address, request, MetadataResponse, timeout_s=timeout_s).topics
     if found.error_code is not ErrorCode.none or found.topic_id is None:
         return None
     (only,) = found.partitions
