@@ -60,6 +60,7 @@ from tidegate.sidecar.core.exchanges.events import (
 )
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
+from tidegate.sidecar.core.routing.cluster_updates import ClusterUpdates
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.purgatory import PROBE_FANOUT
 from tidegate.sidecar.core.routing.reads.fast_path import FastPath
@@ -101,7 +102,8 @@ class Sidecar:
         self.probes = ProbeSchedule(self.cluster, self.turn)
         self.sessions = Sessions(sessions_max, session_idle_ms)
         self.connections: dict[int, ClientConnection] = {}
-        self.gate = Gate(settings, self.cluster, self.sessions, self.turn, self.connections.values())
+        self.gate = Gate(settings, self.cluster, self.sessions, self.turn)
+        self.updates = ClusterUpdates(self.gate, self.sessions)
         self.fast_path = FastPath(self.gate, self.cluster, self.sessions, self.turn)
         self._clients_of: Counter[NodeId] = Counter()
         self._wanted_probes = self.gate.wanted_probes()
@@ -173,7 +175,7 @@ class Sidecar:
         if cluster.has_no_offsets != self._promised_nothing:
             # Positions have ended or returned, and without them nothing is recorded: all sessions start again.
             self._promised_nothing = cluster.has_no_offsets
-            gate.reset_bounds()
+            self.updates.reset_bounds()
         if cluster.head_tracker.became_unavailable():
             gate.purgatory.wake_all()
         if len(self._wanted_probes[0]) >= BATCH_BROKERS_MIN and isinstance(event, (PositionReceived, BrokerAnswered)):
@@ -184,7 +186,7 @@ class Sidecar:
         gate.run(is_tick=isinstance(event, Tick))
         self._want_probes()
         probe_ms = min(self.probes.send(), cluster.response_times.wakeup_ms())
-        turn.wakeup_ms = min(gate.wakeup_ms(), probe_ms, self._forget_ms + FORGET_INTERVAL_MS)
+        turn.wakeup_ms = min(gate.timeouts.wakeup_ms(), probe_ms, self._forget_ms + FORGET_INTERVAL_MS)
         return turn.actions
 
     def wakeup_ms(self) -> float:
@@ -216,14 +218,14 @@ class Sidecar:
             case StateRequested():
                 self.probes.looked()
             case ProgramEnded():
-                gate.barrier.final_wait.begin()
+                gate.final_wait.begin()
             case UpstreamOpened():
                 self._upstream_opened(event)
             case UpstreamClosed():
                 self._upstream_closed(event)
             case ResponseBlocked(connection):
                 if not connection.closed:
-                    gate.response_blocked(connection)
+                    gate.timeouts.response_blocked(connection)
             case ClientClosing(connection):
                 gate.release_responses(connection)
             case ClientClosed(connection):
@@ -287,7 +289,7 @@ class Sidecar:
             self._broker_changed(view, channel.node_id)
         # Where DescribeQuorum is refused, the head is the highest position.
         if self.cluster.view.head is not view.head:
-            self.gate.head_confirmed()
+            self.updates.head_confirmed()
 
     def _leader_changed(self, exchange: Exchange, state: ConsistencyState | None) -> None:
         channel = exchange.connection.upstream
@@ -359,7 +361,7 @@ class Sidecar:
         if isinstance(event, BrokersSeen):
             self.probes.brokers_needed()
         elif isinstance(event, PositionReceived) and cluster.is_another_log(event):
-            gate.reset_bounds()
+            self.updates.reset_bounds()
         before = cluster.view
         change = cluster.handle(event)
         if change.gone:
@@ -370,20 +372,20 @@ class Sidecar:
         for node_id in change.brokers:
             self._broker_changed(before, node_id)
         if change.voids_offsets:
-            gate.reset_bounds()
+            self.updates.reset_bounds()
         if change.has_head:
-            gate.head_confirmed()
+            self.updates.head_confirmed()
 
     def _broker_changed(self, before: View, node_id: NodeId) -> None:
         """Tells the gate what was learned of a broker since that view, if anything."""
         was, now = before.brokers.get(node_id), self.cluster.view.brokers.get(node_id)
         if was is not None and now is not None and was is not now:
-            self.gate.broker_changed(was, now)
+            self.updates.broker_changed(was, now)
 
     def _brokers_gone(self, node_ids: Sequence[NodeId]) -> None:
         members, lost = self.cluster.members, self.gate.channels.remove(node_ids)
         for node_id in node_ids:
-            self.gate.broker_gone(node_id)
+            self.updates.broker_gone(node_id)
             if node_id not in members.addresses and not is_bootstrap(node_id):
                 is_fenced = node_id in members.fenced
                 why = "was fenced by the controllers" if is_fenced else "is no longer listed by the cluster"

@@ -28,7 +28,15 @@ from tidegate.sidecar.core.cluster.actions import (
     Watch,
 )
 from tidegate.sidecar.core.cluster.guarantee import obstacle_of
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset, is_bootstrap, without_stand_ins
+from tidegate.sidecar.core.cluster.ids import (
+    UNKNOWN_OFFSET,
+    Identity,
+    NodeId,
+    Offset,
+    broker_names,
+    is_bootstrap,
+    without_stand_ins,
+)
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.actions import (
@@ -473,7 +481,7 @@ class Driver:
         node_ids = without_stand_ins(action.node_ids)
         for node_id in node_ids:
             self.counters.given_up[node_id, action.cause] += 1
-        names = f"broker{'s' * (len(node_ids) > 1)} {', '.join(map(str, node_ids))}"
+        names = broker_names(node_ids)
         if any(map(is_bootstrap, node_ids)):
             names = "the brokers, which are not known yet"
         text = f"the response to {api_name(action.exchange.request.api_key)} did not wait for {names}"

@@ -8,11 +8,12 @@ from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.events import NoAnswer
-from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.purgatory import Awaited, Purgatory
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
+from tidegate.sidecar.core.routing.reads.timeouts import Timeouts
 from tidegate.sidecar.core.routing.writes import broker_checks
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier
+from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.core.sessions.session import Session
 
@@ -22,20 +23,22 @@ ASLEEP = "nothing_sleeps_that_could_go_on"
 
 @bug("own", "the response to a write waits for one broker only", Kind.LAG, EVERYWHERE)
 def _one(patch: pytest.MonkeyPatch) -> None:
-    behind = HeldWrite._behind
+    behind = HeldWrite._update_behind
     patch.setattr(
-        HeldWrite, "_behind", lambda self: [] if any(map(self._has, self._given_up.still_awaited)) else behind(self)
+        HeldWrite,
+        "_update_behind",
+        lambda self: [] if any(map(self.write.is_proven_at, self._given_up.still_awaited)) else behind(self),
     )
 
 
 @bug("own", "the write barrier takes visible for effective", Kind.CALM, EVERYWHERE)
 def _visible(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(HeldWrite, "_has", lambda self, broker: self.bound.is_shown_by(broker))
+    patch.setattr(Write, "is_proven_at", lambda self, broker: self.bound.is_shown_by(broker))
 
 
 @bug("own", "all responses of a connection wait as long as a held write", Kind.LAG, "held_writes_end_in_time")
 def _stalls(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Gate, "_responses_in_the_way", lambda self, connection: [])
+    patch.setattr(Timeouts, "responses_in_the_way", lambda self, connection: [])
 
 
 @bug("own", "a write is held until its client times out", Kind.LAG, "held_writes_end_in_time")
@@ -50,13 +53,12 @@ def _lost(patch: pytest.MonkeyPatch) -> None:
 
 @bug("own", "the highest position is taken to include a write", Kind.DEGRADED, EVERYWHERE)
 def _not_searched(patch):
-    resolve = HeldWrite._resolve
+    resolve = Write.resolve
 
-    def with_epoch(self, woken_by):
-        head = woken_by.head and replace(woken_by.head, leader_epoch=0)
-        resolve(self, replace(woken_by, head=head))
+    def with_epoch(self, *heads):
+        resolve(self, *(head and replace(head, leader_epoch=0) for head in heads))
 
-    patch.setattr(HeldWrite, "_resolve", with_epoch)
+    patch.setattr(Write, "resolve", with_epoch)
 
 
 @bug("own", "a broker that cannot be asked counts as having passed", Kind.CALM, EVERYWHERE, first_seed=816)
@@ -66,9 +68,9 @@ def _not_asked(patch):
 
 @bug("own", "a topic counts as served because its leader shows it", Kind.CALM, EVERYWHERE)
 def _not_served(patch):
-    init = BrokerCheck.__init__
+    init = BrokerVerifier.__init__
     patch.setattr(
-        BrokerCheck, "__init__", lambda self, *arguments, in_effect=True: init(self, *arguments, in_effect=False)
+        BrokerVerifier, "__init__", lambda self, *arguments, in_effect=True: init(self, *arguments, in_effect=False)
     )
 
 
@@ -121,7 +123,7 @@ def _never_recorded(patch):
     complete = HeldWrite.on_complete
 
     def forget(self, outcome):
-        self._barrier.requirements.unacknowledged.pop(self.exchange.connection, None)
+        self._barrier._requirements.unacknowledged.pop(self.exchange.connection, None)
         complete(self, outcome)
 
     patch.setattr(HeldWrite, "on_complete", forget)

@@ -263,7 +263,7 @@ def _at_arrival(patch: Patch) -> None:
         exchange = connection.enqueue(request, correlation_id, turn.seq, turn.now_ms)
         if exchange.kind is RequestKind.READ:
             exchange.bound = required(self.settings.level, session.bound, turn.seq)
-        self._advance(connection)
+        self.sender.advance(connection)
 
     patch.setattr(Gate, "request", request)
 

@@ -95,7 +95,9 @@ class Client:
         uses = driver.core.gate.uses
         is_watched = planned.api_key in USES and uses.watches(connection, planned.api_key)
         # These requests name everything; `tests.simulation.jobs` has those with names.
-        if is_watched and (delayed := uses.look_at(connection, planned.api_key, EVERYTHING)) is not None:
+        if is_watched and uses.must_wait(
+            connection, delayed := uses.record_use(connection, planned.api_key, EVERYTHING)
+        ):
             use_invariants.running_clients_are_not_held(self)
             self._held_use = use
             driver.handle(UseRequested(connection, planned.api_key, delayed))
@@ -121,7 +123,8 @@ class Client:
         self.expected.append(note)
         if request.kind is Kind.PLAIN:
             order_invariants.nothing_overtakes_a_waiting_write(self, note)
-            connection.forwards(request, driver.core.turn.seq)
+            uses = driver.core.gate.uses
+            uses.record_forwarded(connection, request)
             exchange = connection.forward(request, 0, driver.clock.now_ms)
             self.send(exchange, driver.world.work_of(exchange, read_only=False))
         else:

@@ -9,9 +9,9 @@ from tidegate.sidecar.core.cluster.leadership import Leadership
 from tidegate.sidecar.core.exchanges import head_of_line
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.reads.stalls import Stalls
+from tidegate.sidecar.core.routing.reads.timeouts import Timeouts
 from tidegate.sidecar.core.sessions.bounds import Bound
 
 
@@ -60,9 +60,9 @@ def _ended(patch: pytest.MonkeyPatch) -> None:
 
 @bug("own", "each read ahead of a response gets the full stall limit", Kind.LAG, "produce_and_fetch_wait_briefly")
 def _one_after_the_other(patch: pytest.MonkeyPatch) -> None:
-    end_stall = Gate._end_stall
+    end_stall = Timeouts._end_stall
 
-    def begin_anew(self: Gate, connection: ClientConnection) -> None:
+    def begin_anew(self: Timeouts, connection: ClientConnection) -> None:
         end_stall(self, connection)
         stalls, now_ms = self.stalls, self._turn.now_ms
         if stalls.is_over(connection, now_ms):
@@ -70,7 +70,7 @@ def _one_after_the_other(patch: pytest.MonkeyPatch) -> None:
             if head_of_line.is_blocked_by_read(connection):
                 stalls.begin(connection, now_ms)
 
-    patch.setattr(Gate, "_end_stall", begin_anew)
+    patch.setattr(Timeouts, "_end_stall", begin_anew)
 
 
 @bug(

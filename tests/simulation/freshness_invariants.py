@@ -36,14 +36,16 @@ def proven_reads_are_fresh(world: "World", exchange: Exchange, note: Note, respo
     level = world.scenario.level
     if level is Level.EVENTUAL:
         return
-    applied = note.seen.written if note.without_head else max(note.seen.written, note.seen.applied)
+    # A topic leaves no trace among the ACLs, and `Seen.effective` has the session's own ACLs.
+    written = UNKNOWN_OFFSET if note.planned.api_key is ApiKey.DESCRIBE_ACLS else note.seen.written
+    applied = written if note.without_head else max(written, note.seen.applied)
     if note.planned.api_key is ApiKey.DESCRIBE_ACLS and not note.without_head:
         applied = max(applied, note.seen.listed)
     if level is Level.LINEARIZABLE and exchange.kind is Kind.READ:
         applied = max(applied, note.committed)
     if note.token is not None and not note.planned.other_cluster:
         applied = max(applied, note.token.consistency_token)
-    required = max(note.required, applied)
+    required = max(note.required, note.seen.written, applied)
     if response.visible < required:
         raise Violation("proven_reads_are_fresh", f"{note} shows {response.visible}, its session had seen {required}")
     from_effective = max(note.seen.effective, applied) if exchange.request.effective else note.seen.effective

@@ -153,7 +153,7 @@ def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
     gate, cluster = core.gate, core.cluster
     if core.wakeup_ms() <= driver.clock.now_ms:
         return
-    for exchange, held in gate.held.items() if not gate._fallback.withholds_reads else ():
+    for exchange, held in gate.held.items() if not gate.fallback.withholds_reads else ():
         bound = copy(held.bound)
         bound.brokers, bound.effective_brokers = dict(bound.brokers), dict(bound.effective_brokers)
         bound.resolve(cluster.view)
@@ -168,7 +168,11 @@ def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
             raise Violation("nothing_sleeps_that_could_go_on", f"{note_of(exchange)} could be sent")
     for exchange, write in gate.barrier.writes.items():
         is_first = gate.barrier.first_of(exchange.connection) is write
-        if is_first and not cluster.without_position and all(map(write.bound.is_met_by, gate.given_up.still_awaited)):
+        if (
+            is_first
+            and not cluster.without_position
+            and all(map(write.write.is_proven_at, gate.given_up.still_awaited))
+        ):
             raise Violation("nothing_sleeps_that_could_go_on", f"the response to {note_of(exchange)} could leave")
 
 

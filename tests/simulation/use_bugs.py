@@ -3,9 +3,10 @@
 from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
-from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
-from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite, PendingWrites
+from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.writes.uses import Uses
+from tidegate.sidecar.core.routing.writes.write import Write
+from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.core.sessions.bounds import Bound
 
 USE = "a_first_use_finds_all_writes_in_effect"
@@ -13,7 +14,7 @@ USE = "a_first_use_finds_all_writes_in_effect"
 
 @bug("own", "a first use does not wait", Kind.LAG, USE)
 def _not_held(patch):
-    patch.setattr(PendingWrite, "delays", lambda self, use: False)
+    patch.setattr(Write, "delays", lambda self, use: False)
 
 
 @bug("own", "a first use waits until its broker shows the writes, not for their effect", Kind.CALM, USE)
@@ -26,10 +27,9 @@ def _first_broker(patch):
     try_complete = PendingWrites.try_complete
 
     def end_early(self, woken_by):
-        if any(map(self.bound.is_met_by, self.given_up.still_awaited)):
-            self._end()
-        else:
-            try_complete(self, woken_by)
+        if any(map(self.writes[-1].is_proven_at, self.given_up.still_awaited)):
+            self.writes.clear()
+        try_complete(self, woken_by)
 
     patch.setattr(PendingWrites, "try_complete", end_early)
 
@@ -37,7 +37,7 @@ def _first_broker(patch):
 @bug("own", "a running producer waits for pending writes", Kind.LAG, "running_clients_are_not_held")
 def _running(patch):
     patch.setattr(Uses, "may_delay_records", lambda self, connection: True)
-    patch.setattr(PendingWrite, "delays", lambda self, use: True)
+    patch.setattr(Write, "delays", lambda self, use: True)
 
 
 @bug("own", "reads ignore the pending writes of other sessions", Kind.LAG, "reads_show_the_writes_of_all_sessions")
@@ -47,7 +47,7 @@ def _other_sessions(patch):
 
 @bug("own", "a topic is created again at once after its deletion", Kind.LAG, "no_broker_has_the_former_topic")
 def _recreated(patch):
-    patch.setattr(DeletedTopics, "are_created_by", lambda self, request, brokers: False)
+    patch.setattr(WriteBarrier, "_recreates", lambda self, exchange: False)
 
 
 @bug("own", "writes are acknowledged at once where there is no head", Kind.DEGRADED, "writes_are_held_without_a_head")

@@ -68,7 +68,7 @@ async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Tas
     if not running.done():
         app.driver.handle(ProgramEnded())
     # The core limits this wait.
-    while app.driver.core.gate.barrier.final_wait.is_waiting and not running.done():
+    while app.driver.core.gate.final_wait.is_waiting and not running.done():
         await asyncio.wait((running,), timeout=READY_INTERVAL_S)
     app.stop(timeout_ms=drain_ms)
     await running

@@ -17,6 +17,11 @@ def broker_name(node_id: NodeId) -> str:
     return "a bootstrap server" if is_bootstrap(node_id) else f"broker {node_id}"
 
 
+def broker_names(node_ids: Sequence[NodeId]) -> str:
+    """Returns "broker 1" or "brokers 1, 2" for a log line."""
+    return f"broker{'s' * (len(node_ids) > 1)} {', '.join(map(str, node_ids))}"
+
+
 def without_stand_ins(node_ids: Sequence[NodeId]) -> list[NodeId]:
     """Returns the ids to name in a report: those of bootstrap servers only if there are no others."""
     return [node_id for node_id in node_ids if not is_bootstrap(node_id)] or list(node_ids)

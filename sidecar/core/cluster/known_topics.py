@@ -5,7 +5,7 @@ its leaders are asked again. `sidecar.core.routing.writes.leader_waits` holds th
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -81,11 +81,17 @@ def serves(response: Mapping[str, Any]) -> CheckResult:
 
 @dataclass(frozen=True, slots=True)
 class NewTopics:
-    """The topics of a response that are not known; ``checksum`` is the same for responses that list the same."""
+    """The topics of a response that are not known.
+
+    Attributes:
+        checksum: the same for responses that list the same topics.
+        untracked: the topics that were missing, and that no client of this sidecar has created with CreateTopics.
+    """
 
     checksum: int
     topics: dict[str, KnownTopic]
     leaders: dict[NodeId, LedPartitions]
+    untracked: list[str] = field(default_factory=list)
 
 
 class KnownTopics:
@@ -100,6 +106,8 @@ class KnownTopics:
         self._topics: dict[str, KnownTopic] = {}
         self._names: dict[bytes, str] = {}
         self._missing: set[str] = set()
+        self._tracked: set[str] = set()
+        self._deleted_ms: dict[str, float] = {}
         self._known_lists: set[int] = set()
         self._deleted: deque[tuple[str, KnownTopic]] = deque()
 
@@ -131,6 +139,8 @@ class KnownTopics:
             elif topic.partition_count > 0 and not self._is_known(topic) and len(new.topics) < TOPICS_MAX:
                 new.topics[topic.name] = KnownTopic(topic.topic_id, topic.partition_count)
                 appeared = self._has_appeared(topic)
+                if topic.name in self._missing and topic.name not in self._tracked:
+                    new.untracked.append(topic.name)
                 for index, leader_id, end in leaders_of(payload, api_version, topic):
                     if (led := new.leaders.get(NodeId(leader_id))) is None:
                         led = new.leaders[NodeId(leader_id)] = LedPartitions()
@@ -158,10 +168,25 @@ class KnownTopics:
                 self._names[topic.topic_id] = name
         if appeared := self._missing & new.topics.keys():
             self._missing -= appeared
+            self._tracked -= appeared
             self._revise()
 
-    def note_deleted(self, names: Iterable[str]) -> None:
+    def note_created(self, names: Iterable[str]) -> None:
+        """Notes that a client has created these topics, so the barrier tracks which brokers have them."""
+        self._tracked |= self._missing.intersection(names)
+
+    def deleted_ms(self, name: str) -> float:
+        """Returns when a client last deleted this topic; minus infinity if no deletion is remembered."""
+        return self._deleted_ms.get(name, float("-inf"))
+
+    def note_deleted(self, names: Collection[str], now_ms: float = 0.0) -> None:
         """Forgets these topics after `DELETED_MAX` further deletions, unless they are created again."""
+        for name in names:
+            self._tracked.discard(name)
+            self._deleted_ms.pop(name, None)
+            self._deleted_ms[name] = now_ms
+            if len(self._deleted_ms) > _MISSING_MAX:
+                del self._deleted_ms[next(iter(self._deleted_ms))]
         self._deleted.extend((name, self._topics[name]) for name in names if name in self._topics)
         while len(self._deleted) > DELETED_MAX:
             name, deleted = self._deleted.popleft()
@@ -190,7 +215,7 @@ class KnownTopics:
 
     def _note_missing(self, name: str) -> None:
         if len(self._missing) >= _MISSING_MAX:
-            self._missing.pop()
+            self._tracked.discard(self._missing.pop())
         self._missing.add(name)
         if self._forget(name):
             self._revise()

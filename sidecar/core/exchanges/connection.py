@@ -27,7 +27,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NEVER, OWN, Identity, NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.exchange import (
@@ -40,7 +39,7 @@ from tidegate.sidecar.core.exchanges.exchange import (
     Exchange,
     Request,
 )
-from tidegate.sidecar.core.sessions.apis import RECORDS, Kind
+from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.session import Session
 
 WAITING_REQUEST_BYTES_MAX: Final = 4_194_304
@@ -78,10 +77,7 @@ class ClientConnection:
         in_flight_max, waiting_bytes_max: limits of `in_flight` and `waiting_bytes`; set by the driver.
         carries_data: a producer or a consumer uses it.
         is_running: the same, also with ``acks=0``.
-        has_committed, records_since: whether it has had a commit, and the event after which it first had a produce or
-            fetch; see `forwards`.
-        client_id: for reports; set by the driver with the first commit or request for data.
-        named_since: when it first named what it has named since it is running, by the hash of the name.
+        client_id: set by the driver with the first request for records, or to a coordinator.
         end_cause: why it is closing: its broker is gone, and responses that wait are still delivered; empty before.
         waiting_bytes: total size of the responses that wait for an earlier one.
         waiting_request_bytes: total size of the gated requests that wait, or were sent to other brokers.
@@ -105,10 +101,7 @@ class ClientConnection:
     end_cause: str = ""
     carries_data: bool = False
     is_running: bool = False
-    has_committed: bool = False
     client_id: str | None = None
-    records_since: Seq = NEVER
-    named_since: dict[int, Seq] = field(default_factory=dict)
     waiting_bytes: int = 0
     waiting_request_bytes: int = 0
     unread_response: Exchange | None = None
@@ -132,13 +125,6 @@ class ClientConnection:
         ):
             return 0
         return self.in_flight_max - len(self.exchanges) - self.relayed.count
-
-    def forwards(self, request: Request, seq: Seq) -> None:
-        """Notes that the first plain request of a kind is forwarded; the relay may forward the next ones unseen."""
-        self.is_running |= request.is_data
-        self.has_committed |= request.api_key == ApiKey.OFFSET_COMMIT
-        if request.api_key in RECORDS and self.records_since == NEVER:
-            self.records_since = seq
 
     def forward(self, request: Request, correlation_id: int, now_ms: float) -> Exchange:
         """Adds the exchange of a plain request that is sent upstream."""

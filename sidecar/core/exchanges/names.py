@@ -14,6 +14,8 @@ from tidegate.sidecar.core.cluster.ids import Seq
 class Resource(IntEnum):
     """What a name is of; the numbers are those of Kafka's ACLs."""
 
+    TOPIC_PATTERN = -1
+    """A regular expression that a consumer subscribes to; the coordinator matches it against all topics."""
     TOPIC_ID = 0
     """A topic in a request that has no names; its id is given in hexadecimal."""
     TOPIC = 2
@@ -27,7 +29,7 @@ Name = tuple[Resource, str]
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """A set of names. It has all that begin with one of ``prefixes``; an empty prefix stands for any of its kind."""
+    """A set of names. A prefix stands for all names that begin with it, an empty prefix for all of its kind."""
 
     exact: frozenset[Name] = frozenset()
     prefixes: frozenset[Name] = frozenset()
@@ -39,15 +41,24 @@ class Names:
         return len(self.exact) + len(self.prefixes)
 
     def among(self, names: Collection[Name]) -> Iterator[Name]:
-        """Yields those of ``names`` that it has."""
+        """Yields the ``names`` that are in this set; a name may come twice."""
         few, many = (self.exact, names) if len(self.exact) < len(names) else (names, self.exact)
         yield from (name for name in few if name in many)
-        for kind, prefix in self.prefixes:
-            yield from (name for name in names if name[0] is kind and name[1].startswith(prefix))
+        for name in names if self.prefixes else ():
+            kind, text = name
+            if len(self.prefixes) <= len(text):
+                has_prefix = any(each is kind and text.startswith(prefix) for each, prefix in self.prefixes)
+            else:
+                has_prefix = any((kind, text[:length]) in self.prefixes for length in range(len(text) + 1))
+            if has_prefix:
+                yield name
+
+    def has_kind(self, kinds: Collection[Resource]) -> bool:
+        """Returns whether any name or prefix in this set is of one of these kinds."""
+        return any(kind in kinds for part in (self.exact, self.prefixes) for kind, _ in part)
 
 
-NOTHING_NAMED: Final = Names()
-EVERYTHING: Final = Names(prefixes=frozenset((kind, "") for kind in Resource if kind is not Resource.TOPIC_ID))
+EVERYTHING: Final = Names(prefixes=frozenset((kind, "") for kind in Resource if kind >= Resource.TOPIC))
 
 
 def any_of(kind: Resource) -> Names:
@@ -60,10 +71,10 @@ class Use:
     """A request that a broker judges by its metadata, as far as that decides which writes it waits for.
 
     Attributes:
-        since: what it names, and when its client first named that.
-        unnamed: the kinds of which it may concern any.
-        before: it waits only for writes that were acknowledged before this event.
-        follows_partitions: it also waits where a topic that it has named before was made anew, extended or deleted.
+        since: maps each name in the request to the event of the client's first use of that name.
+        unnamed: the request may concern any name of these kinds.
+        before: only writes that were acknowledged before this event delay the request.
+        follows_partitions: a write that creates, extends or deletes a topic also delays a repeated use of the topic.
     """
 
     since: Mapping[Name, Seq]
@@ -72,5 +83,5 @@ class Use:
     follows_partitions: bool = False
 
     def is_first(self, name: Name, written: Seq, *, changes_partitions: bool) -> bool:
-        """Returns whether it counts as the first to name this after a write."""
+        """Returns whether this use of a name counts as the client's first since the write at the event ``written``."""
         return written < self.since[name] or (changes_partitions and self.follows_partitions)

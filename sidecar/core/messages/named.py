@@ -5,12 +5,12 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, Final
 
-from tidegate.codec import CodecError
+from tidegate.codec import CodecError, decode_response
 from tidegate.codec.acl_names import PATTERN_TYPES
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
 from tidegate.codec.fields import Fields, fields_of
-from tidegate.codec.headers import peek_request, request_body_offset
+from tidegate.codec.headers import peek_request, request_body_offset, response_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.codec.registry import request_table
 from tidegate.codec.schema import Array
@@ -36,6 +36,7 @@ _NAMING_FIELDS: Final = {
     "name": _TOPIC,
     "topic": _TOPIC,
     "subscribed_topic_names": _TOPIC,
+    "subscribed_topic_regex": Resource.TOPIC_PATTERN,
     "topic_id": Resource.TOPIC_ID,
     "group_id": Resource.GROUP,
     "transactional_id": Resource.TRANSACTIONAL_ID,
@@ -74,7 +75,8 @@ def _collect(payload: bytes, offset: int, fields: Fields, found: set[Name], elem
         kind = _NAMING_FIELDS.get(name)
         if not isinstance(part.field.type, Array):
             value, offset = part.decode(payload, offset)
-            if kind is not None and value is not None:
+            # librdkafka sends an empty pattern when it subscribes by name.
+            if kind is not None and value is not None and (value or kind is not Resource.TOPIC_PATTERN):
                 found.add((kind, value.hex() if kind is Resource.TOPIC_ID else value))
             continue
         length, offset = part.read_count(payload, offset)
@@ -116,6 +118,17 @@ _CONFIG_RESOURCES: Final = {2: _TOPIC, 32: Resource.GROUP}
 _ACL_RESOURCES: Final = {kind.value: kind for kind in (_TOPIC, Resource.GROUP, Resource.TRANSACTIONAL_ID)}
 _MATCH, _LITERAL = PATTERN_TYPES.index("MATCH"), PATTERN_TYPES.index("LITERAL")
 _WILDCARD: Final = "*"
+
+
+def deleted_topics(response: bytes, api_version: int) -> Names:
+    """Returns the topics in a DeleteTopics response, which also names topics that were deleted by id; in doubt, all."""
+    if len(response) <= PAUSE_BYTES:
+        with suppress(CodecError):
+            start = response_body_offset(response, ApiKey.DELETE_TOPICS, api_version)
+            results = decode_response(ApiKey.DELETE_TOPICS, api_version, response, start)["responses"]
+            if all(result["name"] for result in results):
+                return Names(frozenset((_TOPIC, result["name"]) for result in results))
+    return any_of(_TOPIC)
 
 
 def _user_in(entity: list[dict[str, Any]]) -> str | None:

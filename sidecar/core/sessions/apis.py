@@ -201,6 +201,8 @@ DATA: Final = frozenset(
 
 RECORDS: Final = frozenset({ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE})
 """Produce and fetch, which the relay forwards without the core once a connection has had one."""
+COORDINATED: Final = DATA - RECORDS | {ApiKey.OFFSET_COMMIT, ApiKey.ADD_OFFSETS_TO_TXN}
+"""What a running consumer or a transactional producer keeps sending to its coordinator."""
 LOGINS: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 
 _NO_USES: Final = frozenset(

@@ -62,7 +62,7 @@ GONE: Final = -1
 class AfterBroker:
     """``after(b, s)``: at least what this incarnation of the broker had at ``seq``.
 
-    Never changed, but not frozen: one is created for every response, and freezing would triple the cost.
+    Never changed, but not frozen: a promise is created for every response, and freezing would triple the cost.
 
     Attributes:
         offset: any other broker satisfies the promise from this offset on; -1 while no such offset is known.
@@ -85,44 +85,58 @@ class AfterBroker:
 
 @dataclass(slots=True)
 class AfterEffective(AfterBroker):
-    """The same for what was effective on the broker.
+    """A promise on what the broker had applied.
 
-    It stays a promise when it is resolved: the same process always satisfies it, while an offset would have to be
-    known to be effective there, which takes the next record of the log.
+    The promise is kept after it has an offset. The same process satisfies the promise at once, whereas proving that the
+    process has applied the offset would take the next record of the log.
     """
 
 
 @dataclass(eq=False, slots=True)
 class Bound:
-    """What is required of a broker: offsets and promises. That of a session only grows; a read `capture`s a copy.
+    """What a broker must have before it may answer a read: offsets, and promises that probes turn into offsets.
+
+    Invariants:
+
+    1. The bound of a session only grows. Resolving a promise replaces it by an offset that covers all that the promise
+       stood for. The one exception is `fall_back_to_highest_offset`, which never drops an acknowledged write.
+    2. A read `capture`s a copy. The copy resolves its promises, but gains none from later responses.
+    3. Every offset is committed in the present metadata log, so every live broker reaches it. A client's token counts
+       only once a head has confirmed the token.
+    4. Only a probe that was sent after a promise was made resolves that promise.
+    5. A promise on a broker refers to one incarnation, and becomes a promise on the head when the incarnation ends.
 
     Attributes:
-        visible: the offset that the broker's image must have.
-        effective: the offset that must be effective on the broker, for every read.
-        applied: the same, only for reads that show what is effective. It covers the session's writes, its start and
-            its tokens, but not what it has only read: that has to be visible, no more.
-        in_effect_on: the incarnations of brokers that need not reach ``effective``: checks have shown that they act
-            upon the writes for which it is required.
-        head: the latest promise on the head that is not resolved, `NEVER` if there is none.
-        head_best_effort: the same, where the highest position replaces the head while that is unavailable.
-        head_why: the reason of the later one of the two.
-        lost: the last known position of a broker that is gone, whose promise became one on the head.
-        head_effective: like `head`, for the effective offset.
-        head_applied: the latest of ``head`` and ``head_best_effort`` that raises ``applied`` too.
+        visible: the offset that the broker's image must have, for every read.
+        effective: the offset that the broker must have applied, for every read. Only writes that any response may
+            depend on raise it, such as ACLs.
+        in_effect_on: the incarnations of the brokers that are exempt from ``effective``, because checks have proven
+            those writes there.
+        applied: the offset that the broker must have applied, for reads of applied state such as DescribeAcls. The
+            session's start, its tokens and some writes (`requirements.raises_applied`) raise it; reads do not.
+        written: like ``applied``, but for reads of a broker's own log directories and configs. Every write raises it.
+
+        head: the event of the latest unresolved promise on the head; `NEVER` if there is none.
+        head_best_effort: like ``head``, for promises that the highest position may resolve while controllers are down.
+        head_effective, head_applied: like ``head``, for promises that also raise ``effective`` or ``applied``.
+        lost: the last known position of a lost broker, whose promise has become ``head_best_effort``.
         brokers: the latest promise on each broker, for what its image had.
-        effective_brokers: the same for what was effective, which is all that a response of its authorizer can show.
+        effective_brokers: the latest promise on each broker, for what the broker had applied.
+
         client_token: the offset in the client's own ConsistencyState; only in the bound of one read.
-        client_token_since: when that read arrived; `NEVER` if its token is confirmed, or there is none.
-        unreachable: that offset is above a head that was probed later, so waiting does not help.
-        why: what raised ``visible`` last; like ``write``, it only explains.
-        write: the latest acknowledged write.
-        change: the head right after the latest write that changed something; only for `prevented_reads`.
-        change_since: when a later one was acknowledged whose head is not known yet; else `NEVER`.
+        client_token_since: when that read arrived; `NEVER` once the token is confirmed, or without a token.
+        unreachable: the client's token is above a later head, so waiting does not help.
+
+        why, head_why: for reports: what last raised ``visible``, and what made the latest promise on the head.
+        write: for reports: the latest acknowledged write.
+        change: for `prevented_reads`: the first head after the latest write that changed something.
+        change_since: the event of such a write whose head is not known yet; otherwise `NEVER`.
     """
 
     visible: Offset = UNKNOWN_OFFSET
     effective: Offset = UNKNOWN_OFFSET
     applied: Offset = UNKNOWN_OFFSET
+    written: Offset = UNKNOWN_OFFSET
     in_effect_on: Mapping[NodeId, int] = field(default_factory=lambda: NO_PROCESSES)
     head: Seq = NEVER
     head_best_effort: Seq = NEVER
@@ -142,33 +156,43 @@ class Bound:
 
     def capture(self) -> "Bound":
         """Returns a copy for one read, which does not rise with the session."""
-        copy = Bound()
-        copy.visible, copy.effective, copy.in_effect_on = self.visible, self.effective, self.in_effect_on
-        copy.head, copy.head_best_effort, copy.head_why = self.head, self.head_best_effort, self.head_why
-        copy.head_effective, copy.lost = self.head_effective, self.lost
-        copy.applied, copy.head_applied = self.applied, self.head_applied
-        copy.brokers, copy.effective_brokers = dict(self.brokers), dict(self.effective_brokers)
-        copy.why, copy.write = self.why, self.write
-        copy.change, copy.change_since = self.change, self.change_since
-        return copy
+        return Bound(
+            visible=self.visible,
+            effective=self.effective,
+            applied=self.applied,
+            written=self.written,
+            in_effect_on=self.in_effect_on,
+            head=self.head,
+            head_best_effort=self.head_best_effort,
+            lost=self.lost,
+            head_why=self.head_why,
+            head_effective=self.head_effective,
+            head_applied=self.head_applied,
+            brokers=dict(self.brokers),
+            effective_brokers=dict(self.effective_brokers),
+            why=self.why,
+            write=self.write,
+            change=self.change,
+            change_since=self.change_since,
+        )
 
     # Raising a bound
 
-    def after_head(self, seq: Seq, why: WaitReason, *, effective: bool = False) -> None:
-        """Requires the head as of a probe sent after ``seq``; a later promise includes earlier ones."""
+    def after_head(self, seq: Seq, why: WaitReason, *, effective: bool = False, applied: bool = True) -> None:
+        """Requires the head as of a probe sent after ``seq``. The flags say which other offsets that head raises."""
         if seq > max(self.head, self.head_best_effort):
             self.head_why = why
         if why in _BEST_EFFORT:
             self.head_best_effort = max(self.head_best_effort, seq)
         else:
             self.head = max(self.head, seq)
-        if why not in _ONLY_SHOWN:
+        if applied and why not in _ONLY_SHOWN:
             self.head_applied = max(self.head_applied, seq)
         if effective:
             self.head_effective = max(self.head_effective, seq)
 
     def after_broker(self, broker: Broker, seq: Seq) -> None:
-        """Requires what ``broker`` had at ``seq``. A held response is recorded late, and must not lower that."""
+        """Requires what ``broker`` had at ``seq``. A held response is recorded late, so a later promise is kept."""
         former = self.brokers.get(broker.node_id)
         if former is not None and former.incarnation == broker.incarnation and former.seq > seq:
             return
@@ -198,21 +222,23 @@ class Bound:
     def at_least(self, offset: Offset, *, effective: bool = False) -> None:
         """Requires an offset that a broker of this cluster has reported."""
         if offset > self.visible:
-            self.visible, self.why = offset, WaitReason.EARLIER_READ
+            self.visible = offset
+            self.why = WaitReason.EARLIER_READ
         if effective:
             self.effective = max(self.effective, offset)
 
     def at_least_applied(self, offset: Offset) -> None:
-        """The same for the offset of a write or a token, which reads of what is effective have to show too."""
+        """Requires the offset of a write or a token, which reads of applied state have to show too."""
         self.at_least(offset)
         self.applied = max(self.applied, offset)
 
-    def include(self, writes: "Bound") -> None:
-        """Requires what another bound does that has only offsets, and promises on the head for writes."""
+    def include(self, writes: "Bound", *, with_effect: bool = True) -> None:
+        """Adds the bound of writes, which has no promises on brokers. ``with_effect`` adds its ``effective`` too."""
         self.at_least_applied(writes.visible)
         self.after_head(writes.head, WaitReason.OWN_WRITE)
-        if writes.head_effective or writes.effective != UNKNOWN_OFFSET:
-            self.effective, self.in_effect_on = max(self.effective, writes.effective), NO_PROCESSES
+        if with_effect and (writes.head_effective or writes.effective != UNKNOWN_OFFSET):
+            self.effective = max(self.effective, writes.effective)
+            self.in_effect_on = NO_PROCESSES
             self.head_effective = max(self.head_effective, writes.head_effective)
 
     def require_client_token(self, offset: Offset, arrived: Seq, head: Head | None) -> None:
@@ -222,7 +248,8 @@ class Bound:
             arrived: when the read arrived.
             head: the present head.
         """
-        self.client_token, self.client_token_since = offset, arrived
+        self.client_token = offset
+        self.client_token_since = arrived
         if head is not None:
             self._check_client_token(head)
 
@@ -231,19 +258,25 @@ class Bound:
     def resolve_head(self, head: Head) -> None:
         """Resolves the promises on the head that were made before this head's probe was sent."""
         if self.head and NEVER < self.change_since < head.probe_sent:
-            self.change, self.change_since = head.offset, NEVER
+            self.change = head.offset
+            self.change_since = NEVER
         if NEVER < self.head_applied < head.probe_sent:
             lost = self.lost if head.is_tentative else UNKNOWN_OFFSET
             self.at_least_applied(lost)
-            self.applied, self.head_applied = max(self.applied, head.offset), NEVER
+            self.applied = max(self.applied, head.offset)
+            self.head_applied = NEVER
         if NEVER < self.head < head.probe_sent or NEVER < self.head_best_effort < head.probe_sent:
             if head.offset >= self.visible:
-                self.visible, self.why = head.offset, self.head_why
-            self.head = self.head if self.head >= head.probe_sent else NEVER
+                self.visible = head.offset
+                self.why = self.head_why
+            if NEVER < self.head < head.probe_sent:
+                self.written = max(self.written, head.offset)
+                self.head = NEVER
             if self.head_best_effort < head.probe_sent:
                 if head.is_tentative:
                     self.at_least(self.lost)
-                self.head_best_effort, self.lost = NEVER, UNKNOWN_OFFSET
+                self.head_best_effort = NEVER
+                self.lost = UNKNOWN_OFFSET
             # The head includes all that any broker had before its probe was sent.
             self.brokers = {node_id: p for node_id, p in self.brokers.items() if p.seq >= head.probe_sent}
             self.effective_brokers = {node_id: p.limited_to(head) for node_id, p in self.effective_brokers.items()}
@@ -254,7 +287,7 @@ class Bound:
             self._check_client_token(head)
 
     def resolve_confirmed_head(self, head: Head | None) -> None:
-        """The same, unless the head is only the highest position, which may lack a write."""
+        """Like `resolve_head`, but ignores a head that is only the highest position, which may lack a write."""
         if head is not None and head.leader_epoch >= 0:
             self.resolve_head(head)
 
@@ -283,19 +316,23 @@ class Bound:
         if self.head_best_effort:
             self.at_least(max(offset, self.lost))
             if self.head_applied > self.head:
-                self.applied, self.head_applied = max(self.applied, offset, self.lost), self.head
-            self.head_best_effort, self.lost = NEVER, UNKNOWN_OFFSET
+                self.applied = max(self.applied, offset, self.lost)
+                self.head_applied = self.head
+            self.head_best_effort = NEVER
+            self.lost = UNKNOWN_OFFSET
 
     def _check_client_token(self, head: Head) -> None:
         if head.offset >= self.client_token:
             if self.client_token > self.visible:
-                self.visible, self.why = self.client_token, WaitReason.CLIENT_STATE
-            self.applied, self.client_token_since = max(self.applied, self.client_token), NEVER
+                self.visible = self.client_token
+                self.why = WaitReason.CLIENT_STATE
+            self.applied = max(self.applied, self.client_token)
+            self.client_token_since = NEVER
         elif self.client_token_since < head.probe_sent and head.is_confirmed:
             self.unreachable = True
 
     def broker_changed(self, before: Broker, broker: Broker) -> None:
-        """Takes a broker's new position, which may be that of another incarnation."""
+        """Resolves the promises on a broker with its new position, or gives them up if the broker has restarted."""
         self.give_up_broker(broker.node_id, broker.incarnation, before.visible)
         self.resolve_broker(broker)
 
@@ -314,11 +351,11 @@ class Bound:
             self.effective_brokers[broker.node_id] = replace(from_effective, offset=broker.visible)
 
     def give_up_broker(self, node_id: NodeId, incarnation: int, position: Offset = UNKNOWN_OFFSET) -> None:
-        """Turns a promise on an incarnation that ended into one on the head, which includes all that any broker had.
+        """Replaces the promises on an ended incarnation by a promise on the head, which covers every broker.
 
         Args:
-            incarnation: the present one; `GONE` if the broker left.
-            position: the last known position of the one before.
+            incarnation: the present incarnation; `GONE` if the broker left.
+            position: the last known position of the ended incarnation.
         """
         promise = self.brokers.get(node_id)
         if promise is not None and promise.incarnation != incarnation:
@@ -329,18 +366,19 @@ class Bound:
         if from_effective is not None and from_effective.incarnation != incarnation:
             if from_effective.offset == UNKNOWN_OFFSET:
                 self.after_head(from_effective.seq, WaitReason.LOST_BROKER)
-                self.head_applied, self.lost = max(self.head_applied, from_effective.seq), max(self.lost, position)
+                self.head_applied = max(self.head_applied, from_effective.seq)
+                self.lost = max(self.lost, position)
             self.at_least_applied(from_effective.offset)
             del self.effective_brokers[node_id]
 
-    # Comparing it with a position
+    # Comparing a bound with a position
 
     def is_shown_by(self, broker: Broker) -> bool:
-        """Returns whether the image of a broker has the head and the offset that are required."""
+        """Returns whether a broker's image has the required offset. Promises on brokers are ignored."""
         return not self.head_promised and broker.visible >= self.visible
 
     def is_met_by(self, broker: Broker) -> bool:
-        """Returns whether the broker also acts upon them, as far as that is required."""
+        """Returns whether a broker shows the required offset, and has applied what has to be effective."""
         return self.is_shown_by(broker) and self.is_effective_on(broker)
 
     def is_effective_on(self, broker: Broker) -> bool:
@@ -399,8 +437,8 @@ def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool
     """Returns whether a response on ``channel`` is certain to satisfy ``bound``.
 
     Args:
-        effective: the response shows what is effective, so `Bound.applied` must be, and what earlier ones showed.
-        is_local: it shows only that broker's own configs or log directories, which no other broker has shown.
+        effective: the response shows applied state, such as ACLs, and not only the image.
+        is_local: the response shows only that broker's own configs or log directories, which no other broker has shown.
     """
     if not is_visible(bound, broker, channel):
         return False
@@ -409,8 +447,10 @@ def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool
     if covered and required != UNKNOWN_OFFSET and bound.is_effective_on(broker):
         required = UNKNOWN_OFFSET
     if effective:
-        elsewhere = None if is_local else shown_elsewhere(bound.effective_brokers.items(), broker, covered=covered)
-        required = max(required, bound.applied, elsewhere or UNKNOWN_OFFSET)
+        further = (
+            bound.written if is_local else shown_elsewhere(bound.effective_brokers.items(), broker, covered=covered)
+        )
+        required = max(required, bound.applied, further or UNKNOWN_OFFSET)
     return required == UNKNOWN_OFFSET or (covered and broker.effective >= required)
 
 

@@ -149,9 +149,11 @@ class Sessions:
         if not session.clients and session.name.startswith("connection:"):
             self._forget(session)
 
-    def require_head(self, session: Session, seq: Seq, why: WaitReason, *, effective: bool = False) -> None:
+    def require_head(
+        self, session: Session, seq: Seq, why: WaitReason, *, effective: bool = False, applied: bool = True
+    ) -> None:
         """Adds a promise: the session requires the head as of any probe sent after ``seq``."""
-        session.bound.after_head(seq, why, effective=effective)
+        session.bound.after_head(seq, why, effective=effective, applied=applied)
         self._awaiting_head.add(session)
 
     def require_broker(self, session: Session, broker: Broker, seq: Seq, *, from_effective: bool = False) -> None:

@@ -227,6 +227,12 @@ class SidecarCollector(Collector):
             zeros=gated,
         )
         yield _counter(
+            "bulk_jobs",
+            "Series of writes that have waited for so long that they count as a bulk job.",
+            {},
+            {(): self._core.gate.barrier.bulk_jobs},
+        )
+        yield _counter(
             "write_barrier_given_up",
             "Responses to metadata writes that did not wait for the broker to catch up.",
             {"node_id": str, "cause": _one_of(_GIVEN_UP)},

@@ -38,7 +38,7 @@ from tidegate.sidecar.core.messages.raw_tokens import is_challenge, is_request, 
 from tidegate.sidecar.core.messages.requests import CLIENT_ID_CHARS_MAX, payload_to_send, read_request
 from tidegate.sidecar.core.messages.versions import unsupported_api_versions
 from tidegate.sidecar.core.routing.reads.fast_path import Route
-from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, api_name
+from tidegate.sidecar.core.sessions.apis import COORDINATED, TRAITS, Kind, api_name
 from tidegate.sidecar.core.sessions.session import Scope, session_name
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 from tidegate.sidecar.net.driver import Driver
@@ -214,7 +214,8 @@ class Dispatcher:
         # Only a request that may have to wait is worth buffering; of any other, what has not arrived names everything.
         if end > len(data) and end - start <= GATED_BYTES_MAX and uses.may_delay_records(connection):
             return SIZE_BYTES + end - start
-        if (use := uses.look_at(connection, api_key, named_by_use(data[start:end]))) is None:
+        use = uses.record_use(connection, api_key, named_by_use(data[start:end]))
+        if not uses.must_wait(connection, use):
             return None
         self._relay.suspended = True
         self._driver.handle(UseRequested(connection, api_key, use))
@@ -266,8 +267,8 @@ class Dispatcher:
         if request.api_key == ApiKey.API_VERSIONS:
             self._client.software = software_of(data[start:end])
         connection.carries_data |= request.is_data and not is_silent
-        connection.forwards(request, self._driver.core.turn.seq)
-        if connection.client_id is None and (connection.is_running or connection.has_committed):
+        self._driver.core.gate.uses.record_forwarded(connection, request)
+        if connection.client_id is None and (connection.is_running or request.api_key in COORDINATED):
             with suppress(CodecError):
                 client_id = client_id_of(data[start : min(end, start + PAUSE_BYTES)])
                 connection.client_id = (client_id or "")[:CLIENT_ID_CHARS_MAX]

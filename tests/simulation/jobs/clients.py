@@ -64,6 +64,14 @@ class Client:
             raise Violation("no_use_misses_a_write", f"{self._client_id} is not shown {topic}")
         self._topics.add(topic)
 
+    def auto_create(self, topic):
+        """Asks for a topic until it exists, as a producer does before its first record."""
+        body = {"topics": [{"name": topic}], "allow_auto_topic_creation": True}
+        while "partitions" not in (yield self._call(self._home, ApiKey.METADATA, body))["topics"][0]:
+            yield RETRIES_MS[0]
+        self._topics.add(topic)
+        self._sidecar.acknowledged["topic", topic] = self._sidecar.kafka.created[topic]
+
     def read_back(self, topic):
         """An admin client asks by name, whatever the producers of its library do."""
         body = {"topics": [{"name": topic}], "allow_auto_topic_creation": False}
@@ -123,6 +131,20 @@ class Client:
         node_id = yield from self._find_coordinator(group, of_group)
         body = {"group_id": group, "topics": [{"name": topic, "partitions": [{}]}]}
         yield self._call(node_id, ApiKey.OFFSET_COMMIT, body, version=9, purpose="group", **use)
+
+    def subscribe(self, group, pattern, matching):
+        """With KIP-848 the coordinator matches the pattern, and does so again only after ten seconds."""
+        node_id = yield from self._find_coordinator(group, {})
+        body = {"group_id": group, "subscribed_topic_regex": pattern}
+        yield self._call(
+            node_id, ApiKey.CONSUMER_GROUP_HEARTBEAT, body, purpose="group", **self._use(("topic", matching))
+        )
+
+    def add_to_transaction(self, transactional_id, topic, *, is_owed=True):
+        use = self._use(("topic", topic)) if is_owed else {}
+        yield from self._know(topic)
+        body = {"v3_and_below_transactional_id": transactional_id, "v3_and_below_topics": [{"name": topic}]}
+        yield self._call(leader_of(transactional_id), ApiKey.ADD_PARTITIONS_TO_TXN, body, purpose="transaction", **use)
 
     def log_in(self, user):
         use, node_id = self._use(("user", user)), self._random.choice(NODE_IDS)

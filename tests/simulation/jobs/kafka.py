@@ -90,7 +90,11 @@ class Kafka:
                 names = (
                     filter(is_shown, self.created) if body["topics"] is None else (t["name"] for t in body["topics"])
                 )
-                return {"topics": [_topic(name, is_shown(name)) for name in names]}
+                topics = [_topic(name, is_shown(name)) for name in names]
+                for topic in topics if body.get("allow_auto_topic_creation") else ():
+                    if topic["name"] not in self.created:
+                        self._commit(ApiKey.CREATE_TOPICS, {"topics": [topic]}, lambda *_: None)
+                return {"topics": topics}
             case ApiKey.LIST_OFFSETS:
                 error = {False: ErrorCode.NOT_LEADER_OR_FOLLOWER, True: 0}
                 return {

@@ -143,3 +143,41 @@ def neighbours(world, *, reconnects=True):
 
     world.run(once())
     world.start(run())
+
+
+GROUPS = tuple({leader_of(name): name for name in map("group-{}".format, range(20))}.values())
+"""One group for each coordinator."""
+
+
+def auto_creating(world, rounds=4):
+    """A record creates its topic, and consumers commit the topic at every broker."""
+    consumer = world.client("consumer")
+    for number in range(rounds):
+        topic = f"auto-{number}"
+        producer = world.client("producer")
+        yield from producer.auto_create(topic)
+        yield from producer.produce(topic)
+        for group in GROUPS:
+            yield from consumer.commit(group, topic)
+
+
+def subscribing(world):
+    """New consumers subscribe by pattern, and then the same consumers change their patterns."""
+    admin = world.client("rdkafka")
+    consumers = {group: world.client("consumer") for group in GROUPS}
+    for prefix in ("first", "second"):
+        for group, consumer in consumers.items():
+            yield from admin.create(f"{prefix}-{group}")
+            yield from consumer.subscribe(group, f"^{prefix}-.*", f"{prefix}-{group}")
+
+
+def transacting(world):
+    """Transactions go on with their usual topics while these are configured, and then add a new topic."""
+    admin = world.client("rdkafka")
+    producer = world.client("producer")
+    for is_configured in (False, True):
+        for topic in ("old", "other"):
+            yield from admin.configure(topic) if is_configured else ()
+            yield from producer.add_to_transaction("payments", topic, is_owed=False)
+    yield from admin.create("fresh")
+    yield from producer.add_to_transaction("payments", "fresh")

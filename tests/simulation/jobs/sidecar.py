@@ -21,7 +21,7 @@ from tidegate.sidecar.core.exchanges import actions, events
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.messages.named import named_by_use
 from tidegate.sidecar.core.messages.requests import read_request
-from tidegate.sidecar.core.sessions.apis import PLAIN, RECORDS, TRAITS, Kind, SessionEffect
+from tidegate.sidecar.core.sessions.apis import COORDINATED, PLAIN, RECORDS, TRAITS, Kind, SessionEffect
 from tidegate.sidecar.core.sessions.session import session_name
 
 LATENCY_MS = 1.0
@@ -155,8 +155,9 @@ class Sidecar:
         link.call = call
         if api_key not in link.relayed and uses.watches(link.connection, api_key):
             self.looks[link.client_id] += api_key in RECORDS
-            if (use := uses.look_at(link.connection, api_key, named_by_use(_payload(call)))) is not None:
-                if not any(self.acknowledged[name] for name in call.names):
+            use = uses.record_use(link.connection, api_key, named_by_use(_payload(call)))
+            if uses.must_wait(link.connection, use):
+                if not (call.owed or any(self.acknowledged[name] for name in call.names)):
                     raise Violation("a_use_waits_only_for_writes_that_name_it", f"{link.client_id}: {call.names}")
                 self.handle(events.UseRequested(link.connection, api_key, use))
                 return
@@ -169,8 +170,8 @@ class Sidecar:
             request = plain_request(call.api_key, _version(call))
             if call.api_key == ApiKey.FIND_COORDINATOR:
                 request = replace(request, payload=_payload(call))
-            connection.forwards(request, core.turn.seq)
-            if connection.is_running or connection.has_committed:
+            core.gate.uses.record_forwarded(connection, request)
+            if connection.is_running or call.api_key in COORDINATED:
                 connection.client_id = link.client_id
             if call.api_key not in link.relayed and not core.gate.uses.watches(connection, call.api_key):
                 link.relayed.add(call.api_key)
@@ -181,9 +182,8 @@ class Sidecar:
             if route is None:
                 self.handle(events.RequestReceived(connection, request))
                 return
-            core.fast_path.sent(route, request, 0, now_ms)
-            exchange = connection.exchanges[-1]
-        self.clock.after(LATENCY_MS, self._arrives, exchange, connection.upstream)
+            exchange = core.fast_path.sent(route, request, 0, now_ms)
+        self.clock.after(LATENCY_MS, self._arrives, exchange, exchange.channel or connection.upstream)
 
     def _arrives(self, exchange, channel):
         call, broker = self._links[exchange.connection].call, self.kafka.brokers[channel.node_id]
@@ -197,12 +197,15 @@ class Sidecar:
             self.kafka.write(call.api_key, call.body, committed)
             return
         has = broker.visible if call.api_key == ApiKey.METADATA else broker.effective
-        if has < call.owed:
+        # These coordinators look a topic up in the image, and need no log for it.
+        looks_up_topic = call.api_key in (ApiKey.OFFSET_COMMIT, ApiKey.ADD_PARTITIONS_TO_TXN)
+        if (broker.visible if looks_up_topic and call.owed in self.kafka.created.values() else has) < call.owed:
             what = f"{call.api_key.name} of {call.link.client_id} at broker {channel.node_id}"
             raise Violation("no_use_misses_a_write", f"{what}: {call.names} at {call.owed}, it has {has}")
         if call.api_key == ApiKey.OFFSET_COMMIT and has < self.kafka.created[OFFSETS_TOPIC]:
             raise Violation("no_call_fails", "the coordinator is none yet")
-        respond(self.kafka.answer(channel.node_id, call.api_key, call.body) or {})
+        body = call.body | {"allow_auto_topic_creation": False} if exchange.is_read_only else call.body
+        respond(self.kafka.answer(channel.node_id, call.api_key, body) or {})
 
     def _responded(self, exchange, channel, response):
         core, connection, request, now_ms = self.core, exchange.connection, exchange.request, self.clock.now_ms
@@ -213,17 +216,19 @@ class Sidecar:
             self._deliver(link)
             return
         payload, new = response_of(request.api_key, request.api_version, response), None
-        if request.api_key == ApiKey.METADATA and core.gate.leader_waits.is_enabled:
+        errors = {each["name"]: each["error_code"] for each in response.get("topics", ()) if "error_code" in each}
+        creates = bool(errors) and exchange.is_read_only and not exchange.is_repeated
+        if request.api_key == ApiKey.METADATA and not creates and core.gate.leader_waits.is_enabled:
             new = finish(core.gate.leader_waits.known.find_new(payload, request.api_version))
         is_upstream = channel is connection.upstream
-        may_be_fast = is_upstream and exchange.kind is Kind.READ and new is None
+        may_be_fast = exchange.kind is Kind.READ and new is None and not errors
         if may_be_fast and (route := core.fast_path.route_of_response(exchange, now_ms)):
             core.fast_path.delivered(route, exchange, now_ms)
             self._deliver(link)
             return
         if is_upstream:
             connection.upstream_responded()
-        self.handle(events.ResponseReceived(exchange, payload, new_topics=new))
+        self.handle(events.ResponseReceived(exchange, payload, new_topics=new, creates=creates, topic_errors=errors))
 
     def _deliver(self, link):
         call, link.call = link.call, None

@@ -11,10 +11,11 @@ from tests.simulation.jobs.world import LAGS_MS, World
 from tests.simulation.trace import Violation
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.actions import Outcome
-from tidegate.sidecar.core.exchanges.names import Use
-from tidegate.sidecar.core.routing.writes import coordinator_waits, pending_writes, uses, write_series
-from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite
-from tidegate.sidecar.core.routing.writes.write_series import WriteSeries, _Countdown
+from tidegate.sidecar.core.exchanges.names import Names, Use
+from tidegate.sidecar.core.routing.writes import coordinator_waits, pending_writes, use_table, uses, write_barrier
+from tidegate.sidecar.core.routing.writes.bulk_jobs import _Countdown
+from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWaits
+from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions import bounds
 
 pytestmark = [pytest.mark.slow, pytest.mark.no_cover]
@@ -153,7 +154,28 @@ def a_first_group(seed):
     world.run(world.client("rdkafka").commit("first", "old"))
 
 
+def auto_creation(seed):
+    for barrier in ("auto", "on_use"):
+        world = World(seed, write_barrier=barrier)
+        world.run(programs.auto_creating(world))
+        nothing_is_given_up(world)
+
+
+def pattern_subscriptions(seed):
+    world = World(seed, write_barrier="on_use")
+    world.run(programs.subscribing(world))
+
+
+def transactions(seed):
+    world = World(seed, write_barrier="on_use")
+    world.habits = replace(world.habits, lists_all_topics=False)
+    world.run(programs.transacting(world))
+
+
 JOBS = (
+    auto_creation,
+    pattern_subscriptions,
+    transactions,
     a_suite,
     a_suite_of_one_topic,
     a_suite_that_reads_back,
@@ -178,13 +200,11 @@ def test_a_job_is_safe_and_frugal(job, seed):
     job(seed)
 
 
-_satisfies, _pending_write = bounds.satisfies, PendingWrite.__init__
+_satisfies, _pending_write = bounds.satisfies, Write.__init__
 
 
-def _only_shown(self, *arguments):
+def _only_shown(self, *arguments, needs_effect=False):
     _pending_write(self, *arguments)
-    self.needs_effect = False
-    self.on_reset()
 
 
 def _all_in_effect(bound, broker, channel, *, effective, is_local):
@@ -193,25 +213,40 @@ def _all_in_effect(bound, broker, channel, *, effective, is_local):
     )
 
 
-_look_at_metadata, _watches = uses.Uses.look_at_metadata, uses.Uses.watches
+_record_metadata, _watches = uses.Uses.record_metadata, uses.Uses.watches
 
 
-def _as_if_running(self, connection, request):
-    return _look_at_metadata(self, replace(connection, is_running=True), request)[0], False
+def _as_if_running(self, connection, request, use):
+    return _record_metadata(self, replace(connection, is_running=True), request, use)
 
 
 MUTATIONS = {
+    "an auto-created topic is no write": (
+        LeaderWaits,
+        "_track",
+        lambda *_: None,
+        auto_creation,
+        "no_use_misses_a_write",
+    ),
+    "a pattern names no topic": (Names, "has_kind", lambda *_: False, pattern_subscriptions, "no_use_misses_a_write"),
+    "only commits have usual topics": (
+        uses,
+        "COORDINATED",
+        {ApiKey.OFFSET_COMMIT},
+        transactions,
+        "a_use_waits_only_for_writes_that_name_it",
+    ),
     "a series never returns to a topic": (
-        write_series,
+        use_table,
         "ROUNDS_MIN",
         1000,
         a_suite_of_one_topic,
         "no_use_misses_a_write a_suite_is_no_bulk_job",
     ),
     "an admin client's read counts as its producer's": (
-        WriteSeries,
-        "is_unused",
-        lambda self, topic: False,
+        use_table.UseTable,
+        "unused_partitions",
+        lambda *_: None,
         a_suite_that_reads_back,
         "no_use_misses_a_write",
     ),
@@ -224,15 +259,15 @@ MUTATIONS = {
     ),
     "old writes stay pending while new ones come": (
         pending_writes.PendingWrites,
-        "end_soon",
+        "prove_soon",
         lambda self, before: None,
         a_producer_that_starts_during_a_bulk_job,
         "records_are_seldom_read",
     ),
     "uses do not start a series again": (
-        WriteSeries,
-        "used",
-        lambda self, use: None,
+        use_table.UseTable,
+        "mark_writes_used",
+        lambda *_: [],
         a_suite,
         "a_suite_is_no_bulk_job",
     ),
@@ -243,9 +278,9 @@ MUTATIONS = {
         lambda seed: a_suite(seed, ["produce"]),
         "a_suite_is_no_bulk_job",
     ),
-    "no use waits": (PendingWrite, "delays", lambda self, use: False, a_suite_with_on_use, "no_use_misses_a_write"),
+    "no use waits": (Write, "delays", lambda self, use: False, a_suite_with_on_use, "no_use_misses_a_write"),
     "a use waits only until its write is shown": (
-        PendingWrite,
+        Write,
         "__init__",
         _only_shown,
         a_suite_with_on_use,
@@ -261,12 +296,14 @@ MUTATIONS = {
     "only the first produce of a connection waits": (
         uses.Uses,
         "watches",
-        lambda self, connection, api_key: not connection.records_since and _watches(self, connection, api_key),
+        lambda self, connection, api_key: (
+            not self.table.first_request(connection, uses.RECORDS) and _watches(self, connection, api_key)
+        ),
         an_application_after_provisioning,
         "no_use_misses_a_write",
     ),
     "a use waits for all writes": (
-        PendingWrite,
+        Write,
         "delays",
         lambda self, use: True,
         provisioning,
@@ -280,15 +317,15 @@ MUTATIONS = {
         "a_use_waits_only_for_writes_that_name_it running_clients_do_not_wait a_bulk_job_costs_12_s",
     ),
     "a use waits for the next record": (
-        pending_writes,
-        "_CHECKED_BYTES_MAX",
+        write_barrier,
+        "PENDING_BYTES_MAX",
         0,
         lambda seed: a_suite_with_on_use(4 * seed, ["offsets"]),
         "auto_is_no_slower",
     ),
     "reading back counts as a use": (
         uses.Uses,
-        "look_at_metadata",
+        "record_metadata",
         _as_if_running,
         reading_back,
         "reading_back_is_no_use",

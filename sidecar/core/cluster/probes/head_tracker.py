@@ -15,7 +15,7 @@ from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset, Seq, broker_name
 from tidegate.sidecar.core.cluster.leadership import Leadership
-from tidegate.sidecar.core.cluster.probes.settings import IDLE_HEAD_MS, ProbeSettings
+from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS, IDLE_HEAD_MS, ProbeSettings
 from tidegate.sidecar.core.cluster.tentative import TentativeHeads
 from tidegate.sidecar.core.cluster.view import Head
 
@@ -55,6 +55,7 @@ class HeadTracker:
         self._refused: dict[NodeId, float] = {}
         self._not_before_ms = float("-inf")
         self._last_sent_ms = float("-inf")
+        self._forwarded_ms = float("-inf")
         self._idle_interval_ms = 0.0
         self._attempts = settings.start
         self._preferred: NodeId | None = None
@@ -125,6 +126,14 @@ class HeadTracker:
         """Whether the last request has brought no head for so long that it may become `unavailable`."""
         return self._unanswered_ms is not None and self._turn.now_ms >= self._unanswered_ms + HEDGE_MS
 
+    @property
+    def is_queued(self) -> bool:
+        """Whether the controller keeps answering clients' requests, so that a missing head only waits behind these.
+
+        A broker forwards one request at a time to the controller, and DescribeQuorum joins the same queue.
+        """
+        return self._turn.now_ms < self._forwarded_ms + ACTIVE_MS
+
     def failed(self, event: HeadFailed) -> bool:
         """Takes an error; returns whether this broker refused the request."""
         now_ms = self._turn.now_ms
@@ -185,6 +194,7 @@ class HeadTracker:
     def prefer(self, node_id: NodeId, answered: Seq) -> None:
         """Sends the next request to this broker: it forwarded a write, so it knows the leader that committed it."""
         self._preferred = node_id
+        self._forwarded_ms = self._turn.now_ms
         self.tentative.written(node_id, answered)
 
     def want(self, wanted: bool) -> None:

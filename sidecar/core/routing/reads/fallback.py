@@ -54,6 +54,16 @@ class Fallback:
         own = self.own(exchange) if stall_is_over and follows in (None, exchange.connection.upstream) else None
         return own or self.freshest(exchange, bound, follows)
 
+    def channel_for_refresh(self, held: HeldRead) -> Channel | None:
+        """Returns where to send a refresh that has waited for the stall limit: to the freshest broker, unless avoided.
+
+        The client's own broker may be late, and would then deny a topic that the client already uses.
+        """
+        channel = self.freshest(held.exchange, held.bound, held.follows)
+        if channel is None or self._cluster.view.brokers[channel.node_id].is_avoided:
+            return self.channel_after_stall(held.exchange, held.bound, held.follows, stall_is_over=True)
+        return channel
+
     @property
     def withholds_reads(self) -> bool:
         """Whether reads fail that other levels would serve with less of a guarantee."""
@@ -137,9 +147,10 @@ class Fallback:
     def prolongs(self, held: HeldRead, now_ms: float) -> bool:
         """Moves the deadline of a read that is about to fail, if a retry could do no better; returns whether it has.
 
-        That is so while brokers and controllers answer probes, and no broker has caught up. When it ends, all reads
-        have one more timeout: some need a second broker, or were queued behind another read, and busy brokers miss a
-        probe now and then. A running client is better off with an error, because it keeps what it knows.
+        A retry does no better while the cluster responds but no broker has caught up, or while DescribeQuorum is queued
+        behind clients' writes. Afterwards all reads get one more timeout: some need a second broker, or were queued
+        behind another read, and busy brokers miss a probe now and then. A running client is better off with an error,
+        because the client keeps the metadata that it has.
         """
         exchange, bound, settings = held.exchange, held.bound, self.settings
         if settings.busy_timeout_ms is None or settings.on_timeout not in (OnTimeout.ERROR, OnTimeout.CLOSE):
@@ -149,11 +160,17 @@ class Fallback:
             return False
         brokers = [broker for broker in self._cluster.view.brokers.values() if _can_prove(broker)]
         may_answer = [each for each in brokers if each.node_id == connection.node_id or not exchange.is_pinned]
-        if bound.head_promised or bound.unreachable or self.withholds_reads:
+        if bound.unreachable or self.withholds_reads:
             return False
-        applied = bound.applied if exchange.request.effective else UNKNOWN_OFFSET
-        has_caught_up = any(bound.is_met_by(each) and each.effective >= applied for each in brokers)
-        if may_answer and not (has_caught_up or self._cluster.head_tracker.unavailable):
+        tracker = self._cluster.head_tracker
+        if bound.head_promised:
+            is_busy = tracker.is_queued
+        else:
+            written = UNKNOWN_OFFSET if exchange.request.shows_shared_effects else bound.written
+            applied = max(bound.applied, written) if exchange.request.effective else UNKNOWN_OFFSET
+            has_caught_up = any(bound.is_met_by(each) and each.effective >= applied for each in brokers)
+            is_busy = not has_caught_up and (tracker.is_queued or not tracker.unavailable)
+        if may_answer and is_busy:
             self._busy_ms = now_ms
             held.deadline_ms = min(end_ms, now_ms + PROLONGED_BY_MS)
         else:

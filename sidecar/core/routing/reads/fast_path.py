@@ -22,6 +22,7 @@ from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import stamp_of
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request, process_behind
+from tidegate.sidecar.core.exchanges.names import Use
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.gate import Gate
 from tidegate.sidecar.core.routing.reads.decide import may_answer
@@ -39,6 +40,7 @@ class Route:
         process, incarnation: for new exchanges, see `Exchange`.
         request: the request that may be sent on this route; None if the route was only found for a response.
         stamp: the ConsistencyState for the header of that request.
+        use: the use of that request if it is Metadata, until the use is recorded.
         payload: the caller's cache of that request as it is sent.
         known_state: the last ConsistencyState of a response that told nothing new.
     """
@@ -55,6 +57,7 @@ class Route:
         "request",
         "session",
         "stamp",
+        "use",
     )
 
     def __init__(self, connection: ClientConnection, session: Session, channel: Channel, broker: Broker) -> None:
@@ -66,6 +69,7 @@ class Route:
         self.process, self.incarnation = process_behind(channel, broker)
         self.request: Request | None = None
         self.stamp: ConsistencyState | None = None
+        self.use: Use | None = None
         self.payload = b""
         self.known_state: ConsistencyState | None = None
 
@@ -99,6 +103,9 @@ class FastPath:
     def sent(self, route: Route, request: Request, correlation_id: int, now_ms: float) -> Exchange:
         """Records a read that is sent on its `route_of_request`."""
         self._sessions.seen(route.session, now_ms)
+        if route.use is not None:
+            self._gate.uses.record_metadata(route.connection, request, route.use)
+            route.use = None
         exchange = route.connection.send_read(request, correlation_id, self._turn.skip_event(), now_ms, route.channel)
         exchange.process = route.process
         exchange.incarnation = route.incarnation
@@ -116,8 +123,10 @@ class FastPath:
             return None
         if requirements.pending.required_of_reads(connection, names_them=bool(request.names.prefixes)):
             return None
-        if request.api_key == ApiKey.METADATA and self._gate.uses.look_at_metadata(connection, request)[0] is not None:
-            return None
+        if request.api_key == ApiKey.METADATA:
+            route.use, _ = self._gate.uses.metadata_use(connection, request)
+            if self._gate.uses.delays_metadata(route.use):
+                return None
         cluster_id = self._cluster.members.cluster_id
         route.request = request
         route.stamp = stamp_of(request.api_key, request.api_version, route.session.bound, route.broker, cluster_id)

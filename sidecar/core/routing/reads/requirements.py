@@ -13,8 +13,9 @@ from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
-from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.turn import Turn
+from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
@@ -172,8 +173,16 @@ class Requirements:
             session.bound.at_least(exchange.token, effective=effective)
             # Other responses of the controller are no writes: reads do not wait for them while controllers are down.
             why = WaitReason.OWN_WRITE if exchange.kind is Kind.WRITE else WaitReason.EARLIER_READ
-            self._sessions.require_head(session, received, why, effective=effective)
+            self._sessions.require_head(session, received, why, effective=effective, applied=raises_applied(request))
             if exchange.kind is Kind.WRITE:
                 session.bound.write = AcknowledgedWrite(request.api_key, request.client_id, self._turn.now_ms)
             else:
                 self._cluster.head_tracker.prefer(channel.node_id, received)
+
+
+def raises_applied(write: Request) -> bool:
+    """Returns whether reads such as DescribeAcls have to wait for the record after this write.
+
+    They do not show topics. For ACLs and credentials they wait through `Bound.effective`, which a check can end sooner.
+    """
+    return write.api_key not in CHANGES_PARTITIONS and write.session_effect is not SessionEffect.HEAD_EFFECTIVE

@@ -7,7 +7,8 @@ time, so a DescribeQuorum that is sent to the same broker afterwards returns a h
     read again, creation off, at a broker that has this head ──> this response stands
 
 Nothing polls for the topic. Brokers may create none at all, so a topic that was still missing then, or whose wait was
-cut short, is not waited for again for `RETRY_MS`.
+cut short, is not waited for again for `RETRY_MS`. Nor is a topic that was just deleted: its client may be polling
+until the topic is unknown, and would never see that.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,6 +16,7 @@ from typing import Final
 
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -35,7 +37,8 @@ _NOT_THERE_YET: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_
 class TopicCreation:
     """Decides which Metadata requests are repeated; ``errors`` are those of the topics in a response, by name."""
 
-    def __init__(self, purgatory: Purgatory, gate: Responder) -> None:
+    def __init__(self, purgatory: Purgatory, gate: Responder, known: KnownTopics) -> None:
+        self._known = known
         self.purgatory = purgatory
         self.gate = gate
         self._in_vain_until_ms: dict[str, float] = {}
@@ -46,6 +49,7 @@ class TopicCreation:
         missing = tuple(name for name, code in errors.items() if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         is_promised = settings.write_barrier is not Barrier.NONE and settings.level is not Level.EVENTUAL
         is_worth_it = any(self._in_vain_until_ms.get(name, now_ms) <= now_ms for name in missing)
+        is_worth_it &= all(self._known.deleted_ms(name) + RETRY_MS <= now_ms for name in missing)
         exchange.creates = True
         exchange.missing = missing if is_promised and is_worth_it and self._has_head else ()
 

@@ -33,7 +33,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.requests import request_body
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Purgatory, awaited_at
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckRequests
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -73,8 +73,8 @@ class _InternalTopic:
 class CoordinatorWaits:
     """Decides which FindCoordinator responses are held."""
 
-    def __init__(self, questions: BrokerChecks, given_up: GivenUpBrokers) -> None:
-        self.questions = questions
+    def __init__(self, requests: CheckRequests, given_up: GivenUpBrokers) -> None:
+        self.requests = requests
         self.given_up = given_up
         self._topics: dict[int, _InternalTopic] = {}
 
@@ -84,7 +84,7 @@ class CoordinatorWaits:
 
     def hold(self, exchange: Exchange, payload: bytes) -> bool:
         """Holds a response that has just arrived; returns False if it has to be delivered instead."""
-        purgatory, request = self.questions.purgatory, exchange.request
+        purgatory, request = self.requests.purgatory, exchange.request
         if not (purgatory.settings.write_barrier.awaits_effect and request.payload and len(payload) <= PAUSE_BYTES):
             return False
         try:
@@ -119,7 +119,7 @@ class CoordinatorWaits:
         return purgatory.add(HeldCoordinators(self, exchange, payload, topic, checks))
 
     def _repeats(self, exchange: Exchange, payload: bytes, topic: _InternalTopic) -> bool:
-        purgatory = self.questions.purgatory
+        purgatory = self.requests.purgatory
         if topic.repeats_until_ms is None:
             topic.repeats_until_ms = purgatory.turn.now_ms + NEW_MS
         end_ms = exchange.arrived_ms + min(REPEAT_MS_MAX, purgatory.settings.wait_timeout_ms)
@@ -162,12 +162,12 @@ class HeldCoordinators(HeldResponse):
         topic: _InternalTopic,
         checks: Mapping[NodeId, Check],
     ) -> None:
-        super().__init__(waits.questions.purgatory, WaitReason.NEW_COORDINATOR, exchange, payload)
+        super().__init__(waits.requests.purgatory, WaitReason.NEW_COORDINATOR, exchange, payload)
         self._given_up = waits.given_up
         self._topic = topic
         brokers = self._purgatory.cluster.view.brokers
         self._asking = {
-            node_id: BrokerCheck(waits.questions, self, brokers[node_id], [check], exchange.connection)
+            node_id: BrokerVerifier(waits.requests, self, brokers[node_id], [check], exchange.connection)
             for node_id, check in checks.items()
             if node_id in brokers
         }

@@ -1,7 +1,7 @@
-"""Which brokers are no longer waited for, so that one that is dead, fenced or far behind delays a single response.
+"""Which brokers are no longer waited for, so that a dead, fenced or very late broker delays only one response.
 
 A broker is given up when it has not caught up within ``wait_timeout_ms``, and waited for again once it needs no more
-than half of that. Without the gap, one at the limit would cost every other write the whole timeout.
+than half of that. Without the gap, a broker at the limit would cost every other write the whole timeout.
 
 A broker without a position is given up for one kind of write at a time: without one log, topics, ACLs and credentials
 reach it in different ways, so each may be overdue alone.
@@ -21,7 +21,7 @@ class GivenUpBrokers:
     """The brokers that were given up.
 
     Attributes:
-        node_ids: those that were given up by their positions, and so for all writes; ``in`` asks the same.
+        node_ids: the brokers that were given up by their positions, and so for all writes; ``in`` tests this set.
     """
 
     def __init__(self, purgatory: Purgatory) -> None:
@@ -36,7 +36,7 @@ class GivenUpBrokers:
         return node_id in self.node_ids
 
     def includes(self, node_id: NodeId, api_key: int = ApiKey.CREATE_TOPICS) -> bool:
-        """Returns whether a broker was given up, by its position or by the object of such a write."""
+        """Returns whether a broker was given up, either for all writes or for the writes of this API."""
         return node_id in self or ((node_id, api_key) in self._by_api and node_id in self._cluster.without_position)
 
     @property
@@ -45,41 +45,41 @@ class GivenUpBrokers:
         return self.removed_from(self._cluster.with_position)
 
     def removed_from(self, brokers: list[Broker]) -> list[Broker]:
-        """Returns those of these brokers that were not given up."""
+        """Returns ``brokers`` without the brokers that were given up."""
         return [broker for broker in brokers if broker.node_id not in self] if self.node_ids else brokers
 
     def add(self, node_id: NodeId) -> None:
-        """A response has waited for the position of this broker in vain."""
+        """Gives up a broker for all writes."""
         if node_id not in self.node_ids:
             self.node_ids.add(node_id)
             self._purgatory.wake_all()
 
     def add_lagging(self, brokers: Iterable[Broker], bound: Bound) -> None:
-        """A wait for these brokers took the whole timeout: gives up those that caused it."""
+        """Gives up the brokers that are down or below the bound, after a wait that took the whole timeout."""
         for broker in brokers:
-            # Not live ones while the head is unknown, nor while no record proves the effect of what they show.
+            # A live broker is not to blame if the head is unknown, or if no later record has proven the effect.
             if not broker.up or (not bound.head_promised and broker.visible < bound.visible):
                 self.add(broker.node_id)
 
     def add_overdue(self, brokers: Iterable[Broker]) -> None:
-        """A shorter wait for these brokers was in vain: gives up those that lack the head of a whole timeout ago."""
+        """Gives up the brokers that are more than a whole timeout behind the head, after a shorter wait."""
         due = self._heads.before(self.wait_timeout_ms)
         for broker in brokers:
             if broker.visible < due:
                 self.add(broker.node_id)
 
     def add_for(self, node_id: NodeId, api_key: int) -> None:
-        """A response has waited in vain until this broker shows the object of such a write."""
+        """Gives up a broker without a position for the writes of one API."""
         if (node_id, api_key) not in self._by_api:
             self._by_api.add((node_id, api_key))
             self._purgatory.wake_all()
 
     def discard_for(self, node_id: NodeId, api_key: int) -> None:
-        """The broker has shown the object of such a write in time."""
+        """Waits for a broker again for the writes of one API."""
         self._by_api.discard((node_id, api_key))
 
     def head_confirmed(self, offset: Offset) -> None:
-        """Takes a new head."""
+        """Records a new head, to tell later how many milliseconds a broker is behind."""
         self._heads.add(offset, keep_ms=self.wait_timeout_ms)
 
     def broker_changed(self, broker: Broker) -> None:
@@ -88,11 +88,11 @@ class GivenUpBrokers:
             self.node_ids.remove(broker.node_id)
 
     def forget(self, node_id: NodeId) -> None:
-        """A broker has left; the next one with its id is waited for."""
+        """Drops a broker that has left, so that a new broker with the same id is waited for."""
         self.node_ids.discard(node_id)
         self._by_api = {each for each in self._by_api if each[0] != node_id}
 
     def reset(self) -> None:
-        """The log is another one."""
+        """Waits for all brokers again, because the metadata log was replaced."""
         self.node_ids.clear()
         self._heads = RecentHeads(self._purgatory.turn)

@@ -1,18 +1,22 @@
 """A Metadata response with a new topic waits until the leaders that it names serve the topic.
 
-The broker that responded may be ahead of them, and a client that is sent to a leader that still denies its topic may
-fail. A leader is ready by the first of these:
+The responding broker may be ahead of the leaders, and a client fails at a leader that still denies the topic. A leader
+is ready as soon as one of these holds:
 
-    it responds to ListOffsets for the new partitions without an error
-    what the responding broker had is effective on it, which takes the next record of the log
-    it cannot be asked, shows what the responding broker had, and nothing says that the topics are recent
+- The leader answers ListOffsets for the new partitions without an error.
+- The leader has applied the responding broker's position, which takes the next record of the log.
+- The leader cannot be checked but shows that position, and nothing says that the topics are recent. This keeps the
+  first listing of a thousand old topics from waiting for the next record.
 
-The last keeps the first look at a thousand old topics from waiting for the next record. If a topic was missing before,
-its leader is asked only once it has caught up: until then it may serve an earlier topic of that name.
+If a topic was missing before, its leader is checked only after catching up, because until then the leader may serve an
+earlier topic of that name.
 
-The response is recorded in its session before it is held, and leaves unchanged, at the deadline of its read or the
-stall limit at the latest. Responses that list the same topics share one wait. After that, a response also waits for
-the pending writes that name its topics, if its client may go on to use them without a wait of their own (`uses`).
+A topic that appears without a CreateTopics through this sidecar, as by auto-creation, is a write like any other. The
+response waits until all brokers show the topic, since any broker may coordinate its consumers. The topic also becomes
+a pending write, for the clients whose responses cannot wait that long.
+
+The response leaves unchanged, at the deadline of its read or the stall limit at the latest. Responses that list the
+same topics share one wait. A response may then also wait for pending writes (`Uses.awaited_by_metadata`).
 """
 
 from typing import Final
@@ -24,15 +28,18 @@ from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.names import Names, Resource
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks
+from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckRequests
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.uses import AwaitedWrites, Uses
+from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 WAITS_MAX: Final = 256
-"""Each has a request in flight to each of its leaders."""
+"""The limit of concurrent waits, because each wait has a check in flight to each of its leaders."""
 
 
 class LeaderWaits:
@@ -40,16 +47,16 @@ class LeaderWaits:
 
     Attributes:
         known: the topics for which nothing waits.
-        waits: by the checksum of their topics.
+        waits: the present waits, by the checksum of their topics.
     """
 
-    def __init__(self, questions: BrokerChecks, given_up: GivenUpBrokers, known: KnownTopics, uses: Uses) -> None:
+    def __init__(self, requests: CheckRequests, given_up: GivenUpBrokers, known: KnownTopics, uses: Uses) -> None:
         self.known = known
         self._uses = uses
         self.waits: dict[int, LeaderWait] = {}
-        self.questions = questions
+        self.requests = requests
         self.given_up = given_up
-        self._purgatory = questions.purgatory
+        self._purgatory = requests.purgatory
 
     @property
     def is_enabled(self) -> bool:
@@ -57,38 +64,48 @@ class LeaderWaits:
         return self._purgatory.settings.write_barrier.awaits_effect
 
     def hold(self, exchange: Exchange, payload: bytes) -> bool:
-        """Holds a response that has just arrived; returns False if it has to be delivered instead."""
-        new, purgatory = exchange.new_topics, self._purgatory
-        if exchange.stalled:
-            return False
+        """Holds a response that has just arrived; returns False if the caller has to deliver the response."""
+        new = exchange.new_topics
+        may_wait = not exchange.stalled and self._purgatory.has_room(len(payload))
         wait = None if new is None else self.waits.get(new.checksum)
-        if wait is None and new is not None and len(self.waits) < WAITS_MAX:
-            wait = LeaderWait(self, exchange, new)
+        if new is not None and wait is None and (may_wait or new.untracked) and len(self.waits) < WAITS_MAX:
+            wait = self.waits[new.checksum] = LeaderWait(self, exchange, new, self._track(exchange, new))
+            self._purgatory.add(wait)
+        if not may_wait:
+            return False
         writes = self._uses.awaited_by_metadata(exchange)
         if wait is None and writes is None:
             return False
-        held = HeldMetadata(purgatory, exchange, payload, wait, writes)
-        if not purgatory.add(held, None if wait is None else Awaited(key=wait)):
-            return False
-        if wait is not None and new is not None and not wait.is_waiting:
-            self.waits[new.checksum] = wait
-            purgatory.add(wait)
-        return True
+        held = HeldMetadata(self._purgatory, exchange, payload, wait, writes)
+        return self._purgatory.add(held, None if wait is None else Awaited(key=wait))
+
+    def _track(self, exchange: Exchange, new: NewTopics) -> Write | None:
+        """Adds a pending write for the topics that have appeared without a write, if there are any."""
+        if not (new.untracked and self._uses.pending.is_possible):
+            return None
+        write = Write(self.requests, Names(frozenset((Resource.TOPIC, topic) for topic in new.untracked)))
+        write.session_name = exchange.connection.session_name
+        self._uses.pending.add(write)
+        self._uses.watch_after_write()
+        return write
 
 
 class LeaderWait(DelayedOperation):
-    """New topics, and their leaders that are not known to be ready. It goes on when its responses have left.
+    """New topics, and their leaders that are not known to be ready. The wait may outlast the held responses.
 
     Attributes:
-        leaders: what each leads. One that is down or was given up is left out, until it is back.
+        leaders: the new partitions of each awaited broker. Brokers that are down or given up are left out.
     """
 
-    def __init__(self, waits: LeaderWaits, exchange: Exchange, new: NewTopics) -> None:
+    def __init__(self, waits: LeaderWaits, exchange: Exchange, new: NewTopics, write: Write | None) -> None:
         assert exchange.channel is not None, "a broker has responded"
-        purgatory = self._purgatory = waits.questions.purgatory
+        purgatory = self._purgatory = waits.requests.purgatory
         super().__init__(purgatory.turn.now_ms, purgatory.turn.now_ms + purgatory.settings.wait_timeout_ms)
-        self.leaders = dict(new.leaders)
-        self._not_ready = dict(new.leaders)
+        awaits_all = new.untracked and purgatory.settings.write_barrier is not Barrier.ON_USE
+        others = purgatory.cluster.view.brokers if awaits_all else ()
+        self.leaders = {node_id: LedPartitions() for node_id in others} | new.leaders
+        self._not_ready = dict(self.leaders)
+        self._write = write
         self._waits = waits
         self._new = new
         self._cluster = purgatory.cluster
@@ -96,17 +113,23 @@ class LeaderWait(DelayedOperation):
         self._source = exchange.channel.node_id
         self._received = purgatory.turn.seq
         self._offset = exchange.token
-        self._asking: dict[NodeId, BrokerCheck] = {}
+        if write is not None and exchange.token != UNKNOWN_OFFSET:
+            write.locate(exchange.token)
+        self._asking: dict[NodeId, BrokerVerifier] = {}
 
     def try_complete(self, woken_by: View) -> None:
-        """Removes the leaders that need not be waited for any longer, and asks those that are due."""
-        brokers, retry_ms = self._cluster.view.brokers, NEVER_MS
+        """Removes the leaders that need not be waited for any longer, and sends the checks that are due."""
+        brokers = self._cluster.view.brokers
+        retry_ms = NEVER_MS
         if self._offset == UNKNOWN_OFFSET:
             source = brokers.get(self._source)
             if source is None or not (source.responds and source.positions):
                 self._offset = self._cluster.highest_position
             elif source.probe_sent > self._received:
                 self._offset = source.visible
+                if self._write is not None:
+                    # The head may be later than this position, and would make uses wait for more than the topics.
+                    self._write.locate(self._offset)
         self.leaders = {}
         for node_id, led in list(self._not_ready.items()):
             broker = brokers.get(node_id)
@@ -118,7 +141,7 @@ class LeaderWait(DelayedOperation):
             self.leaders[node_id] = led
             if led.partitions and broker.has_logs and (not led.appeared or self._shows(broker)):
                 if node_id not in self._asking:
-                    self._asking[node_id] = BrokerCheck(self._waits.questions, self, broker, [led.check()])
+                    self._asking[node_id] = BrokerVerifier(self._waits.requests, self, broker, [led.check()])
                 retry_ms = min(retry_ms, self._asking[node_id].ask())
         if not self.leaders:
             self._end()
@@ -132,15 +155,17 @@ class LeaderWait(DelayedOperation):
         self._purgatory.watch(self, awaited, retry_ms)
 
     def on_reset(self) -> None:
-        """The leaders have to reach what the responding broker has of the new log."""
-        self._offset, self._received = UNKNOWN_OFFSET, self._purgatory.turn.seq
+        """Forgets the offset of a former metadata log, and takes the responding broker's next position instead."""
+        self._offset = UNKNOWN_OFFSET
+        self._received = self._purgatory.turn.seq
 
     def on_expiration(self) -> None:
         """Gives up the leaders that are not ready."""
         self._end()
         for node_id in self.leaders:
             self._waits.given_up.add(node_id)
-            text = f"broker {node_id} was not ready for a topic that it leads within consistency.wait_timeout_ms"
+            topic = "a topic that it leads" if node_id in self._new.leaders else "a new topic"
+            text = f"broker {node_id} was not ready for {topic} within consistency.wait_timeout_ms"
             self._purgatory.turn.add(LogMessage("warning", f"{text}: clients are sent to it all the same"))
 
     def _has_positions(self, broker: Broker) -> bool:
@@ -191,17 +216,18 @@ class HeldMetadata(HeldResponse):
         self._writes = writes
 
     def try_complete(self, woken_by: View) -> None:
-        """Lets the response leave once both waits have ended."""
-        wait, writes = self._wait, self._writes
+        """Lets the response leave once the leaders are ready and the pending writes are proven."""
+        wait = self._wait
+        writes = self._writes
         if wait is not None and wait.is_waiting:
             return
-        if writes is not None and (awaited := writes.next()) is not None:
+        if writes is not None and (awaited := writes.prove_next()) is not None:
             self._purgatory.watch(self, awaited)
             return
         is_proven = not (wait and wait.leaders) and (writes is None or writes.is_proven)
         self._purgatory.complete(self, Outcome.PROVEN if is_proven else Outcome.GIVEN_UP)
 
     def on_reset(self) -> None:
-        """Its writes require the head of the new log."""
-        for write in self._writes.writes if self._writes else ():
-            write.on_reset()
+        """Forgets the offsets of a former metadata log."""
+        if self._writes is not None:
+            self._writes.reset()

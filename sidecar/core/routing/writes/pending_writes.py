@@ -1,244 +1,162 @@
-"""Writes that were acknowledged before they are in effect everywhere (`on_use`).
+"""The list of writes whose responses have left, although some broker may lack the write.
 
-Their writer does not wait; their `uses` do. A broker acts upon such a write by the same proofs as at the barrier: it
-shows a later record, or passes the write's checks. Brokers are asked only while a use waits.
+Uses, reads, the barrier and the final wait all query this list. None of them keeps an offset of its own for a write.
 """
 
-from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
-from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
-from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, Seq, broker_names
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use
-from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
-from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, awaited_at
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerChecks, EffectChecks, WriteChecks
+from tidegate.sidecar.core.exchanges.names import Names, Resource, Use
+from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory, awaited_at
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
-from tidegate.sidecar.core.sessions.apis import SessionEffect
-from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+from tidegate.sidecar.core.routing.writes.write import Write
+from tidegate.sidecar.core.sessions.bounds import Bound
 
 QUIET_MS: Final = 200
-"""Brokers are probed for pending writes only when a use waits, or when no write has come for this long."""
+"""Unless a use waits, brokers are probed for pending writes only when no write has come for this long."""
 WRITES_MAX: Final = 256
-"""Beyond so many, the oldest two become one. Each use is compared with all of them."""
-NAMES_MAX: Final = 10_000
-PREFIXES_MAX: Final = 64
-"""A write with more names, or more prefixes, counts as naming everything."""
-_CHECKED_BYTES_MAX: Final = 32_768
-"""A write with a longer request and response does not keep them for its checks."""
-
-
-class PendingWrite(DelayedOperation):
-    """One such write. It is in the purgatory while a use waits for it, and wakes those whose key it is.
-
-    Attributes:
-        acknowledged: the event with which its response left.
-        bound: what a broker needs before it is used for these names.
-    """
-
-    def __init__(self, questions: BrokerChecks, write: Exchange, payload: bytes, names: Names) -> None:
-        super().__init__(0.0, 0.0)
-        request, self._purgatory = write.request, questions.purgatory
-        self.acknowledged = self._purgatory.turn.seq
-        self.names = _bounded(names)
-        self.changes_partitions = request.api_key in CHANGES_PARTITIONS
-        self.needs_effect = request.api_key != ApiKey.DELETE_TOPICS
-        is_short = len(request.payload) + len(payload) <= _CHECKED_BYTES_MAX
-        self._effect = EffectChecks(questions, write, WriteChecks(request, payload)) if is_short else None
-        self._wanted: set[NodeId] = set()
-        self._passed: dict[NodeId, int] = {}
-        self.on_reset()
-
-    def on_reset(self) -> None:
-        """Requires the present head."""
-        self.bound = Bound()
-        self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=self.needs_effect)
-        self._passed.clear()
-
-    def delays(self, use: Use) -> bool:
-        """Returns whether a use has to wait for it."""
-        if self.acknowledged >= use.before:
-            return False
-        names, changes = self.names, self.changes_partitions
-        if use.unnamed and any(kind in use.unnamed for part in (names.exact, names.prefixes) for kind, _ in part):
-            return True
-        return any(use.is_first(each, self.acknowledged, changes_partitions=changes) for each in names.among(use.since))
-
-    def is_at(self, broker: Broker) -> bool:
-        """Returns whether a broker is known to act upon it."""
-        return self.bound.is_met_by(broker) or self._passed.get(broker.node_id) == broker.incarnation
-
-    def absorb(self, older: "PendingWrite") -> None:
-        """Stands for an earlier write too, which its checks do not prove."""
-        self.acknowledged, self.names = older.acknowledged, _bounded(self.names | older.names)
-        self.changes_partitions |= older.changes_partitions
-        if older.needs_effect and not self.needs_effect:
-            self.needs_effect = True
-            self.on_reset()
-        self._passed.clear()
-        self._effect = None
-
-    def find_out(self, node_ids: Collection[NodeId]) -> None:
-        """Probes and asks these brokers until they act upon it."""
-        purgatory = self._purgatory
-        is_new = not self._wanted.issuperset(node_ids)
-        self._wanted.update(node_ids)
-        self.deadline_ms = purgatory.turn.now_ms + purgatory.settings.wait_timeout_ms
-        if not self.is_waiting:
-            purgatory.add(self)
-        elif is_new:
-            purgatory.wake(self)
-
-    def try_complete(self, woken_by: View) -> None:
-        """Asks the brokers that show it, and wakes the uses whenever one more acts upon it."""
-        purgatory, effect = self._purgatory, self._effect
-        for head in (woken_by.head, purgatory.cluster.view.head):
-            self.bound.resolve_confirmed_head(head)
-        brokers = [broker for broker in map(purgatory.cluster.view.brokers.get, self._wanted) if broker is not None]
-        if effect is not None:
-            self._passed.update((broker.node_id, broker.incarnation) for broker in brokers if effect.has_passed(broker))
-        behind = [broker for broker in brokers if not self.is_at(broker)]
-        if not behind:
-            self.on_expiration()
-            return
-        if len(behind) < len(self._wanted):
-            self._wanted = {broker.node_id for broker in behind}
-            purgatory.wake_key(self)
-        if effect is None:
-            purgatory.watch(self, awaited_at(self.bound, behind))
-        elif (retry_ms := effect.ask(self, list(filter(self.bound.is_shown_by, behind)))) is None:
-            purgatory.pause(self)
-        else:
-            purgatory.watch(self, awaited_at(self.bound, behind), retry_ms)
-
-    def on_expiration(self) -> None:
-        """Asks no more, until a use needs it again."""
-        self._purgatory.remove(self)
-        self._purgatory.wake_key(self)
-        self._wanted.clear()
-        if self._effect is not None:
-            self._effect.clear()
-
-
-def _bounded(names: Names) -> Names:
-    return EVERYTHING if len(names.exact) > NAMES_MAX or len(names.prefixes) > PREFIXES_MAX else names
+"""Each use is compared with every pending write, so neighbouring writes are merged beyond this number."""
 
 
 class PendingWrites(DelayedOperation):
-    """All of them together. It waits until every live broker acts upon them, or ``wait_timeout_ms`` after the last.
+    """The list is in the purgatory until its writes are proven, or until ``wait_timeout_ms`` after the last write.
 
     Attributes:
-        writes: those that some broker may lack, the oldest first.
-        bound: includes them all.
-        is_silent: its end is not logged, because another wait goes on for the same writes.
+        writes: the pending writes, in the order of their acknowledgements.
+        expired: the unproven writes that no use waits for any more, merged into one record.
+        is_silent: a timeout is not logged, because the final wait goes on for the same writes.
     """
 
-    def __init__(self, questions: BrokerChecks, given_up: GivenUpBrokers) -> None:
+    def __init__(self, purgatory: Purgatory, given_up: GivenUpBrokers) -> None:
         super().__init__(0.0, 0.0)
-        self.writes: deque[PendingWrite] = deque()
-        self.bound = Bound()
-        self.given_up = given_up
+        self.writes: list[Write] = []
+        self.expired: Write | None = None
         self.is_silent = False
-        self._in_the_way_before = NEVER
-        self._questions = questions
-        self._purgatory = questions.purgatory
-        self.cluster = questions.purgatory.cluster
-        self._for_reads = Bound()
-        self._only_session: str | None = None
+        self.given_up = given_up
+        self.cluster = purgatory.cluster
+        self._purgatory = purgatory
+        self._urgent_before = NEVER
+
+    # Queries
 
     @property
     def is_possible(self) -> bool:
-        """Whether head and positions can tell later who has a write. Else only the barrier lets a session read it."""
+        """Whether the cluster reveals its head and all positions. Otherwise only a held write can be proven."""
         return not (self.cluster.head_is_refused or self.cluster.has_no_offsets or self.cluster.without_position)
 
-    def add(self, write: Exchange, payload: bytes, names: Names) -> None:
-        """The response to this write leaves, or has left, before all brokers are known to act upon it."""
-        purgatory, session_name, writes = self._purgatory, write.connection.session_name, self.writes
-        if not self.is_waiting:
-            self.bound, self._for_reads, self._only_session = Bound(), Bound(), session_name
-            purgatory.add(self, NOTHING)
-        elif self._only_session != session_name:
-            self._only_session = None
-        while writes and all(map(writes[0].is_at, self.given_up.still_awaited)):
-            writes.popleft()
+    @property
+    def with_expired(self) -> Sequence[Write]:
+        """All writes in the list, pending or expired."""
+        return self.writes if self.expired is None else [self.expired, *self.writes]
+
+    def has_write_before(self, seq: Seq) -> bool:
+        """Returns whether a write that was acknowledged before this event is still pending."""
+        return bool(self.writes) and self.writes[0].acknowledged < seq
+
+    def awaited_by(self, use: Use, brokers: Sequence[Broker]) -> list[Write]:
+        """Returns the writes that delay a use at any of these brokers, the oldest first."""
+        writes = [write for write in self.writes if write.delays(use)]
+        if Resource.TOPIC_PATTERN in use.unnamed:
+            # Checks do not reach the group coordinator, which learns of new topics only after their logs are created.
+            writes = [write.without_checks() for write in writes]
+        return [write for write in writes if not all(map(write.is_proven_at, brokers))]
+
+    def required_of_reads(self, connection: ClientConnection, *, names_them: bool) -> Bound | None:
+        """Returns the bound of other sessions' pending writes that a read has to show; None if there are none.
+
+        Args:
+            names_them: the read names a pending write, or everything. A running client's other reads do not wait.
+        """
+        if connection.node_id in self.given_up or (connection.is_running and not names_them):
+            return None
+        bound = None
+        for write in self.writes:
+            if write.session_name != connection.session_name:
+                bound = bound or Bound()
+                bound.include(write.bound, with_effect=write.is_access)
+        return bound
+
+    # Changes
+
+    def add(self, write: Write) -> None:
+        """Makes a write pending, so that its uses wait for it."""
+        purgatory = self._purgatory
+        writes = self.writes
+        self._drop_proven()
         if len(writes) >= WRITES_MAX:
-            writes[1].absorb(writes[0])
-            writes.popleft()
-        writes.append(PendingWrite(self._questions, write, payload, names))
+            # If the oldest record took in every further write, no broker would ever catch up with that record.
+            sizes = [len(each.names) for each in writes]
+            at = min(range(len(writes) - 1), key=lambda index: (sizes[index] + sizes[index + 1], -index))
+            writes[at : at + 2] = [writes[at].merged_with(writes[at + 1])]
+        write.acknowledged = purgatory.turn.seq
+        writes.append(write)
         self.since_ms = purgatory.turn.now_ms
         self.deadline_ms = self.since_ms + purgatory.settings.wait_timeout_ms
-        is_access = write.request.session_effect is SessionEffect.HEAD_EFFECTIVE
-        self.bound.after_head(purgatory.turn.seq, WaitReason.OWN_WRITE, effective=writes[-1].needs_effect)
-        self._for_reads.after_head(purgatory.turn.seq, WaitReason.OWN_WRITE, effective=is_access)
+        if not self.is_waiting:
+            purgatory.add(self, NOTHING)
         purgatory.watch(self, NOTHING, self.since_ms + QUIET_MS)
-        if self.began_before(self._in_the_way_before):
+        if self.has_write_before(self._urgent_before):
             purgatory.wake(self)
 
+    def add_expired(self, write: Write) -> None:
+        """Keeps a write that no use waits for, if any broker may lack the write."""
+        brokers = self.cluster.with_position
+        if all(map(write.is_proven_at, brokers)):
+            return
+        earlier = self.expired or write
+        is_shown = all(map(earlier.bound.is_shown_by, self.given_up.still_awaited))
+        self.expired = earlier.merged_with(write)
+        self.expired.names = Names()
+        if is_shown:
+            self.expired.deleted = write.deleted
+
+    def prove_soon(self, before: Seq) -> None:
+        """Probes brokers without waiting for a pause in the writes, until no write from before this event is left."""
+        self._urgent_before = max(self._urgent_before, before)
+
     def head_confirmed(self, head: Head) -> None:
-        """Resolves the promises with the first head that includes the writes; a later one would require more."""
-        if self.is_waiting:
-            for bound in (self.bound, self._for_reads, *(write.bound for write in self.writes)):
-                if bound.head:
-                    bound.resolve_confirmed_head(head)
-
-    def try_complete(self, woken_by: View) -> None:
-        """Ends once all brokers that are waited for act upon the writes."""
-        if behind := self._behind():
-            self._purgatory.watch(self, awaited_at(self.bound, behind))
-        else:
-            self._end()
-
-    def on_expiration(self) -> None:
-        """Gives up the brokers that are behind."""
-        behind = self._behind()
-        self._end()
-        self.given_up.add_lagging(behind, self.bound)
-        names = f"broker{'s' * (len(behind) > 1)} {', '.join(str(broker.node_id) for broker in behind)}"
-        text = f"acknowledged writes were not known to be in effect on {names} within consistency.wait_timeout_ms"
-        if not self.is_silent:
-            self._purgatory.turn.add(LogMessage("warning", text))
-
-    def _behind(self) -> list[Broker]:
-        behind = (broker for broker in self.given_up.still_awaited if not self.bound.is_met_by(broker))
-        return [broker for broker in behind if not all(write.is_at(broker) for write in reversed(self.writes))]
-
-    def _end(self) -> None:
-        """The uses that wait have their own deadlines, and keep their writes."""
-        self._purgatory.remove(self)
-        self.writes.clear()
+        """Gives an offset to the writes that this head is the first to include."""
+        for write in self.with_expired:
+            write.resolve(head)
 
     def on_reset(self) -> None:
-        """Requires the head of the new log."""
-        self.bound, self._for_reads = Bound(), Bound()
-        self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=True)
+        """Forgets the offsets of a former metadata log."""
+        self.expired = None
         for write in self.writes:
             write.on_reset()
 
-    def began_before(self, seq: Seq) -> bool:
-        """Returns whether a write from before this event is pending."""
-        return bool(self.writes) and self.writes[0].acknowledged < seq
+    def try_complete(self, woken_by: View) -> None:
+        """Drops the proven writes, and leaves the purgatory when no write is left."""
+        self._drop_proven()
+        if self.writes:
+            behind = lacking(self.writes, self.given_up.still_awaited)
+            self._purgatory.watch(self, awaited_at(self.writes[0].bound, behind))
+        else:
+            self._purgatory.remove(self)
 
-    def end_soon(self, before: Seq) -> None:
-        """Has brokers probed, although writes keep coming, until none from before this event is pending."""
-        self._in_the_way_before = max(self._in_the_way_before, before)
+    def on_expiration(self) -> None:
+        """Lets all writes expire, and gives up the late brokers. Uses that already wait keep their own deadlines."""
+        behind = lacking(self.writes, self.given_up.still_awaited)
+        self._purgatory.remove(self)
+        for write in self.writes:
+            self.given_up.add_lagging(behind, write.bound)
+            self.add_expired(write)
+        self.writes.clear()
+        if not self.is_silent:
+            names = broker_names([broker.node_id for broker in behind])
+            text = f"acknowledged writes were not known to be in effect on {names} within consistency.wait_timeout_ms"
+            self._purgatory.turn.add(LogMessage("warning", text))
 
-    def awaited_by(self, use: Use, brokers: Iterable[Broker]) -> list[PendingWrite]:
-        """Returns the writes that delay a use at one of these brokers, the oldest first."""
-        brokers = list(brokers)
-        return [write for write in self.writes if write.delays(use) and not all(map(write.is_at, brokers))]
+    def _drop_proven(self) -> None:
+        brokers = self.given_up.still_awaited
+        while self.writes and all(map(self.writes[0].is_proven_at, brokers)):
+            self.add_expired(self.writes.pop(0))
 
-    def required_of_reads(self, connection: ClientConnection, *, names_them: bool) -> Bound | None:
-        """Returns what a read has to show besides what its session requires, if anything.
 
-        Args:
-            names_them: it asks for what one of the writes names, or for everything. Else a running client's read
-                does not wait.
-        """
-        if not self.is_waiting or self._only_session == connection.session_name or connection.node_id in self.given_up:
-            return None
-        return None if connection.is_running and not names_them else self._for_reads
+def lacking(writes: Sequence[Write], brokers: Iterable[Broker]) -> list[Broker]:
+    """Returns the brokers at which any of these writes is not proven."""
+    return [broker for broker in brokers if not all(write.is_proven_at(broker) for write in reversed(writes))]

@@ -1,23 +1,22 @@
-"""A use waits for the pending writes that name it, and for no others.
+"""Makes a use wait for the pending writes that name it, and for no other writes.
 
 A *use* is a request that a broker judges by its topics, ACLs or credentials: a login, offsets, a commit, joining a
-group, a produce, a fetch. It waits until its own broker acts upon those writes, and is then forwarded. If that cannot
-be proven in time, it is forwarded all the same. Two kinds of requests do not wait:
+group, a produce, a fetch. A use waits until the writes are proven at its own broker, and is forwarded after the timeout
+at the latest. Two kinds of uses do not wait:
 
-    what a running client has named before    unless the topic was made anew or extended: it goes on as it was
-    produce and fetch on a connection that    the relay forwards them without the core. Their client's first Metadata
-    had them before the write                 for the topic waits instead, for all brokers with such connections
+- A running client's use of a name that the client has used before, unless the write changes the topic's partitions.
+- Produce and fetch on a connection that carried records before the write, because the relay forwards these without the
+  core. The client's first Metadata request for the topic waits instead, for all brokers with such connections.
 
-Uses also tell a test suite from a bulk job (`write_series`). For that, a few produce and fetch requests are looked at
-while a series is under way. Otherwise the relay passes on all requests of a kind after the first.
+The relay normally shows the core only the first request of each kind. It shows more only while writes are pending, or
+while a series of writes may become a bulk job, because uses are what tells a test suite from a bulk job.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
-from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.view import Broker, View
@@ -28,48 +27,39 @@ from tidegate.sidecar.core.exchanges.names import Name, Names, Resource, Use, an
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.messages.named import ELEMENTS_MAX
 from tidegate.sidecar.core.routing.purgatory import Awaited, DelayedOperation, Probes, Progress, Purgatory
+from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes.bulk_jobs import GAP_MS, WriteSeries
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
-from tidegate.sidecar.core.routing.writes.write_series import WriteSeries
-from tidegate.sidecar.core.sessions.apis import DATA, LOGINS, RECORDS, is_use
+from tidegate.sidecar.core.routing.writes.use_table import UseTable
+from tidegate.sidecar.core.sessions.apis import COORDINATED, LOGINS, RECORDS, is_use
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
+SAMPLING_AFTER_MS: Final = 1000
+"""Records are sampled once a series has waited this long, so that a few writes cost produce and fetch nothing."""
 SAMPLE_MS: Final = 1000
 SAMPLES_MAX: Final = 512
 SAMPLES_PER_CONNECTION: Final = 16
-"""During a series, so many produce and fetch requests are looked at in `SAMPLE_MS`: a few percent of a core at most."""
-TOPICS_MAX: Final = 100_000
-"""How many pairs of client id and topic are remembered. One that is forgotten counts as new, which is safe."""
+"""How many produce and fetch requests are inspected in `SAMPLE_MS`. That takes a few percent of a core at most."""
 
 
 class Uses:
-    """Decides which uses wait.
+    """Decides which requests are inspected, records their uses, and holds the uses that have to wait."""
 
-    Args:
-        connections: those of all clients.
-    """
-
-    def __init__(
-        self,
-        purgatory: Purgatory,
-        pending: PendingWrites,
-        series: WriteSeries,
-        known: KnownTopics,
-        connections: Collection[ClientConnection],
-    ) -> None:
+    def __init__(self, purgatory: Purgatory, pending: PendingWrites, known: KnownTopics) -> None:
         self.pending = pending
+        self.table = UseTable()
         self._purgatory = purgatory
-        self.series = series
+        self._turn = purgatory.turn
         self._known = known
-        self._connections = connections
-        self._asked_since: dict[int, Seq] = {}
         self._samples: Counter[int] = Counter()
         self._samples_left = 0
         self._sampled_ms = float("-inf")
-        self._relay_may_skip = True
+        self._sampling_until_ms = float("-inf")
+        self._relay_skips = True
         self._watching_since = NEVER
 
     def by_name(self, names: Names) -> Names:
-        """Returns the same with the names of topics in place of their ids. One that is not known may be any."""
+        """Replaces topic ids by topic names. An unknown id stands for any topic."""
         ids = {name for name in names.exact if name[0] is Resource.TOPIC_ID}
         if not ids:
             return names
@@ -77,134 +67,165 @@ class Uses:
         found = Names(names.exact - ids | {(Resource.TOPIC, topic) for topic in topics if topic}, names.prefixes)
         return found | any_of(Resource.TOPIC) if None in topics else found
 
-    # Which requests are looked at
+    # Which requests are inspected
 
-    def written(self) -> None:
-        """The response to a write has left: has the relay show the next requests, if they matter."""
-        turn = self._purgatory.turn
-        is_sampled = self.series.is_under_way and turn.now_ms >= self._sampled_ms + SAMPLE_MS
-        if is_sampled:
-            self._sampled_ms, self._samples_left = turn.now_ms, SAMPLES_MAX
+    def watch_after_write(self, series: WriteSeries | None = None) -> None:
+        """Has the relay show the next requests, if a write is pending or ``series`` may become a bulk job."""
+        turn = self._turn
+        is_auto = self._purgatory.settings.write_barrier is Barrier.AUTO
+        if is_auto and series is not None and series.waited_ms >= SAMPLING_AFTER_MS:
+            self._sampling_until_ms = turn.now_ms + GAP_MS
+        renews_samples = self._is_sampling and turn.now_ms >= self._sampled_ms + SAMPLE_MS
+        if renews_samples:
+            self._sampled_ms = turn.now_ms
+            self._samples_left = SAMPLES_MAX
             self._samples.clear()
-        if is_sampled or (self._relay_may_skip and self._is_watching):
-            self._watching_since = turn.seq if self._relay_may_skip else self._watching_since
-            self._relay_may_skip = False
+        if self._relay_skips and self._is_watching:
+            self._watching_since = turn.seq
+            self._relay_skips = False
+            turn.add(WatchUses())
+        elif renews_samples:
             turn.add(WatchUses())
 
     @property
+    def _is_sampling(self) -> bool:
+        return self._turn.now_ms < self._sampling_until_ms
+
+    @property
     def _is_watching(self) -> bool:
-        return self.pending.is_waiting or self.series.is_under_way
+        return self.pending.is_waiting or self._is_sampling
 
     def watches(self, connection: ClientConnection, api_key: int) -> bool:
-        """Returns whether the next request of this API has to be passed to `look_at`."""
+        """Returns whether the next request of this API has to be passed to `record_use`."""
         if not self._is_watching:
-            self._relay_may_skip = True
-            # Later commits of the same topics must not count as first ones.
-            return api_key == ApiKey.OFFSET_COMMIT and not connection.has_committed
+            # Without this request, a client's usual group or transactional id would later look like a first use.
+            return api_key in COORDINATED and not self.table.first_request(connection, [api_key])
         if api_key in LOGINS:
-            # A client that logs in again cannot tell beforehand when it will, and may be running on other connections.
+            # A client that re-authenticates may be producing, so only its first login waits.
             return connection.awaits_login
         if api_key not in RECORDS:
             return is_use(api_key)
         has_samples = self._samples_left > 0 and self._samples[connection.connection_id] < SAMPLES_PER_CONNECTION
-        return self.may_delay_records(connection) or (has_samples and self.series.is_under_way)
+        return self.may_delay_records(connection) or (has_samples and self._is_sampling)
 
     def may_delay_records(self, connection: ClientConnection) -> bool:
-        """Returns whether a write is pending that is older than the first produce or fetch of a connection."""
-        return self.pending.began_before(connection.records_since or self._purgatory.turn.seq)
+        """Returns whether a pending write is older than the first produce or fetch of a connection."""
+        return self.pending.has_write_before(self.table.first_request(connection, RECORDS) or self._turn.seq)
 
-    def look_at(self, connection: ClientConnection, api_key: int, names: Names) -> Use | None:
-        """Takes a request that it `watches`; returns its use if that has to wait (`UseRequested`)."""
-        now, names, has_records = self._purgatory.turn.seq, self.by_name(names), api_key in RECORDS
-        if has_records:
-            # Until then, all its requests have to be read.
-            self.pending.end_soon(connection.records_since)
-        if has_records and self._samples_left:
-            self._samples_left -= 1
-            self._samples[connection.connection_id] += 1
-        # A consumer without a subscription sends nothing but commits to its coordinator.
-        is_running = connection.is_running or api_key in DATA or api_key == ApiKey.OFFSET_COMMIT
-        if is_running and len(connection.named_since) > 2 * ELEMENTS_MAX:
-            connection.named_since.clear()
-        named = connection.named_since if is_running else {}
-        use = Use(
-            since={name: named.setdefault(hash(name), now) for name in names.exact},
-            unnamed=frozenset(kind for kind, _ in names.prefixes if has_records or not connection.is_running),
-            before=(connection.records_since or now) if has_records else now,
-            follows_partitions=True,
-        )
-        known = replace(use, since=self._with_earlier_topics(connection, use.since))
-        self.series.used(known)
-        if api_key == ApiKey.OFFSET_COMMIT:
-            use = known
-        broker = self._purgatory.cluster.view.brokers.get(connection.node_id)
-        return use if broker is not None and self.pending.awaited_by(use, [broker]) else None
+    def record_forwarded(self, connection: ClientConnection, request: Request) -> None:
+        """Records a plain request that is forwarded. Unless it `watches` the API, the core sees no more of its kind."""
+        connection.is_running |= request.is_data
+        self._relay_skips |= not self._is_watching
+        if (request.is_data or request.api_key in COORDINATED) and not connection.closed:
+            self.table.record_request(connection, request.api_key, self._turn.seq)
+
+    # Plain requests
+
+    def record_use(self, connection: ClientConnection, api_key: int, names: Names) -> Use:
+        """Records what a watched request names, and returns its use for `must_wait`."""
+        now = self._turn.seq
+        names = self.by_name(names)
+        since = {name: self.table.first_use(connection, name) or now for name in names.exact}
+        # A running client repeats its requests, so an unreadable request would wait again and again.
+        unnamed = {kind for kind, _ in names.prefixes if api_key in RECORDS or not connection.is_running}
+        if any(name[0] is Resource.TOPIC_PATTERN and since[name] == now for name in since):
+            unnamed |= {Resource.TOPIC, Resource.TOPIC_PATTERN}
+        before = now
+        if api_key in RECORDS:
+            first_records = self.table.first_request(connection, RECORDS)
+            before = first_records or now
+            # The connection's records cannot bypass the core while an older write is pending.
+            self.pending.prove_soon(first_records)
+            if self._samples_left:
+                self._samples_left -= 1
+                self._samples[connection.connection_id] += 1
+        if not (connection.is_running or api_key in RECORDS or api_key in COORDINATED):
+            # Every request of an admin client is a first use.
+            since = dict.fromkeys(since, now)
+        elif not connection.closed:
+            self.table.record_names(connection, since)
+        use = Use(since=since, unnamed=frozenset(unnamed), before=before, follows_partitions=True)
+        by_client_id = replace(use, since=self._with_earlier_topics(connection, since))
+        self._mark_writes_used(by_client_id)
+        return by_client_id if api_key in COORDINATED else use
 
     def _with_earlier_topics(self, connection: ClientConnection, since: Mapping[Name, Seq]) -> Mapping[Name, Seq]:
-        """What a running client used before requests were looked at shows only in its Metadata requests."""
-        if connection.client_id is None:
-            return since
-        asked = {name: self._asked_since.get(hash((connection.client_id, name)), seq) for name, seq in since.items()}
-        return {
-            name: min(seq, asked[name]) if asked[name] < self._watching_since else seq for name, seq in since.items()
-        }
+        """Backdates the topics that a running client asked for in Metadata while the relay hid the client's uses."""
+        earlier = dict(since)
+        for name in since if connection.client_id is not None else ():
+            if NEVER < (asked := self.table.first_use(connection.client_id or "", name)) < self._watching_since:
+                earlier[name] = min(since[name], asked)
+        return earlier
+
+    def _mark_writes_used(self, use: Use) -> None:
+        for series in self.table.mark_writes_used(use):
+            series.reset_timer(self._turn.now_ms)
+
+    def must_wait(self, connection: ClientConnection, use: Use) -> bool:
+        """Returns whether a pending write delays a use at the client's broker; if so, report `UseRequested`."""
+        broker = self._purgatory.cluster.view.brokers.get(connection.node_id)
+        return broker is not None and bool(self.pending.awaited_by(use, [broker]))
 
     def hold(self, connection: ClientConnection, api_key: int, use: Use) -> None:
         """Holds a use, and all later requests of its connection, until `ResumeClient`."""
-        held = HeldUse(self._purgatory, connection, api_key, AwaitedWrites(self.pending, use, [connection.node_id]))
+        awaited = AwaitedWrites(self.pending, use, [connection.node_id])
+        first_records = self.table.first_request(connection, RECORDS)
+        # Nothing is read behind a held use, so the produce or fetch of a running client may be waiting unseen.
+        delays_records = all(NEVER < first_records <= write.acknowledged for write in awaited.writes)
+        exchange = Exchange(connection, plain_request(api_key, 0), 0, self._turn.seq, self._turn.now_ms)
+        held = HeldUse(self._purgatory, exchange, awaited, delays_records=delays_records)
         if not self._purgatory.add(held):
             self._purgatory.complete(held, Outcome.GIVEN_UP)
 
     # Metadata requests
 
-    def look_at_metadata(self, connection: ClientConnection, request: Request) -> tuple[Use | None, bool]:
-        """Takes a Metadata request that names its topics. Clients are told apart by their client id.
-
-        Returns:
-            Its use if a pending write delays that; and whether it only refreshes what a running client knows.
-        """
-        now, asked, since = self._purgatory.turn.seq, self._asked_since, dict[Name, Seq]()
-        if len(asked) > TOPICS_MAX:
-            asked.clear()
-        knows_topics = self._purgatory.settings.write_barrier.awaits_effect
+    def metadata_use(self, connection: ClientConnection, request: Request) -> tuple[Use, bool]:
+        """Returns the use of a Metadata request, and whether the request only refreshes a running client's topics."""
+        now = self._turn.seq
+        tracks_topics = self._purgatory.settings.write_barrier.awaits_effect
         names = self.by_name(request.names)
         is_refresh = connection.is_running and not names.prefixes
+        since = {}
         for topic in names.exact:
-            key = hash((request.client_id, topic))
-            is_known = key in asked and (topic[1] in self._known or not knows_topics)
-            # The producers of a topic that was only extended go on with it, so their refresh must not wait.
-            is_refresh &= is_known and not self.series.is_created_and_unused(topic)
-            # Whoever has asked for a topic that nobody has used yet was an admin client, perhaps with the same id.
-            since[topic] = asked[key] = asked[key] if is_known and not self.series.is_unused(topic) else now
-        use = Use(since=since, before=now)
+            exists = topic[1] in self._known or not tracks_topics
+            asked = self.table.first_use(request.client_id, topic) if exists else NEVER
+            unused = self.table.unused_partitions(topic, self._turn.now_ms)
+            # Whoever asked for a topic that is still unused was an admin client, perhaps with the producer's client id.
+            since[topic] = asked if asked and unused is None else now
+            # A topic that was only extended already has producers, whose refresh must not wait.
+            is_refresh &= asked != NEVER and not (unused is not None and unused.creates)
+        return Use(since=since, before=now), is_refresh
+
+    def delays_metadata(self, use: Use) -> bool:
+        """Returns whether a pending write delays the use of a Metadata request at any broker."""
+        return self.pending.is_waiting and bool(self.pending.awaited_by(use, self.pending.given_up.still_awaited))
+
+    def record_metadata(self, connection: ClientConnection, request: Request, use: Use) -> None:
+        """Records the `metadata_use` of a request."""
+        self.table.record_names(request.client_id, use.since)
         if connection.is_running:
-            # On another connection, it may be an admin client that reads back what it has written.
-            self.series.used(use)
-        if self.pending.is_waiting and self.pending.awaited_by(use, self.pending.given_up.still_awaited):
-            return use, False
-        return None, is_refresh
+            # On any other connection, an admin client may just be reading back what it has written.
+            self._mark_writes_used(use)
 
     def awaited_by_metadata(self, exchange: Exchange) -> "AwaitedWrites | None":
-        """Returns the writes that a Metadata response has to wait for, because a produce or fetch would not."""
-        use, new = exchange.use, exchange.new_topics
-        if not self.pending.is_waiting:
-            return None
+        """Returns the writes that a Metadata response waits for, because the client's next produce would not wait."""
+        use = exchange.use
+        new = exchange.new_topics
         if use is None and new is not None and exchange.request.names.prefixes and len(new.topics) <= ELEMENTS_MAX:
             topics = [(Resource.TOPIC, topic) for topic in new.topics]
             use = Use(since=dict.fromkeys(topics, exchange.arrived), before=exchange.arrived)
-        if use is None:
+        if use is None or not self.pending.is_waiting:
             return None
-        node_ids = {each.node_id for each in self._connections if each.records_since != NEVER}
-        awaited = AwaitedWrites(self.pending, use, node_ids)
+        awaited = AwaitedWrites(self.pending, use, self.table.brokers_with_records())
         return awaited if awaited.writes else None
 
 
 class AwaitedWrites:
-    """The pending writes that delay one use, and the brokers that have to act upon them.
+    """The pending writes that delay one use, and the brokers at which these writes have to be proven.
 
     Attributes:
-        writes: those that are left, the oldest first.
-        is_proven: no broker was left out because it cannot be waited for.
+        writes: the writes that are still awaited, the oldest first.
+        is_proven: False once a broker was skipped because it is down, gone or given up.
     """
 
     def __init__(self, pending: PendingWrites, use: Use, node_ids: Iterable[NodeId]) -> None:
@@ -215,73 +236,69 @@ class AwaitedWrites:
 
     @property
     def brokers(self) -> list[Broker]:
-        """Those of its brokers that are still in the cluster."""
+        """The awaited brokers that are still in the cluster."""
         return [broker for broker in map(self.pending.cluster.view.brokers.get, self._node_ids) if broker is not None]
 
-    def next(self) -> Awaited | None:
-        """Has brokers asked for one write, and returns what to wait for; None if nothing is left."""
-        brokers, given_up = self.brokers, self.pending.given_up
+    def prove_next(self) -> Awaited | None:
+        """Starts proving the next unproven write, and returns what to wait for; None if no write is left."""
+        brokers = self.brokers
         self.is_proven &= len(brokers) == len(self._node_ids)
         while self.writes:
-            # The latest comes first: by the time that it is proven, the positions have proven most others.
+            # The latest write comes first: by the time it is proven, positions have proven most earlier writes.
             write = self.writes[-1]
-            behind = [broker for broker in brokers if not write.is_at(broker)]
-            node_ids = frozenset(b.node_id for b in behind if b.responds and b.node_id not in given_up)
+            behind = [broker for broker in brokers if not write.is_proven_at(broker)]
+            node_ids = frozenset(b.node_id for b in behind if b.responds and b.node_id not in self.pending.given_up)
             if node_ids and self.pending.is_possible:
-                write.find_out(node_ids)
+                write.prove(node_ids)
                 return Awaited(Probes(brokers=node_ids), key=write)
             self.is_proven &= not behind
             self.writes.pop()
         return None
 
-    def progress(self) -> Progress:
-        """Returns the offset that the brokers have to act upon."""
-        if not self.writes:
-            return Progress()
-        bound = self.writes[-1].bound
-        return Progress(bound.offset, all(map(bound.is_shown_by, self.brokers)))
+    def reset(self) -> None:
+        """Forgets the offsets of a former metadata log. The list of pending writes may have dropped these writes."""
+        for write in self.writes:
+            write.on_reset()
 
 
 class HeldUse(DelayedOperation):
-    """A use that waits for the client's own broker. Its bytes stay with the relay, so its exchange only names it."""
+    """A use that waits for the client's own broker. The request's bytes stay with the relay."""
 
     exchange: Exchange
 
-    def __init__(self, purgatory: Purgatory, connection: ClientConnection, api_key: int, awaited: AwaitedWrites):
-        turn, settings = purgatory.turn, purgatory.settings
-        exchange = Exchange(connection, plain_request(api_key, 0), 0, turn.seq, turn.now_ms)
-        # Nothing is read behind it, so a produce or fetch may wait unseen.
-        is_established = all(NEVER < connection.records_since <= each.acknowledged for each in awaited.writes)
-        limit_ms = settings.timeout_ms_of(delays_records=is_established)
-        self._delays_records = limit_ms < settings.wait_timeout_ms
-        super().__init__(turn.now_ms, turn.now_ms + limit_ms, WaitReason.FIRST_USE, exchange)
+    def __init__(self, purgatory: Purgatory, exchange: Exchange, awaited: AwaitedWrites, *, delays_records: bool):
+        limit_ms = purgatory.settings.timeout_ms_of(delays_records=delays_records)
+        super().__init__(exchange.arrived_ms, exchange.arrived_ms + limit_ms, WaitReason.FIRST_USE, exchange)
+        self._has_stall_limit = limit_ms < purgatory.settings.wait_timeout_ms
         self._purgatory = purgatory
         self._awaited = awaited
 
     def try_complete(self, woken_by: View) -> None:
-        """Lets the request go on once its broker acts upon the writes, or cannot be waited for."""
-        if (awaited := self._awaited.next()) is not None:
+        """Ends the hold once the writes are proven at the broker, or the broker cannot be waited for."""
+        if (awaited := self._awaited.prove_next()) is not None:
             self._purgatory.watch(self, awaited)
         else:
             self._purgatory.complete(self, Outcome.PROVEN if self._awaited.is_proven else Outcome.GIVEN_UP)
 
     def on_expiration(self) -> None:
-        """Lets the request go on, and gives up its broker if that has lagged for the whole timeout."""
+        """Ends the hold, and gives up the broker if the broker has lagged for the whole timeout."""
         awaited = self._awaited
-        self._purgatory.complete(self, Outcome.STALLED if self._delays_records else Outcome.GIVEN_UP)
-        if awaited.writes and not self._delays_records:
+        self._purgatory.complete(self, Outcome.STALLED if self._has_stall_limit else Outcome.GIVEN_UP)
+        if awaited.writes and not self._has_stall_limit:
             awaited.pending.given_up.add_lagging(awaited.brokers, awaited.writes[-1].bound)
 
     def on_complete(self, outcome: Outcome) -> None:
-        """Lets the request go on, if its client is still there."""
+        """Has the request forwarded, unless the client has left."""
         if outcome is not Outcome.CLIENT_LEFT:
             self._purgatory.turn.add(ResumeClient(self.exchange.connection))
 
     def on_reset(self) -> None:
-        """Its writes require the head of the new log."""
-        for write in self._awaited.writes:
-            write.on_reset()
+        """Forgets the offsets of a former metadata log."""
+        self._awaited.reset()
 
     def progress(self) -> Progress:
-        """Returns the offset that its broker has to act upon."""
-        return self._awaited.progress()
+        """Returns the offset of the write that the use waits for at present."""
+        if not self._awaited.writes:
+            return Progress()
+        bound = self._awaited.writes[-1].bound
+        return Progress(bound.offset, all(map(bound.is_shown_by, self._awaited.brokers)))

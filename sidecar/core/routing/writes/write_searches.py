@@ -1,7 +1,7 @@
 """Finds out which brokers have a write by asking for its object, where the metadata log does not tell.
 
-    no head       the highest position may lack the write. It has it once a broker has shown the object and was probed
-                  after that: the write is *located*, and the barrier goes on as with a head
+    no head       once a broker has shown the object, its next position includes the write. The write is then
+                  *located*, and the barrier goes on as with a head
     no position   such a broker has to show the object itself
 
 A search ends with the deadline of its write. It may outlast the hold: the session still learns where the write is, and
@@ -10,56 +10,48 @@ a broker that was given up can show that it is prompt again.
 
 from typing import Final
 
-from tidegate.sidecar.core.cluster.ids import NodeId, Offset, Seq
+from tidegate.sidecar.core.cluster.ids import NodeId, Offset
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.cluster.write_checks import CheckResult
-from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation
-from tidegate.sidecar.core.routing.writes.broker_checks import BrokerCheck, BrokerChecks, WriteChecks
+from tidegate.sidecar.core.routing.reads.requirements import raises_applied
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckReader, CheckRequests
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker
 
 BLIND_WAIT_MS_MAX: Final = 1000
-"""The wait for what brokers do not tell: twice what a healthy broker of Kafka 3.9 takes to show a write."""
+"""The wait for a write that cannot be checked: twice what a healthy broker of Kafka 3.9 takes to show a write."""
 
 
 class WriteSearch(DelayedOperation):
-    """The search for one write; it wakes ``held`` when it has found something.
-
-    Args:
-        received: the event with which the response to the write arrived.
+    """The search for one write. Each finding wakes the held response to that write.
 
     Attributes:
         offset: a position that includes the write; None until it is located.
-        found: the brokers that need not be asked any more; False for one that does not tell.
+        found: the brokers that need not be asked any more; False for a broker that cannot be checked.
         late_ms: how long a broker took that responded without the object at first; 0 if none did.
     """
 
     def __init__(
-        self,
-        held: DelayedOperation,
-        write: Exchange,
-        received: Seq,
-        checks: WriteChecks,
-        questions: BrokerChecks,
-        given_up: GivenUpBrokers,
+        self, held: HeldResponse, checks: CheckReader, requests: CheckRequests, given_up: GivenUpBrokers
     ) -> None:
         super().__init__(held.since_ms, held.deadline_ms)
         self.offset: Offset | None = None
         self.found: dict[NodeId, bool] = {}
         self.late_ms = 0.0
         self._held = held
-        self._write = write
-        self._received = received
+        self._write = held.exchange
+        self._received = held.received
         self._checks = checks
-        self._questions = questions
-        self._purgatory = questions.purgatory
-        self._cluster = questions.purgatory.cluster
+        self._requests = requests
+        self._purgatory = requests.purgatory
+        self._cluster = requests.purgatory.cluster
         self._given_up = given_up
         self._floor: Offset | None = None
         self._shown_by: dict[NodeId, AfterBroker] = {}
-        self._asking: dict[NodeId, BrokerCheck] = {}
+        self._asking: dict[NodeId, BrokerVerifier] = {}
 
     def try_complete(self, woken_by: View) -> None:
         """Takes the answers so far, and asks the brokers that are due."""
@@ -71,14 +63,14 @@ class WriteSearch(DelayedOperation):
         if self._floor is None and head is not None and head.probe_sent > self._received:
             self._floor = head.offset
         retry_ms = min((self._ask(node_id) for node_id in self.to_ask()), default=NEVER_MS)
-        # It also goes on while there is a head, which may be refused again before it has responded.
+        # The search goes on if DescribeQuorum is allowed again, because the next request may be refused.
         if self._missing() or (self.offset is None and not self._cluster.has_no_offsets):
             self._purgatory.watch(self, Awaited(next_probe=frozenset(self._cluster.view.brokers)), retry_ms)
         else:
             self.end()
 
     def on_expiration(self) -> None:
-        """Gives up the brokers that lack what others have shown. What no broker shows was overwritten."""
+        """Gives up the brokers that lack the object. If no broker shows it, the object was overwritten instead."""
         self.end()
         for node_id in self._missing() if self.found else ():
             self._given_up.add_for(node_id, self._write.request.api_key)
@@ -89,8 +81,9 @@ class WriteSearch(DelayedOperation):
         self._asking.clear()
 
     def to_ask(self) -> list[NodeId]:
-        """Returns the brokers to ask now. One below the highest position may show an older object that matches."""
-        node_ids, cluster = self._cluster.without_position, self._cluster
+        """Returns the brokers to ask now. A broker that is behind may show an older object that matches."""
+        cluster = self._cluster
+        node_ids = cluster.without_position
         if self.offset is None and cluster.lacks_head and self._floor is not None:
             floor = min(self._floor, cluster.highest_position)
             node_ids += [b.node_id for b in self._cluster.with_position if b.up and b.visible >= floor]
@@ -100,21 +93,22 @@ class WriteSearch(DelayedOperation):
         return [node_id for node_id in self._cluster.without_position if node_id not in self.found]
 
     def _ask(self, node_id: NodeId) -> float:
-        """Goes on with one broker; returns when to do so again."""
-        broker, turn = self._cluster.view.brokers[node_id], self._purgatory.turn
+        """Sends a broker's due checks, or records their result; returns when to call again."""
+        broker = self._cluster.view.brokers[node_id]
+        turn = self._purgatory.turn
         has_position = broker.positions and not self._cluster.has_no_offsets
         in_effect = self._purgatory.settings.write_barrier.awaits_effect and not has_position
         check = self._asking.get(node_id)
         if check is None or check.incarnation != broker.incarnation:
-            check = self._asking[node_id] = BrokerCheck(
-                self._questions, self, broker, self._checks.checks, self._write.connection, in_effect=in_effect
+            check = self._asking[node_id] = BrokerVerifier(
+                self._requests, self, broker, self._checks.checks, self._write.connection, in_effect=in_effect
             )
         retry_ms = check.ask()
         if check.result is None:
             return retry_ms
         is_proven = check.result is CheckResult.SHOWN and (self._checks.shows_effect or not in_effect)
         timeout_ms = self.deadline_ms - self.since_ms
-        # A broker that does not tell is given time instead, and there is time left for late ones.
+        # Without a proof, wait a fixed time instead, and leave most of the timeout for late brokers.
         blind_until_ms = self.since_ms + min(BLIND_WAIT_MS_MAX, timeout_ms / 3)
         if not is_proven and turn.now_ms < blind_until_ms:
             return blind_until_ms
@@ -137,9 +131,11 @@ class WriteSearch(DelayedOperation):
             elif promise.resolved_by(broker):
                 self.offset = self._cluster.highest_position
                 if (session := self._write.connection.session) is not None:
-                    # For reads at the brokers that are given up.
+                    # This keeps the session's reads away from the brokers that the barrier gives up.
                     effective = self._write.request.session_effect is SessionEffect.HEAD_EFFECTIVE
                     session.bound.at_least(self.offset, effective=effective)
-                    session.bound.at_least_applied(self.offset)
+                    session.bound.written = max(session.bound.written, self.offset)
+                    if raises_applied(self._write.request):
+                        session.bound.at_least_applied(self.offset)
                 self._purgatory.wake(self._held)
                 return

@@ -363,10 +363,10 @@ class Conversation:
     def uses(self, client: ClientConnection, api_key: ApiKey, names: Names = EVERYTHING) -> list[str] | None:
         """A client sends a request that is not gated; None: it is forwarded at once."""
         uses = self.core.gate.uses
-        use = uses.look_at(client, api_key, names) if uses.watches(client, api_key) else None
-        if use is None:
-            client.forwards(plain_request(api_key, 0), self.core.turn.seq)
-        return None if use is None else self(UseRequested(client, api_key, use))
+        if uses.watches(client, api_key) and uses.must_wait(client, use := uses.record_use(client, api_key, names)):
+            return self(UseRequested(client, api_key, use))
+        uses.record_forwarded(client, plain_request(api_key, 0))
+        return None
 
     def reject(self, exchange: Exchange, rejection: Rejection) -> list[str]:
         """The broker rejects a read because of its stamp."""

@@ -622,7 +622,11 @@ def test_what_is_reported_of_a_client_after_it_has_left_changes_nothing(event):
     answered(talk, sends(talk, client, ApiKey.PRODUCE))
     talk.close(client)
     assert talk(event(read)) == []
-    assert (client.identity, client.session.bound.brokers, talk.core.gate.wakeup_ms()) == (OWN, {}, float("inf"))
+    assert (client.identity, client.session.bound.brokers, talk.core.gate.timeouts.wakeup_ms()) == (
+        OWN,
+        {},
+        float("inf"),
+    )
 
 
 def test_a_client_is_closed_if_its_broker_has_left_while_the_connection_to_that_was_opened():

@@ -4,7 +4,7 @@ import pytest
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Seq
+from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -331,7 +331,7 @@ def test_a_new_connection_has_nothing_in_flight_and_is_no_producer():
     connection = Line().connection
     assert (connection.in_flight, connection.queued, connection.front, connection.next_upstream()) == (0, 0, None, None)
     assert (connection.waiting_bytes, connection.waiting_request_bytes) == (0, 0)
-    assert not any((connection.carries_data, connection.is_running, connection.has_committed, connection.awaits_login))
+    assert not any((connection.carries_data, connection.is_running, connection.awaits_login))
 
 
 @pytest.mark.parametrize(
@@ -389,23 +389,6 @@ def test_reading_stops_above_four_megabytes_of_requests_that_may_have_to_be_sent
     assert connection.waiting_request_bytes == 1
     connection.drop_front(second)
     assert (connection.waiting_request_bytes, connection.queued, second.state) == (0, 0, State.SETTLED)
-
-
-@pytest.mark.parametrize(
-    ("api_key", "is_running", "has_committed", "records_since"),
-    [
-        (ApiKey.LIST_GROUPS, False, False, NEVER),
-        (ApiKey.OFFSET_COMMIT, False, True, NEVER),
-        (ApiKey.HEARTBEAT, True, False, NEVER),
-        (ApiKey.FETCH, True, False, 5),
-    ],
-)
-def test_a_connection_remembers_what_it_was_first_used_for(api_key, is_running, has_committed, records_since):
-    connection = Line().connection
-    for seq, each in enumerate((api_key, api_key, ApiKey.LIST_GROUPS), 5):
-        connection.forwards(plain_request(each, 0), Seq(seq))
-    assert (connection.is_running, connection.has_committed) == (is_running, has_committed)
-    assert connection.records_since == records_since
 
 
 def test_a_plain_request_that_is_sent_again_keeps_its_place_for_the_client():

@@ -12,7 +12,7 @@ from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource, a
 from tidegate.sidecar.core.messages.named import ELEMENTS_MAX, named_by_use
 from tidegate.sidecar.core.messages.requests import read_request
 
-ID, TOPIC, GROUP, TRANSACTION, USER = Resource
+PATTERN, ID, TOPIC, GROUP, TRANSACTION, USER = Resource
 A, B, G, T, NOBODY = (TOPIC, "a"), (TOPIC, "b"), (GROUP, "g"), (TRANSACTION, "t"), (USER, "")
 TWO = [{"name": name, "topic": name, "topic_id": name.encode() * 16, "partitions": [{}, {}]} for name in "ab"]
 IDS = (ID, "61" * 16), (ID, "62" * 16)
@@ -154,3 +154,9 @@ def test_of_brokers_configs_only_the_defaults_are_shared(resources, is_shared, i
 def test_a_long_search_for_coordinators_is_not_read():
     payload = payload_of(ApiKey.FIND_COORDINATOR, 0, {"key": "g"})
     assert [named_by_use(payload.ljust(PAUSE_BYTES + more)) for more in (0, 1)] == [exactly(G), EVERYTHING]
+
+
+@pytest.mark.parametrize(("pattern", "named"), [("^a.*", {(PATTERN, "^a.*")}), ("", set()), (None, set())])
+def test_subscription_names_its_pattern(pattern, named):
+    body = {"group_id": "g", "subscribed_topic_regex": pattern}
+    assert named_by_use(payload_of(ApiKey.CONSUMER_GROUP_HEARTBEAT, 1, body)).exact == {(GROUP, "g")} | named

@@ -155,7 +155,7 @@ def test_a_running_client_waits_briefly_only_for_the_topics_that_it_knows(names,
 
 def final_wait_lasts(stuck, step=lambda: None):
     stuck.talk(ProgramEnded())
-    return stuck.lasts(lambda _: not stuck.talk.core.gate.barrier.final_wait.is_waiting, step=step)[0]
+    return stuck.lasts(lambda _: not stuck.talk.core.gate.final_wait.is_waiting, step=step)[0]
 
 
 @pytest.mark.logs("until the last changes are in effect")
@@ -190,5 +190,23 @@ def test_the_end_does_not_wait_without_such_writes(caplog):
     talk = Conversation()
     at_rest(talk, 1, 2)
     talk(ProgramEnded())
-    assert not talk.core.gate.barrier.final_wait.is_waiting
+    assert not talk.core.gate.final_wait.is_waiting
     assert not caplog.text
+
+
+@pytest.mark.parametrize("settings", [{}, {"wait_timeout_ms": 3000}], ids=str)
+def test_read_outlasts_queue_of_writes(settings):
+    """The broker forwards DescribeQuorum only after the writes of other clients, which take nine seconds."""
+    stuck = Stuck(has_head=False, **settings)
+    talk = stuck.talk
+    drained_ms = talk.now_ms + 9000
+
+    def forward_next():
+        if talk.now_ms < drained_ms:
+            writes(talk, talk.client(1))
+        else:
+            stuck.head = stuck.positions[1] = 200
+
+    talk.request(talk.client(1), METADATA)
+    _, lines = stuck.lasts(lambda _: not talk.core.gate.held, step=forward_next)
+    assert ("send Metadata upstream" in lines) is (not settings)

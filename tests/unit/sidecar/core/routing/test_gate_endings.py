@@ -5,7 +5,6 @@ from math import inf
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, address, quorum, topics
-from tests.unit.sidecar.core.routing.reads.scene import request_of
 from tests.unit.sidecar.core.routing.reads.test_prevented_reads import after_a_write, routed
 from tests.unit.sidecar.core.routing.reads.test_stalls import answered, behind, creator, routed_reads, sends
 from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at_rest
@@ -154,7 +153,7 @@ def test_a_read_that_is_prolonged_is_looked_at_again_after_a_quarter_of_a_second
     talk.head(quorum(11))
     talk.request(client, METADATA)
     assert talk.wait(500) + talk.settle() == []
-    assert talk.core.gate.wakeup_ms() == talk.now_ms + 250
+    assert talk.core.gate.timeouts.wakeup_ms() == talk.now_ms + 250
 
 
 # Refreshes
@@ -163,29 +162,34 @@ def test_a_read_that_is_prolonged_is_looked_at_again_after_a_quarter_of_a_second
 def refreshing(*, connected=True, **fields):
     """A producer asks for a topic that it knows. Its broker is at 10, the other at 11, and it requires 12."""
     talk = Conversation()
-    admin = creator(talk)
+    creator(talk)
     talk.head(quorum(12))
     talk.channel(2)
     talk.shows(2, 11)
-    talk.core.gate.uses.look_at_metadata(admin, request_of(names=topics("orders")))
+    talk.core.gate.uses.table.record_names("", dict.fromkeys(topics("orders").exact, 1))
     client = talk.client(1, connected=connected, identity=OWN if connected else None)
     talk.uses(client, ApiKey.PRODUCE)
     assert talk.request(client, METADATA, names=topics("orders"), **fields) == []
     return talk, client
 
 
-def test_a_refresh_goes_to_its_own_broker_at_the_stall_limit_as_the_client_sent_it():
+@pytest.mark.parametrize(("other_is_slow", "sent"), [(False, "send Metadata to broker 2"), (True, SENT)])
+def test_expired_refresh_goes_to_freshest(other_is_slow, sent):
     talk, client = refreshing(may_create=True)
     talk.request(client, CLUSTER_READ)
-    assert talk.wait(99) == []
-    assert talk.wait(1) == ["release Metadata: stalled (broker behind)", SENT]
+    until_ms = talk.now_ms + 99
+    while talk.now_ms < until_ms:
+        if 2 in talk.probes and not other_is_slow:
+            talk.probed(2, 11)
+        assert talk.wait(1) == []
+    assert talk.wait(1) == ["release Metadata: stalled (broker behind)", sent]
     assert list(talk.core.gate.held) == [talk.last[-1]], "the next read has its turn"
 
 
 def test_a_refresh_that_no_broker_can_take_waits_as_long_as_other_reads():
     talk, _ = refreshing(connected=False)
     assert talk.wait(100) + talk.settle() == []
-    assert talk.core.gate.wakeup_ms() == talk.now_ms + 2900
+    assert talk.core.gate.timeouts.wakeup_ms() == talk.now_ms + 2900
     assert talk.wait(2899) == []
     assert talk.wait(1)[0].startswith("release Metadata: error")
 
@@ -227,7 +231,7 @@ def test_a_tick_is_due_at_once_when_a_response_waits_behind_a_read_that_lacks_on
 
 def test_a_held_read_of_a_producer_is_no_stall_while_nothing_waits_behind_it():
     talk, _ = behind()
-    assert talk.core.gate.wakeup_ms() == talk.now_ms + 3000
+    assert talk.core.gate.timeouts.wakeup_ms() == talk.now_ms + 3000
 
 
 def test_a_stall_ends_when_the_responses_have_left_without_the_core():
@@ -242,7 +246,7 @@ def test_a_stall_ends_when_the_responses_have_left_without_the_core():
         client.add_response(exchange, b"answer")
     assert talk.delivered(client) == ["Metadata", "Fetch", "Produce"]
     talk.wait(50)
-    assert talk.core.gate.wakeup_ms() == inf
+    assert talk.core.gate.timeouts.wakeup_ms() == inf
 
 
 def test_a_read_stops_delaying_acknowledgements_as_soon_as_only_the_effect_is_missing():
@@ -416,7 +420,7 @@ def test_a_routed_read_sets_the_time_at_which_its_channel_counts_as_silent():
     client = talk.client(1, connected=False)
     assert talk.core.wakeup_ms() > talk.now_ms + 20
     assert talk.request(client, METADATA) == ["send Metadata to broker 2"]
-    assert talk.core.wakeup_ms() == talk.core.gate.wakeup_ms() == talk.now_ms + 20
+    assert talk.core.wakeup_ms() == talk.core.gate.timeouts.wakeup_ms() == talk.now_ms + 20
 
 
 def test_the_tick_at_that_time_drops_the_channel_however_the_time_is_rounded():
@@ -427,9 +431,9 @@ def test_the_tick_at_that_time_drops_the_channel_however_the_time_is_rounded():
     talk.head(quorum(10))
     talk.channel(2, position=10)
     assert talk.request(talk.client(1, connected=False), METADATA) == ["send Metadata to broker 2"]
-    talk.now_ms = talk.core.gate.wakeup_ms()
+    talk.now_ms = talk.core.gate.timeouts.wakeup_ms()
     talk.wait(0)
-    assert talk.core.gate.wakeup_ms() > talk.now_ms
+    assert talk.core.gate.timeouts.wakeup_ms() > talk.now_ms
 
 
 # Sessions, clients, brokers and logs that end
@@ -449,7 +453,7 @@ def test_a_client_that_leaves_takes_its_routed_read_and_its_stall_with_it():
     client = routed_reads(talk)
     answered(talk, sends(talk, client, ApiKey.PRODUCE))
     talk.close(client)
-    assert (talk.core.gate.wakeup_ms(), client.session.clients) == (inf, 0)
+    assert (talk.core.gate.timeouts.wakeup_ms(), client.session.clients) == (inf, 0)
     assert [load.in_flight for load in talk.core.cluster.loads.values()] == [0, 0]
 
 

@@ -435,7 +435,8 @@ def test_a_head_changes_nothing_in_a_bound_without_an_earlier_promise() -> None:
 def test_of_two_promises_on_the_head_the_one_made_with_its_probe_remains(earlier, later) -> None:
     bound = Bound(**{earlier: 20, later: 30})
     bound.resolve_head(head(12, sent=30))
-    assert required(bound) == {later: 30, "visible": 12, "why": WaitReason.NEW_SESSION}
+    written = {"written": 12} if earlier == "head" else {}
+    assert required(bound) == {later: 30, "visible": 12, "why": WaitReason.NEW_SESSION} | written
 
 
 def test_a_head_explains_a_bound_that_it_is_level_with_and_lowers_nothing() -> None:
@@ -443,7 +444,7 @@ def test_a_head_explains_a_bound_that_it_is_level_with_and_lowers_nothing() -> N
     bound.after_head(Seq(30), WaitReason.OWN_WRITE, effective=True)
     bound.resolve_head(head(12, sent=31))
     reasons = dict.fromkeys(("why", "head_why"), WaitReason.OWN_WRITE)
-    assert required(bound) == {"visible": 12, "applied": 13, "effective": 14} | reasons
+    assert required(bound) == {"visible": 12, "written": 12, "applied": 13, "effective": 14} | reasons
 
 
 @pytest.mark.parametrize(

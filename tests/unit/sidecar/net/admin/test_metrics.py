@@ -33,6 +33,7 @@ TYPES = {
     "broker_in_flight": "gauge",
     "broker_response_seconds": "gauge",
     "broker_avoided": "gauge",
+    "bulk_jobs": "counter",
     "broker_up": "gauge",
     "broker_probe_age_seconds": "gauge",
     "head_offset": "gauge",

@@ -60,8 +60,9 @@ def promises(bound):
         (ApiKey.FIND_COORDINATOR, {"token": 12}, {"brokers"}, (10, -1)),
         (ApiKey.PRODUCE, {"token": 12}, set(), (10, -1)),
         (ApiKey.DESCRIBE_QUORUM, {}, {"head_best_effort"}, (10, -1)),
-        (ApiKey.CREATE_TOPICS, {"token": 12}, {"head", "head_applied"}, (12, -1)),
-        (ApiKey.CREATE_ACLS, {"token": 12}, {"head", "head_applied", "head_effective"}, (12, 12)),
+        (ApiKey.CREATE_TOPICS, {"token": 12}, {"head"}, (12, -1)),
+        (ApiKey.INCREMENTAL_ALTER_CONFIGS, {"token": 12}, {"head", "head_applied"}, (12, -1)),
+        (ApiKey.CREATE_ACLS, {"token": 12}, {"head", "head_effective"}, (12, 12)),
     ],
 )
 def test_a_response_leaves_the_promises_for_what_it_may_have_shown(api_key, fields, left, offsets):

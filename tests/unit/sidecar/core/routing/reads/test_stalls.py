@@ -223,6 +223,7 @@ def test_the_limit_holds_after_a_channel_broke() -> None:
 def test_a_read_that_was_just_sent_is_not_repeated() -> None:
     talk = Conversation()
     client = routed_reads(talk)
+    client.session.bound.at_least_applied(11)
     assert talk.request(client, ApiKey.DESCRIBE_ACLS) == []
     assert answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
     assert talk.shows(2, 11) == [], "it shows all, and only is not known to act: the second read could go"

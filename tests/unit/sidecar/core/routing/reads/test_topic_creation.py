@@ -266,3 +266,15 @@ def test_a_held_response_adds_no_offset_of_another_cluster_to_its_session():
     assert talk.core.sessions.find("service").bound.visible == 37
     assert GIVEN_UP[0] in talk.described(1, cluster_id="another")
     assert talk.core.sessions.find("service").bound.visible == UNKNOWN_OFFSET
+
+
+@pytest.mark.parametrize(("after_ms", "waits"), [(0, False), (30_000, True)])
+def test_deleted_topic_is_seen_unknown(after_ms, waits):
+    creator = Creator()
+    talk = creator.talk
+    talk.write(creator.client, ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": "orders"}]})
+    creator.head(11)
+    talk.shows(1, 11)
+    assert talk.delivered(creator.client) == ["DeleteTopics"]
+    talk.wait(after_ms)
+    assert creator.waits() is waits

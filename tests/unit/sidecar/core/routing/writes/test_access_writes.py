@@ -7,7 +7,8 @@ from tests.unit.sidecar.core.routing.test_gate import ACLS, METADATA
 from tests.unit.sidecar.core.routing.writes.test_write_barrier import grants, patient, reload, wait_until, writes
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing.settings import Barrier
-from tidegate.sidecar.core.routing.writes.access_writes import ACCESS_WRITES_MAX, AccessWrite
+from tidegate.sidecar.core.routing.writes.write import Write
+from tidegate.sidecar.core.routing.writes.write_barrier import ACCESS_WRITES_MAX
 
 ASKED, ENFORCED, SENT = ["ask 1: DescribeAcls"], {"resources": [{}]}, "send Metadata upstream"
 ACL = {"creations": [{"resource_name": "orders"}]}
@@ -32,7 +33,7 @@ def test_brokers_are_probed_for_it_only_once_one_has_shown_it():
     assert talk.core.gate.wanted_probes() == (set(), False)
     talk.wait(1000)
     assert talk.shows(1, 11) == ASKED
-    (write,) = talk.core.gate.purgatory.of_kind(AccessWrite)
+    (write,) = talk.core.gate.purgatory.of_kind(Write)
     assert write.awaited_brokers == {1, 2}
 
 
@@ -42,7 +43,7 @@ def test_a_read_waits_until_every_broker_has_passed_the_check():
     assert SENT not in reads(talk) + talk.shows(1, 11) + talk.answers(2, ENFORCED) + talk.answers(1, {})
     assert talk.wait(1000) == ASKED
     assert SENT in talk.answers(1, ENFORCED)
-    assert not talk.core.gate.purgatory.of_kind(AccessWrite)
+    assert not talk.core.gate.purgatory.of_kind(Write)
 
 
 def test_after_the_timeout_the_brokers_count_that_have_passed():

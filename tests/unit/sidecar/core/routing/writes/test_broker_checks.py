@@ -17,8 +17,8 @@ from tidegate.sidecar.core.routing.writes.broker_checks import (
     IN_FLIGHT_MAX,
     PAUSE_MS_MAX,
     PAUSE_MS_MIN,
-    BrokerCheck,
-    WriteChecks,
+    BrokerVerifier,
+    CheckReader,
 )
 
 SHOWN, UNKNOWN, NOT_YET, REFUSED = CheckResult
@@ -47,7 +47,9 @@ class Asker(DelayedOperation):
         talk = self.talk = patient()
         gate, broker = talk.core.gate, talk.core.cluster.view.brokers[1]
         self.client, self.finished = talk.client(1, identity=identity) if has_client else None, set()
-        self.check = BrokerCheck(gate.checks, self, broker, checks, self.client, self.finished, **options)
+        self.check = BrokerVerifier(
+            gate.checks, self, broker, checks, self.client, lambda each: self.finished.add(each.node_id), **options
+        )
         self.result = self.since_ms = None
         gate.purgatory.add(self)
 
@@ -222,7 +224,7 @@ def checks_of(api_key, asked, answered, *, request_bytes=0, response_bytes=0):
     """Returns whether each check can be asked, and whether they show the effect."""
     sent = request(api_key, **asked)
     response = response_of(api_key, sent.api_version, answered).ljust(response_bytes)
-    checks = WriteChecks(replace(sent, payload=sent.payload.ljust(request_bytes)), response)
+    checks = CheckReader(replace(sent, payload=sent.payload.ljust(request_bytes)), response)
     while not checks.read_on():
         assert (checks.checks, checks.shows_effect) == ([None], False)
     assert checks.read_on()
@@ -245,7 +247,7 @@ def test_a_huge_write_is_not_read(part, limit):
 
 
 def test_a_write_that_cannot_be_read_proves_nothing():
-    checks = WriteChecks(request(ApiKey.CREATE_ACLS), b"")
+    checks = CheckReader(request(ApiKey.CREATE_ACLS), b"")
     assert (checks.read_on(), checks.checks, checks.shows_effect) == (True, [None], False)
 
 

@@ -1,88 +1,87 @@
-"""Which CreateTopics requests may create a topic that a broker still has from before."""
-
-from dataclasses import replace
+"""Even with `on_use`, a CreateTopics is held while a broker may still have an earlier topic of that name."""
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import response_of
-from tests.unit.sidecar.core.messages.test_write_outcomes import request
+from tests.unit.sidecar.core.conversation import quorum, response_of
+from tests.unit.sidecar.core.routing.writes.test_many_held_writes import heads
+from tests.unit.sidecar.core.routing.writes.test_write_barrier import patient, reload
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import PAUSE_BYTES
-from tidegate.sidecar.core.cluster.known_topics import KnownTopics
-from tidegate.sidecar.core.cluster.view import Broker, Head
-from tidegate.sidecar.core.routing.writes import deleted_topics
-from tidegate.sidecar.core.routing.writes.deleted_topics import DeletedTopics
-
-DELETE = request(ApiKey.DELETE_TOPICS)
-LATE, PROMPT = Broker(node_id=1, visible=10), Broker(node_id=2, visible=11)
-BOTH = [LATE, PROMPT]
+from tidegate.sidecar.core.exchanges.names import Resource, any_of
+from tidegate.sidecar.core.messages.named import deleted_topics
+from tidegate.sidecar.core.routing.settings import Barrier
+from tidegate.sidecar.core.routing.writes import pending_writes
 
 
-def response(*names, message=""):
-    results = [{"name": name, "error_message": message} for name in names]
-    return response_of(ApiKey.DELETE_TOPICS, DELETE.api_version, {"responses": results})
+def deleted(*names, barrier=Barrier.ON_USE):
+    talk = patient(barrier)
+    for name in names:
+        talk.write(talk.client(1), ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": name}]})
+    return talk
 
 
-def creation(*names):
-    return request(ApiKey.CREATE_TOPICS, topics=[{"name": name} for name in names])
+def held(talk, api_key=ApiKey.CREATE_TOPICS):
+    def is_held(name):
+        return "deliver" not in talk.write(talk.client(1), api_key, {"topics": [{"name": "new"}, {"name": name}]}, {})
+
+    return "".join(filter(is_held, "abcd"))
 
 
-def after(*responses):
-    """The topics in these responses were deleted by offset 11."""
-    deleted = DeletedTopics(KnownTopics())
-    for payload in responses:
-        deleted.add(DELETE, payload, 1, BOTH)
-    deleted.head_confirmed(Head(offset=11, leader_epoch=1, probe_sent=2))
-    return deleted
+@pytest.mark.parametrize(("showing", "names"), [((), "abc"), ((1,), "abc"), ((1, 2), "")])
+def test_held_until_all_brokers_show(showing, names):
+    talk = deleted(*"abc")
+    heads(talk, 11)
+    for node_id in showing:
+        talk.shows(node_id, 11)
+    assert held(talk) == names
 
 
-def held(deleted, brokers=BOTH):
-    return "".join(name for name in "abcd" if deleted.are_created_by(creation("new", name), brokers))
+def test_only_create_topics_is_held():
+    assert held(deleted("a"), ApiKey.CREATE_PARTITIONS) == ""
 
 
-def test_deletions_add_up_until_all_brokers_show_them():
-    deleted = after(response("a"), response("b", "c"))
-    assert held(deleted) == "abc"
-    assert held(deleted, [PROMPT]) == ""
+def test_unnamed_deletion_holds_all():
+    assert held(deleted(None, "b")) == "abcd"
 
 
-def test_a_later_deletion_does_not_bring_back_those_that_all_brokers_show():
-    deleted = after(response("a"))
-    deleted.add(DELETE, response("b"), 3, [PROMPT])
-    assert held(deleted, [PROMPT]) == "b"
+def test_merged_deletions_count(monkeypatch):
+    monkeypatch.setattr(pending_writes, "WRITES_MAX", 2)
+    assert held(deleted(*"abc")) == "abc"
 
 
-def test_only_create_topics_creates_them():
-    assert not after(response(None)).are_created_by(request(ApiKey.CREATE_PARTITIONS, topics=[{"name": "a"}]), BOTH)
+def test_held_deletion_counts():
+    talk = deleted("a", barrier=Barrier.AUTO)
+    reload(talk, write_barrier=Barrier.ON_USE)
+    assert held(talk) == "a"
 
 
-@pytest.mark.parametrize("unclear", [response("a", None), response("a")[:-3]], ids=["without a name", "malformed"])
-def test_after_an_unclear_deletion_any_topic_may_be_among_them(unclear):
-    deleted = after(unclear, response("b"))
-    assert held(deleted) == "abcd"
-    assert held(deleted, [PROMPT]) == ""
+def test_expired_deletion_counts():
+    talk = deleted("a", "b")
+    talk.wait(3000)
+    assert not talk.core.gate.barrier.pending.writes
+    assert held(talk) == "ab"
 
 
-@pytest.mark.parametrize(("size", "names"), [(PAUSE_BYTES, "a"), (PAUSE_BYTES + 1, "abcd")])
-def test_a_long_response_is_not_read(size, names):
-    padding = size - len(response("a", message="x" * 1000)) + 1000
-    assert held(after(response("a", message="x" * padding))) == names
+def test_shown_deletion_does_not_return():
+    talk = deleted("a")
+    talk.wait(3000)
+    heads(talk, 11)
+    talk.shows(1, 11)
+    talk.shows(2, 11)
+    talk.write(talk.client(1), ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": "b"}]})
+    talk.wait(3000)
+    assert held(talk) == "b"
 
 
-@pytest.mark.parametrize(("size", "is_held"), [(PAUSE_BYTES, False), (PAUSE_BYTES + 1, True)])
-def test_a_long_request_is_not_read_and_counts_only_while_a_deletion_is_under_way(size, is_held):
-    long = replace(creation("b"), payload=creation("b").payload.ljust(size))
-    assert after(response("a")).are_created_by(long, BOTH) is is_held
-    assert not after().are_created_by(long, BOTH)
+def test_new_log_ends_old_deletions():
+    talk = deleted("a")
+    talk.wait(3000)
+    heads(talk, 5000)
+    talk.head(quorum(10, epoch=6))
+    assert held(talk) == ""
 
 
-@pytest.mark.parametrize(("limit", "names"), [(3, "abc"), (2, "abcd")])
-def test_beyond_a_limit_names_are_not_kept(monkeypatch, limit, names):
-    monkeypatch.setattr(deleted_topics, "NAMES_MAX", limit)
-    assert held(after(*map(response, "abc"))) == names
-
-
-def test_the_deletions_of_another_log_are_forgotten():
-    deleted = after(response("a"))
-    deleted.reset()
-    assert held(deleted) == ""
+@pytest.mark.parametrize(("padding", "end", "is_read"), [(0, None, True), (PAUSE_BYTES, None, False), (0, -3, False)])
+def test_unread_response_deletes_any(padding, end, is_read):
+    response = response_of(ApiKey.DELETE_TOPICS, 6, {"responses": [{"name": "a", "error_message": "x" * padding}]})
+    assert (deleted_topics(response[:end], 6) != any_of(Resource.TOPIC)) is is_read

@@ -39,7 +39,7 @@ class Program:
 
     @property
     def is_awaited(self):
-        return self.talk.core.gate.barrier.final_wait.is_waiting
+        return self.talk.core.gate.final_wait.is_waiting
 
     @property
     def warnings(self):
@@ -128,11 +128,12 @@ def test_a_broker_that_has_left_is_forgotten():
     program.shows(2, 11)
     program.talk.down(2)
     program.talk.described(1)
-    assert 2 not in program.talk.core.gate.barrier.final_wait._moved_ms
+    assert 2 not in program.talk.core.gate.final_wait._moved_ms
 
 
-def test_the_writes_to_another_log_are_not_waited_for():
+def test_new_log_ends_expired_writes():
     program = Program()
+    program.talk.wait(3000)
     program.talk.head(quorum(10, epoch=6))
     assert not program.ends().is_awaited
 

@@ -74,7 +74,7 @@ def test_response_waits_until_every_leader_serves_and_refreshes_do_not():
 def test_a_leader_that_may_have_an_earlier_topic_is_asked_once_it_has_caught_up():
     reader = Reader()
     assert reader.reads(MISSING) == ["deliver"]
-    assert reader.reads(topic()) + reader.talk.shows(1, 11) + reader.talk.shows(2, 10) == []
+    assert reader.reads(topic()) + reader.talk.shows(1, 11) + reader.talk.shows(2, 10) == ["watch uses"]
     assert reader.talk.shows(2, 11) == ASKED
     assert reader.leader_says(None) == [], "it shows the topic, but may not have made its log"
     assert reader.talk.shows(2, 12) == released()
@@ -253,7 +253,7 @@ def test_a_leader_that_does_not_answer_is_ready_with_a_record_after_what_the_res
 def test_the_broker_that_has_shown_a_topic_is_asked_for_it_at_once():
     reader = Reader()
     reader.reads(MISSING)
-    assert reader.reads(topic(leaders=(1,))) == ["ask 1: ListOffsets"]
+    assert reader.reads(topic(leaders=(1,))) == ["watch uses", "ask 1: ListOffsets"]
 
 
 def test_the_highest_position_stands_for_a_responding_broker_that_cannot_be_probed():
@@ -278,7 +278,7 @@ def test_a_leader_without_logs_is_not_asked_and_only_has_to_show_the_topic():
     talk.wait(1000)
     talk(PositionReceived(2, talk.probes.pop(2), 10, versions={ApiKey.DESCRIBE_QUORUM: (0, 2)}))
     reader.reads(MISSING)
-    assert reader.reads(topic()) + talk.shows(1, 11) == []
+    assert reader.reads(topic()) + talk.shows(1, 11) == ["watch uses"]
     assert talk.shows(2, 11) == released()
 
 
@@ -315,3 +315,29 @@ def test_no_leader_has_to_reach_an_offset_of_another_log():
     reader.reads(topic())
     assert reader.leader_says(None) + talk.shows(1, 5000) + talk.head(quorum(5000)) == []
     assert talk.head(quorum(10, epoch=6)) + talk.shows(1, 10) + talk.shows(2, 10) == released()
+
+
+@pytest.mark.parametrize("is_auto_created", [True, False])
+def test_auto_created_awaits_all_brokers(is_auto_created):
+    reader = Reader()
+    talk = reader.talk
+    reader.reads(MISSING)
+    talk.core.gate.leader_waits.known.note_created([] if is_auto_created else ["orders"])
+    reader.reads(topic(leaders=(1,)))
+    talk.shows(1, 11)
+    assert reader.leader_says(True, 1) == ([] if is_auto_created else released())
+    assert talk.shows(2, 11) == (released() if is_auto_created else [])
+
+
+def test_commit_awaits_auto_created_topic():
+    """The Metadata response could not wait, and the head is already beyond the topic."""
+    reader = Reader()
+    talk = reader.talk
+    reader.reads(MISSING)
+    talk.request(reader.client, METADATA)
+    talk.last[-1].stalled = True
+    assert "deliver" in reader.gets(topic(leaders=(1,)))
+    talk.head(quorum(20))
+    talk.probed(1, 11)
+    assert talk.uses(talk.client(2), ApiKey.OFFSET_COMMIT) == []
+    assert talk.shows(2, 11) == ["release OffsetCommit: proven (first use)", "resume"]

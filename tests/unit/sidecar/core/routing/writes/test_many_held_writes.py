@@ -24,10 +24,9 @@ from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
 from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_at, found
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
-from tidegate.sidecar.core.routing.writes.access_writes import AccessWrite
 from tidegate.sidecar.core.routing.writes.coordinator_waits import HeldCoordinators
 from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait
-from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrite
+from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.routing.writes.write_barrier import ASKING_MAX, HeldWrite
 
 
@@ -137,7 +136,7 @@ def without_collector():
 
 
 @pytest.mark.usefixtures("without_collector")
-@pytest.mark.parametrize("kind", [HeldWrite, AccessWrite, PendingWrite, LeaderWait])
+@pytest.mark.parametrize("kind", [HeldWrite, Write, LeaderWait])
 def test_a_wait_that_has_asked_brokers_is_freed_without_the_garbage_collector(kind):
     if kind is LeaderWait:
         reader = Reader()

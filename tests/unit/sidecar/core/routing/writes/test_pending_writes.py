@@ -21,7 +21,8 @@ from tidegate.sidecar.core.exchanges.names import Resource, any_of
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes import pending_writes
 from tidegate.sidecar.core.routing.writes.broker_checks import PAUSE_MS_MAX
-from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS, PendingWrite
+from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
+from tidegate.sidecar.core.routing.writes.write import Write
 
 SENT = "send Metadata upstream"
 
@@ -66,10 +67,10 @@ def test_a_use_that_may_concern_any_of_a_kind_waits_for_the_writes_of_that_kind(
     assert waits(talk, any_of(kind)) is is_delayed
 
 
-@pytest.mark.parametrize(("pattern", "limit"), [(3, "NAMES_MAX"), (4, "PREFIXES_MAX")], ids=["literal", "prefixed"])
+@pytest.mark.parametrize("pattern", [3, 4], ids=["literal", "prefixed"])
 @pytest.mark.parametrize(("count", "names_everything"), [(2, False), (3, True)])
-def test_a_write_with_too_many_names_delays_every_use(monkeypatch, pattern, limit, count, names_everything):
-    monkeypatch.setattr(pending_writes, limit, 2)
+def test_a_write_with_too_many_names_delays_every_use(monkeypatch, pattern, count, names_everything):
+    monkeypatch.setattr("tidegate.sidecar.core.routing.writes.write.NAMES_MAX", 2)
     acls = [{"resource_type": 2, "resource_name": name, "resource_pattern_type": pattern} for name in "abc"[:count]]
     talk = after(lambda talk, client: talk.write(client, ACLS, {"creations": acls}, {}))
     assert (waits(talk, topics("a")), waits(talk, OLD)) == (True, names_everything)
@@ -281,7 +282,8 @@ def test_a_produce_that_is_looked_at_waits_for_no_write_after_the_first_of_its_c
     talk = patient(Barrier.ON_USE)
     talk.uses(producer := talk.client(2), PRODUCE, OLD)
     writes(talk, talk.client(1))
-    assert talk.core.gate.uses.look_at(producer, PRODUCE, ORDERS) is None
+    uses = talk.core.gate.uses
+    assert not uses.must_wait(producer, uses.record_use(producer, PRODUCE, ORDERS))
 
 
 def test_a_broker_is_no_longer_asked_a_timeout_after_the_last_use_there():
@@ -291,7 +293,7 @@ def test_a_broker_is_no_longer_asked_a_timeout_after_the_last_use_there():
     talk.wait(50_000)
     configures_other(talk, talk.client(1))
     talk.wait(10_000)
-    assert not talk.core.gate.purgatory.of_kind(PendingWrite)
+    assert not talk.core.gate.purgatory.of_kind(Write)
     assert talk.uses(talk.client(1), PRODUCE, ORDERS) + talk.shows(2, 11) == []
 
 
@@ -300,3 +302,19 @@ def test_a_topic_is_created_again_at_once_when_all_brokers_show_the_first_head_a
     talk.shows(1, 11)
     created = {"topics": [{"name": "old"}]}
     assert "deliver" in talk.write(talk.client(1), CREATE, created, created)
+
+
+def test_many_prefixes_spare_other_topics():
+    talk = after()
+    writer = talk.client(1)
+    for number in range(3 * pending_writes.WRITES_MAX):
+        acl = {"resource_type": 2, "resource_name": f"team-{number}.", "resource_pattern_type": 4}
+        talk.write(writer, ACLS, {"creations": [acl]}, {})
+    assert [waits(talk, topics(name)) for name in ("orders", "team-0.a", "team-400.a")] == [False, True, True]
+    assert max(len(write.names) for write in talk.core.gate.barrier.pending.writes) <= 8
+
+
+def test_one_write_with_many_prefixes():
+    acls = [{"resource_type": 2, "resource_name": f"{n}.", "resource_pattern_type": 4} for n in range(100)]
+    talk = after(lambda talk, client: talk.write(client, ACLS, {"creations": acls}, {}))
+    assert [waits(talk, topics(name)) for name in ("7", "7.", "7.a", "a7.")] == [False, True, True, False]

@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum, topics
+from tests.unit.sidecar.core.routing.reads.scene import request_of
 from tests.unit.sidecar.core.routing.test_gate import METADATA
 from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import creates, recorded
 from tests.unit.sidecar.core.routing.writes.test_leader_waits import find_new, topic
@@ -22,13 +23,14 @@ from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_a
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.exchanges.actions import WatchUses
-from tidegate.sidecar.core.exchanges.events import ResponseReceived
+from tidegate.sidecar.core.exchanges.events import RequestReceived, ResponseReceived
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource
 from tidegate.sidecar.core.messages.named import ELEMENTS_MAX
 from tidegate.sidecar.core.routing.purgatory import Progress
 from tidegate.sidecar.core.routing.settings import Barrier
-from tidegate.sidecar.core.routing.writes import pending_writes
+from tidegate.sidecar.core.routing.writes import pending_writes, use_table
 from tidegate.sidecar.core.routing.writes import uses as uses_module
+from tidegate.sidecar.core.routing.writes.bulk_jobs import WriteSeries
 from tidegate.sidecar.core.routing.writes.pending_writes import QUIET_MS
 from tidegate.sidecar.core.routing.writes.uses import SAMPLE_MS, SAMPLES_MAX, SAMPLES_PER_CONNECTION
 
@@ -181,16 +183,6 @@ def test_a_read_of_another_session_waits_until_a_pending_acl_is_in_effect():
     assert "send Metadata upstream" in talk.shows(1, 12)
 
 
-@pytest.mark.parametrize(
-    ("deleted", "created"),
-    [([{"name": None}], [{"name": "payments"}]), ([{"name": "a"}], [{"name": "b" * 200}] * 50)],
-    ids=["a name is not known", "the request is too long to be read at once"],
-)
-def test_in_doubt_a_topic_counts_as_created_again(deleted, created):
-    talk = conversation(Barrier.ON_USE)
-    client = talk.client(1)
-    talk.write(client, ApiKey.DELETE_TOPICS, {"topics": [{"topic_id": bytes(16)}]}, {"responses": deleted})
-    assert "deliver" not in talk.write(client, ApiKey.CREATE_TOPICS, {"topics": created}, {"topics": created})
 
 
 def test_the_write_of_another_session_delays_a_read_but_never_fails_it():
@@ -289,14 +281,16 @@ class Job:
 
 
 @pytest.mark.logs("are acknowledged at once")
-def test_auto_holds_a_bulk_job_for_ten_seconds_and_says_so_once():
+def test_each_bulk_job_is_reported():
     job = Job()
     assert job.held(100) == 10
     assert job.held(1, client_id="another") == 1
     assert job.held(20, pause_ms=4000) == 0
     job.pauses(1100)
     assert job.held(100) == 10
-    (message,) = (each.message for each in job.messages if "at once" in each.message)
+    first, message = (each.message for each in job.messages if "at once" in each.message)
+    assert first != message, "the log drops repeated lines"
+    assert job.talk.core.gate.barrier.bulk_jobs == 2
     assert all(words in message for words in ("'job'", "tidegate wait", "write_barrier: effective"))
 
 
@@ -466,7 +460,7 @@ def test_a_producer_does_not_refresh_a_new_topic_that_only_its_admin_client_has_
 
 @pytest.mark.parametrize(("limit", "is_remembered"), [(2, True), (1, False)])
 def test_beyond_a_limit_the_topics_of_clients_count_as_new(monkeypatch, limit, is_remembered):
-    monkeypatch.setattr(uses_module, "TOPICS_MAX", limit)
+    monkeypatch.setattr(use_table, "ASKED_TOPICS_MAX", limit)
     talk = conversation(Barrier.VISIBLE)
     asks(talk, running(talk), ORDERS | OLD)
     assert asks(talk, running(talk), ORDERS) == (False, is_remembered)
@@ -631,3 +625,46 @@ def test_requests_are_looked_at_once_held_writes_may_become_a_bulk_job():
     job = Job()
     watches = recorded(job.talk, WatchUses)
     assert (job.held(1), len(watches)) == (1, 1)
+
+
+@pytest.mark.parametrize(
+    ("waited_ms", "barrier", "is_sampled"),
+    [(1000, Barrier.AUTO, True), (999, Barrier.AUTO, False), (1000, Barrier.EFFECTIVE, False)],
+)
+def test_samples_while_bulk_is_possible(waited_ms, barrier, is_sampled):
+    talk = patient(barrier)
+    uses = talk.core.gate.uses
+    uses.watch_after_write(WriteSeries(since_ms=0, released_ms=talk.now_ms, waited_ms=waited_ms))
+    talk.wait(4999)
+    assert uses.watches(talk.client(1), PRODUCE) is is_sampled
+    talk.wait(1)
+    assert not uses.watches(talk.client(1), PRODUCE)
+
+
+@pytest.mark.parametrize("api_key", [ApiKey.HEARTBEAT, ApiKey.ADD_OFFSETS_TO_TXN, ApiKey.TXN_OFFSET_COMMIT])
+def test_usual_group_does_not_wait(api_key):
+    talk = conversation(Barrier.ON_USE)
+    group = Names(frozenset({(Resource.GROUP, "billing")}))
+    talk.uses(client := talk.client(2), api_key, group)
+    talk.write(talk.client(1), CONFIGS, {"resources": [{"resource_type": 32, "resource_name": "billing"}]}, {})
+    assert talk.uses(client, api_key, group) is None
+    assert talk.uses(talk.client(2), api_key, group) == []
+
+
+def test_closed_connection_is_forgotten():
+    talk = pending()
+    talk.uses(client := talk.client(2), PRODUCE, OLD)
+    table = talk.core.gate.uses.table
+    assert table.brokers_with_records() == {2}
+    talk.close(client)
+    assert (table.brokers_with_records(), table.first_use(client, *OLD.exact)) == (set(), 0)
+
+
+@pytest.mark.parametrize(("admin_id", "waits"), [("admin", True), ("", False)])
+def test_client_id_tells_admin_from_producer(admin_id, waits):
+    """The guarantee names this limit."""
+    talk = conversation(Barrier.ON_USE)
+    knows(talk, "orders")
+    talk(RequestReceived(talk.client(1), request_of(names=ORDERS, client_id=admin_id)))
+    configures(talk, talk.client(1))
+    assert asks(talk, running(talk), ORDERS)[0] is waits

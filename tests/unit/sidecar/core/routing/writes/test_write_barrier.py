@@ -524,3 +524,18 @@ def test_a_broker_that_was_given_up_stays_late_whatever_ends_the_wait():
     assert talk.shows(1, 11) == ["ask 1: Metadata"]
     answered(talk, sends(talk, client, ApiKey.FETCH))
     assert talk.wait(100) == ["CreateTopics gives up 2: late", "CreateTopics gives up 1: stalled", *GIVEN_UP]
+
+
+@pytest.mark.parametrize("write", [writes, grants])
+@pytest.mark.parametrize(("read", "is_sent"), [(ApiKey.DESCRIBE_ACLS, True), (ApiKey.DESCRIBE_LOG_DIRS, False)])
+def test_acls_are_listed_after_the_proof(write, read, is_sent):
+    """No check shows that a follower has created its log, so log directories still wait for the next record."""
+    talk = patient(brokers=1)
+    write(talk, client := talk.client(1))
+    talk.head(quorum(11))
+    talk.shows(1, 11)
+    assert "deliver" in talk.answers(
+        1, {"topics": [{"name": "orders", "partitions": [{"leader_id": 2}]}], "resources": [{}]}
+    )
+    talk.delivered(client)
+    assert bool(talk.request(client, read)) is is_sent

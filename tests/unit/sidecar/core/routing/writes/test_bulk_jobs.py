@@ -6,19 +6,21 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import topics
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.exchanges.names import EVERYTHING, NOTHING_NAMED, Names, Resource, Use
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource, Use
 from tidegate.sidecar.core.exchanges.turn import Turn
-from tidegate.sidecar.core.routing.writes import write_series
-from tidegate.sidecar.core.routing.writes.write_series import CLIENTS_MAX, PREFIXES_MAX, UNDER_WAY_MS, WriteSeries
+from tidegate.sidecar.core.routing.writes import use_table
+from tidegate.sidecar.core.routing.writes.bulk_jobs import CLIENTS_MAX, BulkJobDetector
+from tidegate.sidecar.core.routing.writes.use_table import WRITTEN_PREFIXES_MAX, LastWrite, UseTable
 
 CREATE, CONFIGS = ApiKey.CREATE_TOPICS, ApiKey.INCREMENTAL_ALTER_CONFIGS
+NOTHING_NAMED = Names()
 ORDERS = topics("orders")
 
 
 def let_go(writes):
     """Returns the timeouts of the writes that are not held; each write is its timeout, and the ms until the next."""
     turn = SimpleNamespace(now_ms=0.0, add=lambda action: None)
-    series, found = WriteSeries(turn), []
+    series, found = BulkJobDetector(turn), []
     # The first one has waited for longer than any timeout here.
     for timeout_ms, waited_ms in [(0, 30_000), *writes]:
         request = SimpleNamespace(client_id="job", timeout_ms=timeout_ms)
@@ -26,7 +28,7 @@ def let_go(writes):
         if series.runs_out_of_time(exchange):
             found.append(timeout_ms)
         turn.now_ms += waited_ms
-        series.released(exchange, exchange.arrived_ms)
+        series.record_wait(exchange, exchange.arrived_ms)
     return found
 
 
@@ -64,8 +66,8 @@ def test_countdown_outlasts_the_jitter_of_writes_that_are_no_longer_held():
 
 @pytest.mark.parametrize(("waited_ms", "is_bulk"), [(9999, False), (10_000, True)])
 def test_ten_seconds_of_waiting_make_a_bulk_job(waited_ms, is_bulk):
-    series = WriteSeries(SimpleNamespace(now_ms=waited_ms, add=lambda action: None))
-    series.released(SimpleNamespace(request=SimpleNamespace(client_id="job", timeout_ms=0), arrived_ms=0), 0)
+    series = BulkJobDetector(SimpleNamespace(now_ms=waited_ms, add=lambda action: None))
+    series.record_wait(SimpleNamespace(request=SimpleNamespace(client_id="job", timeout_ms=0), arrived_ms=0), 0)
     assert series._series["job"].is_bulk is is_bulk
 
 
@@ -94,7 +96,8 @@ class Clients:
 
     def __init__(self):
         self.turn = Turn()
-        self.series = WriteSeries(self.turn)
+        self.series = BulkJobDetector(self.turn)
+        self.table = UseTable()
         self.turn.begin(0.0)
 
     def pause(self, ms):
@@ -104,11 +107,12 @@ class Clients:
         request = SimpleNamespace(client_id=client_id, api_key=api_key, timeout_ms=timeout_ms)
         return SimpleNamespace(request=request, arrived_ms=self.turn.now_ms)
 
-    def write(self, names=NOTHING_NAMED, *, waits_ms=0, is_auto=True, **request):
+    def write(self, names=NOTHING_NAMED, *, waits_ms=0, **request):
         write = self.request(**request)
         self.pause(waits_ms)
-        self.series.released(write, write.arrived_ms)
-        self.series.wrote(write, names, may_become_bulk=is_auto)
+        series = self.series.record_wait(write, write.arrived_ms)
+        creates = write.request.api_key == CREATE
+        self.table.record_write(names, LastWrite(series, self.turn.seq, creates, creates))
 
     def write_until(self, at_ms):
         """Keeps the series going with writes that do not wait."""
@@ -119,10 +123,14 @@ class Clients:
     def use(self, names, *, is_first=True):
         self.pause(0)
         since = dict.fromkeys(names.exact, self.turn.seq if is_first else 0)
-        self.series.used(Use(since=since, before=self.turn.seq, follows_partitions=True))
+        for series in self.table.mark_writes_used(Use(since=since, before=self.turn.seq, follows_partitions=True)):
+            series.reset_timer(self.turn.now_ms)
+
+    def is_unused(self, topic):
+        return self.table.unused_partitions(topic, self.turn.now_ms) is not None
 
     def is_bulk(self, client_id="job"):
-        return self.series.is_bulk(self.request(client_id))
+        return bool(self.series.job_of(self.request(client_id)))
 
 
 def bulk_job(names=NOTHING_NAMED, **request):
@@ -171,7 +179,7 @@ def test_time_in_which_several_writes_wait_counts_once():
     first, second = clients.request(), clients.request()
     for write, waits_ms in ((first, 9000), (second, 999)):
         clients.pause(waits_ms)
-        clients.series.released(write, write.arrived_ms)
+        clients.series.record_wait(write, write.arrived_ms)
     assert not clients.is_bulk()
     clients.write(waits_ms=1)
     assert clients.is_bulk()
@@ -182,7 +190,7 @@ def test_a_queue_that_has_waited_for_as_long_as_it_has_left_is_a_bulk_job(left_m
     clients = Clients()
     for ahead_ms in (3000, 2000, 1000):
         clients.write(waits_ms=1000, timeout_ms=left_ms + ahead_ms)
-    assert clients.series.is_bulk(clients.request(timeout_ms=left_ms)) is runs_out
+    assert bool(clients.series.job_of(clients.request(timeout_ms=left_ms))) is runs_out
 
 
 def test_the_clients_that_wrote_last_are_remembered():
@@ -263,7 +271,7 @@ def test_a_new_topic_is_unused_until_its_first_use_or_the_end_of_its_series():
     clients.use(topics("used"))
 
     def unused():
-        return [n for n in ("used", "unused", "configured", "other") if clients.series.is_unused((Resource.TOPIC, n))]
+        return [n for n in ("used", "unused", "configured", "other") if clients.is_unused((Resource.TOPIC, n))]
 
     clients.pause(5000)
     assert unused() == ["unused"]
@@ -272,32 +280,19 @@ def test_a_new_topic_is_unused_until_its_first_use_or_the_end_of_its_series():
 
 
 @pytest.mark.parametrize(
-    ("waits_ms", "is_auto", "is_under_way"),
-    [(UNDER_WAY_MS, True, True), (UNDER_WAY_MS - 1, True, False), (UNDER_WAY_MS, False, False)],
-)
-def test_uses_are_looked_for_while_a_series_may_become_a_bulk_job(waits_ms, is_auto, is_under_way):
-    clients = Clients()
-    clients.write(waits_ms=waits_ms, is_auto=is_auto)
-    clients.pause(4999)
-    assert clients.series.is_under_way is is_under_way
-    clients.pause(1)
-    assert not clients.series.is_under_way
-
-
-@pytest.mark.parametrize(
     ("writes", "remembered"),
     [(["ab", "c"], "abc"), (["abc", "d"], "bcd"), (["abc", "a", "d"], "acd"), (["a", "bcde"], "a")],
     ids=["all fit", "the oldest goes", "written again", "too many at once"],
 )
 def test_the_names_that_were_written_last_are_remembered(monkeypatch, writes, remembered):
-    monkeypatch.setattr(write_series, "NAMES_MAX", 3)
+    monkeypatch.setattr(use_table, "WRITTEN_NAMES_MAX", 3)
     clients = Clients()
     for names in writes:
         clients.write(topics(*names), api_key=CREATE)
-    assert "".join(name for name in "abcde" if clients.series.is_unused((Resource.TOPIC, name))) == remembered
+    assert "".join(name for name in "abcde" if clients.is_unused((Resource.TOPIC, name))) == remembered
 
 
-@pytest.mark.parametrize(("later", "is_remembered"), [(PREFIXES_MAX - 1, True), (PREFIXES_MAX, False)])
+@pytest.mark.parametrize(("later", "is_remembered"), [(WRITTEN_PREFIXES_MAX - 1, True), (WRITTEN_PREFIXES_MAX, False)])
 def test_the_prefixes_that_were_written_last_are_remembered(later, is_remembered):
     clients = bulk_job(prefixes("ord"))
     clients.write(prefixes(*map(str, range(later))))

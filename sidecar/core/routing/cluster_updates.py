@@ -1,0 +1,65 @@
+"""Passes what was learned of the cluster on to the sessions, and to everything that waits."""
+
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
+from tidegate.sidecar.core.cluster.view import Broker
+from tidegate.sidecar.core.routing.gate import Gate
+from tidegate.sidecar.core.sessions.bounds import GONE
+from tidegate.sidecar.core.sessions.session import Sessions
+
+
+class ClusterUpdates:
+    """Updates all bounds and records first, and then wakes the delayed operations that read them."""
+
+    def __init__(self, gate: Gate, sessions: Sessions) -> None:
+        self._gate = gate
+        self._purgatory = gate.purgatory
+        self._sessions = sessions
+
+    def broker_changed(self, before: Broker, broker: Broker) -> None:
+        """Resolves promises with a broker's new position, or turns them into promises on the head if it restarted."""
+        self._sessions.broker_changed(before, broker)
+        if broker.incarnation != before.incarnation:
+            self._give_up_promises(broker.node_id, broker.incarnation, before.visible)
+        if before.lists_no_brokers and not broker.lists_no_brokers:
+            self._gate.stalls.check_all(self._purgatory.turn.now_ms)
+        self._gate.prevented.broker_changed(broker)
+        self._gate.given_up.broker_changed(broker)
+        self._gate.final_wait.broker_changed(before, broker)
+        self._purgatory.broker_changed(before, broker)
+
+    def broker_gone(self, node_id: NodeId) -> None:
+        """Forgets a broker that has left or changed its address. Promises on the broker become promises on the head."""
+        self._gate.channels.forget(node_id)
+        self._gate.prevented.forget(node_id)
+        self._sessions.broker_gone(node_id)
+        self._give_up_promises(node_id, GONE, UNKNOWN_OFFSET)
+        self._gate.checks.broker_gone(node_id)
+        self._gate.given_up.forget(node_id)
+        self._gate.final_wait.broker_gone(node_id)
+        for connection in dict.fromkeys(exchange.connection for exchange in self._gate.barrier.writes):
+            if connection.node_id == node_id:
+                self._gate.release_responses(connection)
+        self._purgatory.wake_all()
+
+    def _give_up_promises(self, node_id: NodeId, incarnation: int, position: Offset) -> None:
+        for held in self._gate.held.values():
+            held.bound.give_up_broker(node_id, incarnation, position)
+
+    def head_confirmed(self) -> None:
+        """Resolves promises with a new head."""
+        if (head := self._purgatory.cluster.view.head) is not None:
+            self._sessions.head_confirmed(head)
+            self._gate.given_up.head_confirmed(head.offset)
+            self._gate.barrier.pending.head_confirmed(head)
+        self._purgatory.head_changed()
+
+    def reset_bounds(self) -> None:
+        """Discards all offsets in sessions and in what waits, because they belong to another log."""
+        for connection in list(self._gate.requirements.unacknowledged):
+            # Recorded after the reset, the tokens of held writes would be taken for offsets of the new log.
+            self._gate.requirements.acknowledge_all(connection)
+        self._sessions.reset(self._purgatory.turn.seq)
+        self._gate.given_up.reset()
+        self._gate.barrier.pending.on_reset()
+        self._gate.coordinator_waits.reset()
+        self._purgatory.reset()

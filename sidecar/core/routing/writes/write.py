@@ -1,0 +1,237 @@
+"""The record of one metadata write: what the write names, and at which brokers it is proven.
+
+The record does not know who waits for it.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import Final, Self
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset
+from tidegate.sidecar.core.cluster.view import Broker, Head, View
+from tidegate.sidecar.core.cluster.write_checks import WRITES, CheckResult
+from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use
+from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS, deleted_topics
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, DelayedOperation, Probes, awaited_at
+from tidegate.sidecar.core.routing.writes.broker_checks import IN_FLIGHT_MAX, BrokerVerifier, CheckReader, CheckRequests
+from tidegate.sidecar.core.sessions.apis import SessionEffect
+from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+from tidegate.sidecar.core.sessions.session import Session
+
+NAMES_MAX: Final = 10_000
+"""A write with more names and prefixes counts as naming everything."""
+_CHECKED_REQUEST_BYTES_MAX: Final = 8192
+"""Checking all that a larger request names would take as long as waiting for the next record."""
+
+
+class Write(DelayedOperation):
+    """One write, or several that were merged. The record is in the purgatory only between `prove` and the proof.
+
+    Attributes:
+        names: the topics, groups, transactional ids and users that the write concerns.
+        deleted: the topics that the write has deleted.
+        changes_partitions: the write creates, extends or deletes topics, so it concerns their present users too.
+        is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
+        needs_effect: a broker has to apply the write; otherwise showing the write is enough.
+        session_name: the writer's session; None if there is no single writer.
+        received: the event with which the sidecar learned of the write.
+        acknowledged: the event with which the write became pending; `NEVER` before.
+        bound: the position that proves the write. It is a promise until a head or `locate` gives the offset.
+        head: the head that gave the offset, if a head did.
+        checks: the requests that can prove the write sooner than ``bound``; None if there are none.
+        newly_checked: the brokers that have passed the checks since the caller of `send_checks` last cleared this set.
+        session: the session to tell of the proofs, because its reads wait for the write's effect.
+    """
+
+    def __init__(self, requests: CheckRequests, names: Names, *, needs_effect: bool = False) -> None:
+        super().__init__(0.0, 0.0)
+        self._requests = requests
+        self._purgatory = requests.purgatory
+        self.names = _bounded(names)
+        self.deleted = Names()
+        self.changes_partitions = True
+        self.is_access = False
+        self.needs_effect = needs_effect
+        self.session_name: str | None = None
+        self.received = self._purgatory.turn.seq
+        self.acknowledged = NEVER
+        self.bound = Bound()
+        self.head: Head | None = None
+        self.checks: CheckReader | None = None
+        self.newly_checked: set[NodeId] = set()
+        self.session: Session | None = None
+        self._writer: ClientConnection | None = None
+        self._verifiers: dict[NodeId, BrokerVerifier] = {}
+        # The incarnation of each broker that has passed the checks.
+        self._passed: dict[NodeId, int] = {}
+        self._wanted: set[NodeId] = set()
+        self.on_reset()
+
+    @classmethod
+    def of(cls, requests: CheckRequests, exchange: Exchange, response: bytes, names: Names) -> Self:
+        """Returns the record of a client's write whose response has just arrived."""
+        request = exchange.request
+        # A broker refuses records for a deleted topic as soon as its image has the deletion.
+        deletes = request.api_key == ApiKey.DELETE_TOPICS
+        awaits_effect = requests.purgatory.settings.write_barrier.awaits_effect
+        write = cls(requests, names, needs_effect=awaits_effect and not deletes)
+        write.changes_partitions = request.api_key in CHANGES_PARTITIONS
+        write.is_access = request.session_effect is SessionEffect.HEAD_EFFECTIVE
+        write.session_name = exchange.connection.session_name
+        write._writer = exchange.connection
+        if deletes:
+            write.deleted = deleted_topics(response, request.api_version)
+        if WRITES[request.api_key].shows_effect is not None and len(request.payload) <= _CHECKED_REQUEST_BYTES_MAX:
+            write.checks = CheckReader(request, response)
+        return write
+
+    def is_proven_at(self, broker: Broker) -> bool:
+        """Returns whether the present process of a broker is known to have the write."""
+        return self.bound.is_met_by(broker) or self._passed.get(broker.node_id) == broker.incarnation
+
+    def delays(self, use: Use) -> bool:
+        """Returns whether a use has to wait for this pending write, at brokers where the write is not proven."""
+        if self.acknowledged >= use.before:
+            return False
+        if use.unnamed and self.names.has_kind(use.unnamed):
+            return True
+        shared = self.names.among(use.since)
+        return any(use.is_first(name, self.acknowledged, changes_partitions=self.changes_partitions) for name in shared)
+
+    # The offset
+
+    def on_reset(self) -> None:
+        """Forgets the offset and all proofs, and takes the next head as the offset."""
+        self.bound = Bound()
+        self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=self.needs_effect)
+        self.head = None
+        self._passed.clear()
+        self.stop_checks()
+
+    def resolve(self, *heads: Head | None) -> None:
+        """Takes the offset from the first of these heads that includes the write. A later head would require more."""
+        for head in heads:
+            if self.bound.head_promised:
+                self.bound.resolve_confirmed_head(head)
+                self.head = None if self.bound.head_promised else head
+
+    def locate(self, offset: Offset) -> None:
+        """Takes the offset from the position of a broker that has shown the written object."""
+        self.bound = Bound()
+        self.bound.at_least(offset, effective=self.needs_effect)
+        self._purgatory.wake(self)
+
+    def waive_effect(self) -> None:
+        """Lets a broker prove the write by showing it, because a reload has lowered the barrier."""
+        self.needs_effect = False
+        self.bound.effective = UNKNOWN_OFFSET
+        self.bound.head_effective = NEVER
+
+    def merged_with(self, later: "Write") -> "Write":
+        """Returns one record that stands for both writes. Only a position can prove a merged record."""
+        merged = Write(self._requests, self.names | later.names, needs_effect=self.needs_effect or later.needs_effect)
+        merged.deleted = _bounded(self.deleted | later.deleted)
+        merged.changes_partitions = self.changes_partitions or later.changes_partitions
+        merged.is_access = self.is_access or later.is_access
+        merged.session_name = self.session_name if self.session_name == later.session_name else None
+        merged.acknowledged = self.acknowledged
+        merged.bound = self.bound.capture()
+        merged.bound.include(later.bound)
+        return merged
+
+    def without_checks(self) -> "Write":
+        """Returns a copy that only a position can prove."""
+        return self.merged_with(self)
+
+    # Checks
+
+    def send_checks(self, waiter: DelayedOperation, showing: Sequence[Broker]) -> float | None:
+        """Sends the checks that are due to brokers whose image has the write. Their responses wake ``waiter``.
+
+        Returns:
+            When to call again; None if the write is long, and its checks are still being read.
+        """
+        reader = self.checks
+        if reader is None or not showing:
+            return NEVER_MS
+        if not reader.read_on():
+            return None
+        retry_ms = NEVER_MS
+        now_ms = self._purgatory.turn.now_ms
+        for broker in showing if reader.shows_effect and len(reader.checks) <= IN_FLIGHT_MAX else ():
+            verifier = self._verifiers.get(broker.node_id)
+            if verifier is None or verifier.incarnation != broker.incarnation:
+                verifier = BrokerVerifier(self._requests, waiter, broker, reader.checks, self._writer, self._checked)
+                self._verifiers[broker.node_id] = verifier
+            retry_ms = min(retry_ms, verifier.ask() if verifier.retry_ms <= now_ms else verifier.retry_ms)
+        return retry_ms
+
+    def _checked(self, verifier: BrokerVerifier) -> None:
+        # A verifier that `stop_checks` has dropped may still get a response about a former log.
+        if verifier.result is CheckResult.SHOWN and self._verifiers.get(verifier.node_id) is verifier:
+            self._passed[verifier.node_id] = verifier.incarnation
+            self.newly_checked.add(verifier.node_id)
+
+    def stop_checks(self) -> None:
+        """Drops the checks in progress and keeps the proofs. This also breaks the reference cycle with the waiter."""
+        self._verifiers.clear()
+
+    # Proving a pending write
+
+    def prove(self, node_ids: Collection[NodeId]) -> None:
+        """Checks these brokers for up to ``wait_timeout_ms``. Each proof wakes the uses that wait for the write."""
+        purgatory = self._purgatory
+        is_new = not self._wanted.issuperset(node_ids)
+        self._wanted.update(node_ids)
+        self.deadline_ms = purgatory.turn.now_ms + purgatory.settings.wait_timeout_ms
+        if not self.is_waiting:
+            purgatory.add(self)
+        elif is_new:
+            purgatory.wake(self)
+
+    def try_complete(self, woken_by: View) -> None:
+        """Sends checks to the wanted brokers that show the write, and ends when all wanted brokers are proven."""
+        purgatory = self._purgatory
+        brokers = purgatory.cluster.view.brokers
+        self.resolve(woken_by.head, purgatory.cluster.view.head)
+        if self.session is not None and not self.session.can_prove_effect:
+            self._wanted.clear()
+        wanted = [brokers[node_id] for node_id in self._wanted if node_id in brokers]
+        retry_ms = self.send_checks(self, [b for b in wanted if self.bound.is_shown_by(b) and not self.is_proven_at(b)])
+        behind = [broker for broker in wanted if not self.is_proven_at(broker)]
+        if not behind:
+            self.on_expiration()
+            return
+        if len(behind) < len(self._wanted):
+            self._wanted = {broker.node_id for broker in behind}
+            purgatory.wake_key(self)
+        awaited = awaited_at(self.bound, behind)
+        if not (self.bound.head_promised or any(map(self.bound.is_shown_by, brokers.values()))):
+            # Waiting requests order their own probes. Without a request, a bulk job would probe after every write.
+            awaited = awaited._replace(probes=Probes())
+        if retry_ms is None:
+            purgatory.pause(self)
+        else:
+            purgatory.watch(self, awaited, retry_ms)
+
+    def on_expiration(self) -> None:
+        """Stops checking. A use that still waits calls `prove` again."""
+        self._purgatory.remove(self)
+        self._purgatory.wake_key(self)
+        self._wanted.clear()
+        self.stop_checks()
+        self.tell_session()
+
+    def tell_session(self) -> None:
+        """Tells the writer's session which brokers have applied the write, so that its reads need no later record."""
+        if self.session is not None:
+            brokers = self._purgatory.cluster.with_position if self.needs_effect else []
+            if self.session.effect_proven(self.received, filter(self.is_proven_at, brokers)):
+                self._purgatory.wake_all()
+            self.session = None
+
+
+def _bounded(names: Names) -> Names:
+    return EVERYTHING if len(names) > NAMES_MAX else names
