@@ -29,7 +29,7 @@ from tidegate.sidecar.core.cluster.events import (
     PositionReceived,
 )
 from tidegate.sidecar.core.cluster.ids import OWN, UNKNOWN_OFFSET, Identity, NodeId, is_bootstrap
-from tidegate.sidecar.core.cluster.probes.schedule import SUSPECT_MS, ProbeSchedule
+from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel, View
@@ -108,8 +108,6 @@ class Sidecar:
         self._clients_of: Counter[NodeId] = Counter()
         self._wanted_probes = self.gate.wanted_probes()
         self._promised_nothing = False
-        self._busy: set[NodeId] = set()
-        self._busy_checked_ms = float("-inf")
         self._last_id = 0
         self._forget_ms = float("-inf")
 
@@ -185,7 +183,7 @@ class Sidecar:
             return turn.actions
         gate.run(is_tick=isinstance(event, Tick))
         self._want_probes()
-        probe_ms = min(self.probes.send(), cluster.response_times.wakeup_ms())
+        probe_ms = min(self.probes.send(), gate.slow_brokers.wakeup_ms())
         turn.wakeup_ms = min(gate.timeouts.wakeup_ms(), probe_ms, self._forget_ms + FORGET_INTERVAL_MS)
         return turn.actions
 
@@ -246,10 +244,9 @@ class Sidecar:
                 gate.channels.opened(event)
                 gate.purgatory.wake_all()
             case ChannelClosed():
-                if (closed := gate.channels.closed(event)) is not None:
-                    gate.channel_lost(closed)
+                gate.channel_closed(event)
             case Tick():
-                self._check_busy_brokers()
+                gate.slow_brokers.probe_silent_brokers()
                 if self.turn.now_ms >= self._forget_ms + FORGET_INTERVAL_MS:
                     self._forget_ms = self.turn.now_ms
                     self.sessions.forget_idle(self.turn.now_ms)
@@ -404,20 +401,10 @@ class Sidecar:
             for channel in lost:
                 self.gate.channel_lost(channel)
 
-    def _check_busy_brokers(self) -> None:
-        """Probes the brokers that had reads in flight at two checks in a row: a hung broker sends no slow response."""
-        if self.probes.can_idle and self.turn.now_ms >= self._busy_checked_ms + SUSPECT_MS:
-            busy = {node_id for node_id, load in self.cluster.loads.items() if load.reads}
-            self.probes.check(busy & self._busy)
-            self._busy = busy
-            self._busy_checked_ms = self.turn.now_ms
-
     def _want_probes(self) -> None:
         """Tells the schedule what sessions and requests need."""
         cluster, gate, probes = self.cluster, self.gate, self.probes
         if probes.can_idle:
-            if gate.channels.silent_since_ms + SUSPECT_MS <= self.turn.now_ms:
-                probes.check(channel.node_id for channel in gate.channels.silent_for(SUSPECT_MS, self.turn.now_ms))
             held_since_ms = next((held.since_ms for held in gate.held.values()), float("inf"))
             probes.select_pace(self.sessions.promised, gate.given_up.node_ids, held_since_ms)
             self.sessions.promised.clear()

@@ -404,6 +404,8 @@ class Driver:
         """Sends a client's read on one of the sidecar's own channels, which replaces the correlation id."""
         received = partial(self.responses.received_routed, exchange, exchange.sent, channel, client.listener.ports)
         self.broker_pool.relay(channel.node_id, channel.identity, payload, received)
+        # The fast path has no event, but the core wants a tick if the broker stays silent.
+        self._set_timer()
 
     def _refuse(self, action: Refuse) -> None:
         exchange = action.exchange

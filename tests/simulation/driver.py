@@ -365,6 +365,7 @@ class Driver:
         order_invariants.sends_keep_the_order(client, exchange, note, channel)
         freshness_invariants.refused_reads_are_not_sent_there_again(self, note, channel)
         note.channel = channel
+        note.may_skip_probe = exchange.is_pinned and channel.node_id in self.core.cluster.response_times.overloaded
         note.may_be_resent = read_only or exchange.stamp is not None
         if channel is exchange.connection.upstream:
             client.send(exchange, world.work_of(exchange, read_only=read_only))

@@ -119,6 +119,7 @@ class Note:
         sent_again_ms: when it was last requeued, which renews its deadline.
         token: the client's own ConsistencyState.
         may_be_resent: its response may be discarded: it was sent read-only, or with a ConsistencyState.
+        may_skip_probe: when it was sent, only an overloaded broker could answer it.
         refused_by: the broker that refused it last, with its incarnation in the core.
     """
 
@@ -135,6 +136,7 @@ class Note:
         "deleted",
         "generation",
         "may_be_resent",
+        "may_skip_probe",
         "number",
         "planned",
         "refused_by",
@@ -148,6 +150,7 @@ class Note:
 
     def __init__(self, client: "Client", planned: PlannedRequest, number: int, committed: int, generation: int) -> None:
         self.client = client
+        self.may_skip_probe = False
         self.planned = planned
         self.number = number
         self.arrived_ms = client.driver.clock.now_ms

@@ -194,10 +194,9 @@ def returns_after_recovery(seed):
     world.nodes[SLOW].slow_ms = 200
     reader.read(10, 200)
     world.nodes[SLOW].slow_ms = 0
-    reads = reader.read(25, 200)
+    reads = reader.read(30, 200)
     judge("returns_after_recovery", not world.driver.core.cluster.view.brokers[SLOW].overloaded, reads)
-    # Without tokens, a session stays with any healthy broker that has answered it last.
-    judge("returns_after_recovery", not world.scenario.carries_state or SLOW in brokers_of(reads), reads)
+    judge("returns_after_recovery", SLOW in brokers_of(reads), reads)
 
 
 def does_not_flap(seed):
@@ -230,6 +229,26 @@ def hung_broker_is_left(seed):
     world.wait(2200)
     reads = second.read(10, 300)
     judge("hung_broker_is_left", brokers_of(reads) <= {1, 3} and max(read.ms for read in reads) < 1000, reads)
+
+
+def routed_read_leaves_hung_broker(seed):
+    world = RoutingWorld(seed, carries_state=False)
+    first = Reader(world, SLOW)
+    second = Reader(world, 1)
+    first.keep_reading(0)
+    while second.read(1)[0].node_id != SLOW:
+        world.wait(20)
+    world.nodes[SLOW].slow_ms = 60_000
+    reads = second.read(1)
+    judge("routed_read_leaves_hung_broker", reads[0].node_id in (1, 3) and reads[0].ms < 1000, reads)
+
+
+def stamp_replaces_slow_probe(seed):
+    world = RoutingWorld(seed, carries_state=True)
+    world.nodes[SLOW].slow_ms = 200
+    Reader(world, 1).keep_reading(20)
+    reads = Reader(world, SLOW, is_pinned=True).read(15, 300)
+    judge("stamp_replaces_slow_probe", fmean(read.ms for read in reads[3:]) < 240, reads)
 
 
 def survives_failover(seed):
@@ -274,6 +293,8 @@ def follows_new_log(seed):
         does_not_flap,
         equally_slow_is_healthy,
         hung_broker_is_left,
+        routed_read_leaves_hung_broker,
+        stamp_replaces_slow_probe,
         pytest.param(survives_failover, marks=pytest.mark.ci),
         follows_new_log,
     ],
@@ -292,6 +313,8 @@ MUTATIONS = {
     "the head is not used": (Bound, "_limit_to_head", lambda *_: None, neighbour_is_unharmed),
     "late brokers are waited for": (SlowBrokers, "_expected_offset", lambda *_: -1, slow_beats_late),
     "the own broker is not probed": (SlowBrokers, "read_sent", lambda *_: None, returns_after_recovery),
+    "silence starts no probe": (SlowBrokers, "probe_silent_brokers", lambda _: None, hung_broker_is_left),
+    "a stamp needs a probe": (SlowBrokers, "may_skip_probe", lambda *_: False, stamp_replaces_slow_probe),
     "no hold-down": (response_times, "HOLD_DOWN_MS", 0, does_not_flap),
     "an old head is used": (AfterBroker, "limited_to", any_head, survives_failover),
     "a deposed leader is believed": (head, "lease_holds", lambda _: True, survives_failover),

@@ -26,6 +26,9 @@ class ClusterUpdates:
         self._gate.given_up.broker_changed(broker)
         self._gate.final_wait.broker_changed(before, broker)
         self._purgatory.broker_changed(before, broker)
+        if broker.overloaded and not before.overloaded:
+            for channel in self._gate.slow_brokers.channels_to_leave(broker):
+                self._gate.channel_lost(channel)
 
     def broker_gone(self, node_id: NodeId) -> None:
         """Forgets a broker that has left or changed its address. Promises on the broker become promises on the head."""

@@ -17,6 +17,7 @@ Every method runs in one turn of the core, and adds its actions to that turn. `s
 from collections.abc import Iterable, Mapping
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.events import ChannelClosed
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Seq
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.state import Cluster
@@ -236,8 +237,16 @@ class Gate:
         self.channels.close(channel)
         self.channel_lost(channel)
 
+    def channel_closed(self, event: ChannelClosed) -> None:
+        """Reroutes the reads of a closed channel, or ends the optional waits for a channel that failed to open."""
+        had_failed = self.channels.has_failed(event.node_id, event.identity)
+        if (closed := self.channels.closed(event)) is not None:
+            self.channel_lost(closed)
+        elif not had_failed:
+            self.purgatory.wake_all()
+
     def channel_lost(self, channel: Channel) -> None:
-        """Reroutes the reads in flight on a closed channel."""
+        """Reroutes the reads in flight on a channel that has closed, or whose broker may hang."""
         lost = self.channels.reads_on(channel)
         for exchange in lost:
             self.sender.recall(exchange)

@@ -27,8 +27,6 @@ NEED_MS: Final = 2000
 """How long a need for the present brokers counts."""
 RECENT_MS: Final = 1500
 """How old a response can be at the active pace."""
-SUSPECT_MS: Final = 250
-"""A broker that takes longer for a routed read is probed, so that the read is rerouted if it hangs."""
 
 
 class ProbeSchedule:

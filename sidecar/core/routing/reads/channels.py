@@ -21,6 +21,8 @@ from tidegate.sidecar.core.sessions.bounds import GONE, Bound
 
 REOPEN_MS: Final = 50
 """Delay before a channel that could not be opened is tried again."""
+SUSPECT_MS: Final = 250
+"""A broker that is silent for this long with reads in flight is probed, to find out whether the broker hangs."""
 AVOID_MS: Final = 250
 """How long a read waits for its own broker rather than take a congested channel; a probe takes far less."""
 
@@ -167,6 +169,7 @@ class Channels:
         """Adds a read that was sent."""
         if channel not in self._in_flight:
             self._in_flight[channel] = _InFlight(exchange.sent_ms)
+            self._turn.wake_by(exchange.sent_ms + SUSPECT_MS)
         self._in_flight[channel].reads[exchange] = None
 
     def remove_read(self, exchange: Exchange) -> None:

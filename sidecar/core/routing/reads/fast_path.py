@@ -177,7 +177,7 @@ class FastPath:
             or exchange.use is not None
             or exchange.request.mixed
             or exchange.incarnation != route.broker.incarnation
-            or self._cluster.response_times.needs_round(route.broker.node_id, exchange.sent_ms, now_ms)
+            or self._gate.slow_brokers.needs_probes(exchange, route.channel, now_ms)
         ):
             return None
         if state is not None and state is not route.known_state:

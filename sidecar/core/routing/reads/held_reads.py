@@ -80,7 +80,8 @@ class HeldRead(DelayedOperation):
             next_probe.add(opening)
         for channel in candidates.connected if candidates else ():
             broker = view.brokers.get(channel.node_id)
-            if broker is not None and not position_covers(broker, channel):
+            # A new response time of the overloaded broker moves the end of an optional wait.
+            if broker is not None and (self.quicker or not position_covers(broker, channel)):
                 next_probe.add(channel.node_id)
         offsets = {bound.visible, bound.effective, bound.applied, bound.change}
         offsets.update(promise.offset for _, promise in bound.promises)

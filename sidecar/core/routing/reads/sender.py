@@ -72,6 +72,12 @@ class Sender:
         quicker = None
         if isinstance(decision, Forward):
             quicker = self._gate.slow_brokers.worth_waiting_for(exchange, bound, decision.channel)
+        elif (
+            candidates.upstream is not None
+            and self._gate.slow_brokers.may_skip_probe(exchange, bound, candidates.upstream)
+            and self._gate.requirements.stamp(exchange, bound, candidates.upstream) is not None
+        ):
+            decision = Forward(candidates.upstream, None)
         own = cluster.view.brokers.get(connection.node_id)
         self._gate.prevented.decided(exchange, bound, own, is_sent=isinstance(decision, Forward) and quicker is None)
         if decision.open_channel is not None and connection.identity is not None:

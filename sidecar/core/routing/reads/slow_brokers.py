@@ -7,16 +7,18 @@ A read that only an overloaded broker could answer now therefore waits for a qui
 read goes to the overloaded broker after all once probes show that the quicker brokers are behind, or time runs out.
 """
 
+from dataclasses import replace
 from heapq import nsmallest
 from typing import Final, NamedTuple
 
-from tidegate.sidecar.core.cluster.ids import NodeId, Offset
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.probes.position_probes import BEHIND_INTERVAL_MS_MAX
 from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.purgatory import PROBE_FANOUT, Purgatory
-from tidegate.sidecar.core.routing.reads.channels import Channels
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, PROBE_FANOUT, Purgatory
+from tidegate.sidecar.core.routing.reads.channels import SUSPECT_MS, Channels
+from tidegate.sidecar.core.routing.reads.decide import is_fresh
 from tidegate.sidecar.core.sessions.bounds import Bound
 
 RESPONSE_TIMES_MAX: Final = 3
@@ -39,6 +41,9 @@ class SlowBrokers:
         self._cluster = purgatory.cluster
         self._turn = purgatory.turn
         self._channels = channels
+        self._busy: set[NodeId] = set()
+        self._busy_checked_ms = float("-inf")
+        self._next_return_ms = float("-inf")
 
     def worth_waiting_for(self, exchange: Exchange, bound: Bound, chosen: Channel) -> QuickerBrokers | None:
         """Returns what a read should wait for instead of being sent on ``chosen``; None: send the read."""
@@ -100,6 +105,20 @@ class SlowBrokers:
         ]
         return nsmallest(PROBE_FANOUT, quick, key=lambda each: (each.node_id != connection.node_id, -each.visible))
 
+    def may_skip_probe(self, exchange: Exchange, bound: Bound, upstream: Channel) -> bool:
+        """Returns whether a stamp alone may prove a read that only an overloaded broker may answer.
+
+        The broker itself waits for the stamped offset, and probing the broker first would double the read's time.
+        """
+        own = self._cluster.view.brokers.get(upstream.node_id)
+        connection = exchange.connection
+        if own is None or not (own.overloaded and exchange.is_pinned) or exchange.rejection:
+            return False
+        if connection.is_running or connection.carries_data or self._cluster.lag(own).ms > SUSPECT_MS:
+            # A broker that is far behind would block the connection, where no limit of the sidecar applies.
+            return False
+        return is_fresh(exchange.request, bound, own, replace(upstream, position=bound.visible))
+
     def read_sent(self, exchange: Exchange, bound: Bound, channel: Channel) -> None:
         """Probes the client's own broker if that could bring the client's next read back there."""
         own = self._cluster.view.brokers.get(exchange.connection.node_id)
@@ -111,12 +130,57 @@ class SlowBrokers:
             # With a promise on the other broker, no position of the client's own would change the choice.
             self._probe(own.node_id, BEHIND_INTERVAL_MS_MAX)
 
+    def needs_probes(self, exchange: Exchange, channel: Channel, now_ms: float) -> bool:
+        """Returns whether `read_answered` has anything to do for a response that arrives now."""
+        is_slow = self._cluster.response_times.needs_round(channel.node_id, exchange.sent_ms, now_ms)
+        return is_slow or (channel.node_id != exchange.connection.node_id and now_ms >= self._next_return_ms)
+
     def read_answered(self, exchange: Exchange, channel: Channel) -> None:
-        """Starts a round of probes if the response to a read was slow."""
+        """Starts a round of probes after a slow read, and now and then lets a routed client return to its broker."""
         times = self._cluster.response_times
-        if times.needs_round(channel.node_id, exchange.sent_ms, self._turn.now_ms):
-            for node_id in times.start_round(channel.node_id, self._turn.now_ms):
+        now_ms = self._turn.now_ms
+        if times.needs_round(channel.node_id, exchange.sent_ms, now_ms):
+            for node_id in times.start_round(channel.node_id, now_ms):
                 self._probe(node_id, 0)
+        if channel.node_id != exchange.connection.node_id and now_ms >= self._next_return_ms:
+            self._next_return_ms = now_ms + ACTIVE_MS
+            own = self._cluster.view.brokers.get(exchange.connection.node_id)
+            if own is not None and not own.is_avoided and exchange.token == UNKNOWN_OFFSET:
+                # Each response renews the promise on the other broker, until both brokers are probed between two reads.
+                self._probe(channel.node_id, 0)
+                self._probe(own.node_id, 0)
+
+    def probe_silent_brokers(self) -> None:
+        """Probes the brokers that may hang. A hung broker sends no slow response that would start a round."""
+        now_ms = self._turn.now_ms
+        for channel in self._channels.silent_for(SUSPECT_MS, now_ms):
+            # `channels_to_leave` needs a recent position of another broker.
+            own = self._channels.reads_on(channel)[0].connection.node_id
+            for node_id in {channel.node_id, own} & self._cluster.view.brokers.keys():
+                self._probe(node_id, SUSPECT_MS)
+        # Reads on the clients' own connections have no timer, so these are sampled.
+        if now_ms >= self._busy_checked_ms + SUSPECT_MS:
+            busy = {node_id for node_id, load in self._cluster.loads.items() if load.reads}
+            for node_id in busy & self._busy:
+                self._cluster.position_probes.request(node_id)
+            self._busy = busy
+            self._busy_checked_ms = now_ms
+
+    def channels_to_leave(self, broker: Broker) -> list[Channel]:
+        """Returns the channels whose reads should be sent elsewhere, now that their broker is overloaded.
+
+        The broker may hang, and the clients of routed reads did not choose that broker.
+        """
+        others = self._cluster.view.brokers.values()
+        if not any(other.visible >= broker.visible and not other.is_avoided for other in others):
+            return []
+        busy = self._channels.silent_for(0, self._turn.now_ms)
+        return [each for each in busy if each.node_id == broker.node_id and not self._channels.is_congested(each)]
+
+    def wakeup_ms(self) -> float:
+        """Returns when the next probe becomes overdue, or the next channel has been silent for `SUSPECT_MS`."""
+        suspect_ms = self._channels.silent_since_ms + SUSPECT_MS
+        return min(self._cluster.response_times.wakeup_ms(), suspect_ms if suspect_ms > self._turn.now_ms else NEVER_MS)
 
     def _probe(self, node_id: NodeId, interval_ms: float) -> None:
         probes = self._cluster.position_probes

@@ -729,9 +729,19 @@ def test_a_read_is_rerouted_when_the_probe_of_the_broker_that_has_it_times_out()
     read = talk.last[-1]
     lines = []
     while 2 in talk.core.cluster.live:
-        lines += talk.wait(1000) + talk.shows(1, 11)
-    assert lines == ["reset probe of 2", "send Metadata upstream"]
+        lines += talk.wait(1000) + talk.shows(1, 10)
+    assert lines[0] == "reset probe of 2"
+    assert talk.shows(1, 11)[-1] == "send Metadata upstream"
     assert (read.channel.node_id, talk.core.gate.channels.established) == (1, {})
+
+
+def test_read_leaves_before_probe_timeout():
+    talk = Conversation(settings=GateSettings(wait_timeout_ms=60_000))
+    routed_reads(talk)
+    lines = []
+    while 2 in talk.core.cluster.live:
+        lines += talk.wait(1000) + talk.shows(1, 11)
+    assert lines == ["send Metadata upstream", "reset probe of 2"]
 
 
 def test_the_fast_path_forgets_its_routes_with_every_event():

@@ -401,6 +401,10 @@ def test_read_follows_the_promise():
     read = sends_fast(talk, other, request)
     assert read.channel.node_id == 1
     assert not sends_fast(talk, other, request)
+    # Once a second, a routed response orders the probes that can bring the client back to its own broker.
+    assert not leaves_fast(talk, read)
+    talk.respond(read)
+    read = sends_fast(talk, other, request)
     assert leaves_fast(talk, read)
     assert talk.core.gate.recent.latest()[1].decision == "route"
     assert (read.channel.load.reads, read.channel.load.in_flight, other.waiting_request_bytes) == (0, 0, 0)

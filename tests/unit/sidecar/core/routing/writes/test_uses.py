@@ -183,8 +183,6 @@ def test_a_read_of_another_session_waits_until_a_pending_acl_is_in_effect():
     assert "send Metadata upstream" in talk.shows(1, 12)
 
 
-
-
 def test_the_write_of_another_session_delays_a_read_but_never_fails_it():
     talk = conversation(Barrier.ON_USE, brokers=1)
     reader = talk.client(1)
