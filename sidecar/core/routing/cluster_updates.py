@@ -1,4 +1,4 @@
-"""Passes what was learned of the cluster on to the sessions, and to everything that waits."""
+"""Passes changes of brokers and of the head to the sessions and the delayed operations."""
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker
@@ -16,7 +16,7 @@ class ClusterUpdates:
         self._sessions = sessions
 
     def broker_changed(self, before: Broker, broker: Broker) -> None:
-        """Resolves promises with a broker's new position, or turns them into promises on the head if it restarted."""
+        """Resolves the promises on a broker with its new position; after a restart, makes them promises on the head."""
         self._sessions.broker_changed(before, broker)
         if broker.incarnation != before.incarnation:
             self._give_up_promises(broker.node_id, broker.incarnation, before.visible)
@@ -49,7 +49,7 @@ class ClusterUpdates:
             held.bound.give_up_broker(node_id, incarnation, position)
 
     def head_confirmed(self) -> None:
-        """Resolves promises with a new head."""
+        """Passes a new head to sessions, given-up brokers and pending writes, and wakes the operations awaiting it."""
         if (head := self._purgatory.cluster.view.head) is not None:
             self._sessions.head_confirmed(head)
             self._gate.given_up.head_confirmed(head.offset)
@@ -57,7 +57,7 @@ class ClusterUpdates:
         self._purgatory.head_changed()
 
     def reset_bounds(self) -> None:
-        """Discards all offsets in sessions and in what waits, because they belong to another log."""
+        """Discards all offsets in sessions and delayed operations, because the metadata log was replaced."""
         for connection in list(self._gate.requirements.unacknowledged):
             # Recorded after the reset, the tokens of held writes would be taken for offsets of the new log.
             self._gate.requirements.acknowledge_all(connection)

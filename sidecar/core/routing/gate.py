@@ -9,7 +9,7 @@ Every method runs in one turn of the core, and adds its actions to that turn. `s
     leader_waits       a Metadata response, for the leaders of its new topics
     coordinator_waits  a FindCoordinator response, for the coordinators of a new internal topic
     write_barrier      the response to a write, for all brokers
-    uses               a use of metadata, for the `pending_writes` that name it
+    uses               a use of metadata, for the `pending_writes` that share a name with the use
     final_wait         the end of the sidecar, for the writes that it has acknowledged without a proof
     token_requests     a request for the token of a session, for the head
 """
@@ -146,7 +146,7 @@ class Gate:
             self.purgatory.respond(held.exchange, held.payload)
 
     def _accept(self, exchange: Exchange, payload: bytes, received: Seq, *, leader_changed: bool) -> bool:
-        """Records a valid response, which arrived with the event ``received``; returns whether it is held."""
+        """Records a valid response, which arrived with the event ``received``; returns whether the response is held."""
         connection = exchange.connection
         self.sender.settle(exchange)
         if exchange.kind is Kind.WRITE:
@@ -155,7 +155,7 @@ class Gate:
         if exchange.kind is Kind.WRITE and exchange.request.session_effect is not SessionEffect.NONE:
             return self.barrier.hold(exchange, payload, write_outcome(exchange.request, payload))
         self.requirements.record(exchange, received, leader_changed=leader_changed)
-        # If the response has waited, a probe may already resolve the promise that it has left.
+        # If the response has waited, a probe may already resolve the promise that `record` has just added.
         channel = exchange.channel if received < self._turn.seq else None
         if channel is not None and (broker := self._cluster.view.brokers.get(channel.node_id)) is not None:
             self._sessions.broker_changed(broker, broker)
@@ -163,7 +163,7 @@ class Gate:
         return (self.coordinator_waits if finds_coordinator else self.leader_waits).hold(exchange, payload)
 
     def deliver(self, exchange: Exchange, payload: bytes) -> None:
-        """Delivers a response to the client, once all earlier ones are delivered."""
+        """Delivers a response to the client, once all earlier responses of the connection are delivered."""
         exchange.connection.add_response(exchange, payload)
         self._turn.add(Deliver(exchange.connection))
         self.resume(exchange.connection)
@@ -196,7 +196,7 @@ class Gate:
             self._sessions.client_left(connection.session)
 
     def upstream_lost(self, connection: ClientConnection, cause: str) -> None:
-        """Closes a client connection because its broker has closed the upstream one.
+        """Closes a client connection because the broker has closed the upstream connection.
 
         Before that, responses that have arrived are delivered, and the reads ahead of them are rerouted.
         """
@@ -218,7 +218,7 @@ class Gate:
             self.stalls.end(connection)
 
     def identity_changed(self, connection: ClientConnection, identity: Identity | None) -> None:
-        """A client has authenticated, or begun to: its reads may go to other brokers, or only to its own."""
+        """Sets a client's identity when a login begins or ends. With None, reads go only to the client's own broker."""
         connection.identity = identity
         self.sender.advance(connection)
 
@@ -256,13 +256,13 @@ class Gate:
     def wanted_probes(self) -> tuple[set[NodeId], bool]:
         """Returns the brokers whose positions anything waits for, and whether anything waits for the head.
 
-        Asked after every event, so it must not cost more with the number of requests that wait.
+        Called after every event, so the cost must not grow with the number of waiting requests.
         """
         node_ids, head = self.purgatory.wanted_probes()
         return node_ids | self.prevented.to_probe, head or self._sessions.awaits_head
 
     def run(self, *, is_tick: bool) -> None:
-        """Tries a slice of the delayed operations, and delivers the responses that these let leave."""
+        """Runs a limited batch (`SLICE`) of woken operations, and delivers the responses that the batch releases."""
         cluster = self._cluster
         purgatory = self.purgatory
         conditions = cluster.head_is_refused, self.fallback.withholds_reads
@@ -289,7 +289,7 @@ class Gate:
         return bool(held_responses(self.purgatory, connection))
 
     def release_responses(self, connection: ClientConnection) -> None:
-        """Delivers the held responses of a connection that is about to be closed, and those behind them."""
+        """Delivers the held responses of a connection that is about to be closed, and the responses queued behind."""
         # A response that is recorded only now may be held once more, for another reason.
         while held := held_responses(self.purgatory, connection):
             for response in held:

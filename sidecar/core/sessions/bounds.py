@@ -2,9 +2,9 @@
 
 A bound is an offset, or a *promise* that a later probe turns into an offset: "at least the head as of any probe sent
 after event s", "at least what broker b had at event s". A promise costs no probe of its own: the first probe that is
-sent after it resolves it for all reads that wait.
+sent after event s resolves the promise for all waiting reads.
 
-Pure values; knows nothing of when probes are sent.
+Pure values; knows nothing of when probes are sent. `routing.writes` defines head, position, incarnation and event.
 """
 
 from collections.abc import Iterable, Mapping
@@ -39,7 +39,7 @@ class WaitReason(Enum):
 
 @dataclass(frozen=True, slots=True)
 class AcknowledgedWrite:
-    """A metadata write that a session has seen; it explains what reads require."""
+    """A metadata write that a session has seen, kept to report why the session's reads wait."""
 
     api_key: int
     client_id: str
@@ -60,7 +60,7 @@ GONE: Final = -1
 
 @dataclass(slots=True)
 class AfterBroker:
-    """``after(b, s)``: at least what this incarnation of the broker had at ``seq``.
+    """A promise that requires at least the position that one incarnation of a broker had at the event ``seq``.
 
     Never changed, but not frozen: a promise is created for every response, and freezing would triple the cost.
 
@@ -155,7 +155,7 @@ class Bound:
     change_since: Seq = NEVER
 
     def capture(self) -> "Bound":
-        """Returns a copy for one read, which does not rise with the session."""
+        """Returns a copy for one read, unaffected by later changes to the session's bound."""
         return Bound(
             visible=self.visible,
             effective=self.effective,
@@ -198,13 +198,13 @@ class Bound:
             return
         self.brokers[broker.node_id] = AfterBroker(broker.incarnation, seq)
         if former is not None and former.incarnation != broker.incarnation:
-            # The former process can no longer be probed; the head includes all that it had.
+            # The former process can no longer be probed; the head includes all that the process had.
             self.after_head(former.seq, WaitReason.LOST_BROKER)
 
     def renew_broker(self, broker: Broker, seq: Seq) -> bool:
         """Moves an unresolved promise on the same incarnation to ``seq``; returns False if there is none.
 
-        The bound requires no more of any broker than before. After False, `after_broker` is needed.
+        The broker itself still satisfies the promise. After False, the caller has to call `after_broker`.
         """
         former = self.brokers.get(broker.node_id)
         if former is None or former.incarnation != broker.incarnation:
@@ -242,7 +242,7 @@ class Bound:
             self.head_effective = max(self.head_effective, writes.head_effective)
 
     def require_client_token(self, offset: Offset, arrived: Seq, head: Head | None) -> None:
-        """Requires the offset in the client's own ConsistencyState, once a head has confirmed that it exists.
+        """Requires the offset in the client's own ConsistencyState, once a head has confirmed that the offset exists.
 
         Args:
             arrived: when the read arrived.
@@ -312,7 +312,7 @@ class Bound:
             self.effective_brokers[node_id] = effective.limited_to(head)
 
     def fall_back_to_highest_offset(self, offset: Offset) -> None:
-        """The head is unavailable: requires the highest position instead, except for acknowledged writes."""
+        """Resolves best-effort promises with the highest broker position, because the head is unavailable."""
         if self.head_best_effort:
             self.at_least(max(offset, self.lost))
             if self.head_applied > self.head:
@@ -382,14 +382,14 @@ class Bound:
         return self.is_shown_by(broker) and self.is_effective_on(broker)
 
     def is_effective_on(self, broker: Broker) -> bool:
-        """Returns whether a broker acts upon the writes that have to be effective."""
+        """Returns whether a broker is known to have applied the offset ``effective``, by position or by checks."""
         if self.head_effective:
             return False
         return broker.effective >= self.effective or self.in_effect_on.get(broker.node_id) == broker.incarnation
 
     @property
     def offset(self) -> Offset | None:
-        """The offset that is required; None if there is none, or a promise on the head is not resolved."""
+        """The higher of ``visible`` and ``effective``; None if both are unknown, or the head is still awaited."""
         offset = max(self.visible, self.effective)
         return None if self.head_promised or offset == UNKNOWN_OFFSET else offset
 

@@ -1,6 +1,7 @@
-"""Sends the queued requests of a connection in order, and holds a read while no broker is fresh.
+"""Sends the queued requests of a connection in order, and holds a read until a broker satisfies the read's bound.
 
-`decide` chooses the broker. `timeouts` ends the holds that get no proof.
+`decide` chooses the broker. `timeouts` ends the holds for which no broker catches up in time.
+`routing.writes` defines the terms. ``follows`` is the channel of an earlier read that a read must also use; None: any.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -36,7 +37,7 @@ class Sender:
         self._fallback = gate.fallback
 
     def advance(self, connection: ClientConnection) -> None:
-        """Sends the queued requests in order, up to the first that has to wait, and holds that if it is a read."""
+        """Sends the queued requests in order until a request has to wait. A read that has to wait is held."""
         while not connection.closed and (next_one := connection.eligible()) is not None:
             exchange, follows = next_one
             if exchange.kind is Kind.WRITE:
@@ -56,7 +57,7 @@ class Sender:
         self._gate.timeouts.give_up(held)
 
     def _send_read(self, exchange: Exchange, follows: Channel | None) -> bool:
-        """Sends a read if a broker satisfies its bound, else holds it; returns whether it was sent."""
+        """Sends a read if a broker satisfies its bound, else holds the read; returns whether the read was sent."""
         connection = exchange.connection
         cluster = self._cluster
         held = self._gate.held.get(exchange)
@@ -94,7 +95,7 @@ class Sender:
         # A held read keeps its deadline if a reload shortens the timeout.
         has_time = held is not None and self._turn.now_ms < held.deadline_ms
         if exchange.rejection and not has_time and self._turn.now_ms >= self._gate.timeouts.deadline_ms(exchange):
-            # A broker that keeps refusing the read, although it has caught up, must not delay it forever.
+            # A broker that keeps refusing the read, although it has caught up, must not cause endless retries.
             self._hold(exchange, bound, follows)
             return False
         held_why = self.release(exchange, Outcome.PROVEN) if held is not None else None
@@ -112,7 +113,7 @@ class Sender:
         bound: Bound | None,
         held_why: WaitReason | None = None,
     ) -> None:
-        """Sends a request that may be sent now.
+        """Sends a request on ``channel``, and records the routing decision.
 
         Args:
             decision: write, forward, route, or unproven if the broker may be behind.
@@ -150,7 +151,7 @@ class Sender:
         decision: Hold = _NO_BROKER,
         quicker: QuickerBrokers = _NOT_OPTIONAL,
     ) -> None:
-        """Holds a read, or goes on holding it."""
+        """Holds a read, or updates what an already held read waits for."""
         held = self._gate.held.get(exchange) or self._begin_hold(exchange, bound, follows)
         if held is not None:
             held.bound = bound
@@ -166,7 +167,7 @@ class Sender:
             self._gate.timeouts.check_stall(held)
 
     def _begin_hold(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> HeldRead | None:
-        """Puts a read into the purgatory; returns None if the read was sent without a proof or failed instead."""
+        """Puts a read into the purgatory; returns None if the read was sent unproven, or there is no room."""
         connection = exchange.connection
         turn = self._turn
         has_room = self._purgatory.has_room(len(exchange.request.payload))
@@ -188,7 +189,7 @@ class Sender:
         return held
 
     def release(self, exchange: Exchange, outcome: Outcome) -> WaitReason:
-        """Ends a hold; returns what the read waited for in the end."""
+        """Removes a held read from the purgatory; returns the read's last wait reason, for reports."""
         held = self._gate.held[exchange]
         self._purgatory.complete(held, outcome)
         # A read that is held again captures a new bound.
@@ -216,6 +217,6 @@ class Sender:
         connection.requeue(exchange, self._turn.now_ms)
 
     def recall(self, exchange: Exchange) -> None:
-        """Puts a read back into the queue whose response is not expected any more."""
+        """Requeues a sent read whose response is no longer expected."""
         self._turn.add(Unanswered(exchange, self._turn.now_ms - exchange.sent_ms))
         self.put_back(exchange)

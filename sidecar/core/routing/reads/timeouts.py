@@ -1,4 +1,4 @@
-"""Ends the waits of reads that get no proof in time.
+"""Ends the waits of reads for which no broker catches up in time.
 
 Three limits apply: the read's deadline (``wait_timeout_ms``), the stall limit for the produce and fetch responses
 behind the read (`stalls`), and the silence of a channel with routed reads in flight (`channels`). At a limit the read
@@ -77,7 +77,7 @@ class Timeouts:
         return [operation for operation in operations if isinstance(operation, HeldResponse)]
 
     def check_stall(self, held: HeldRead) -> None:
-        """Ends a hold now if it has delayed produce or fetch up to the limit, or may not delay them at all."""
+        """Ends a hold now if the read has delayed produce or fetch up to the limit, or may not delay them at all."""
         connection = held.exchange.connection
         now_ms = self._turn.now_ms
         if connection not in self._stalls:
@@ -89,7 +89,7 @@ class Timeouts:
     def _yields_at_once(self, held: HeldRead) -> bool:
         """Returns whether a read waits for something that is not worth any delay of produce or fetch.
 
-        Not worth it are the effect of a change, which may take until the next record; auto-created topics, for which a
+        That applies to the effect of a change, which may take until the next record; auto-created topics, for which a
         producer asks again anyway; and pending writes, which would delay every refresh during a bulk job. The first
         use of a pending write does wait.
         """
@@ -107,7 +107,7 @@ class Timeouts:
     def _end_stall(self, connection: ClientConnection) -> None:
         """Ends what delays produce or fetch: a held response leaves, a read goes to a broker that may be behind.
 
-        Another broker than the client's own is used after half of the limit, to leave the other half for its response.
+        A read is rerouted to another broker after half of the stall limit, leaving the other half for the response.
         """
         is_over = self._stalls.is_over(connection, self._turn.now_ms)
         for operation in self.responses_in_the_way(connection) if is_over else ():
@@ -141,7 +141,7 @@ class Timeouts:
             return
         upstream = self._fallback.own(exchange)
         if self._channels.is_routed(exchange) and upstream is not None:
-            # Another broker has not responded. Later reads that followed there might show less than this one.
+            # Another broker has not responded. Recall later routed reads too, which might return older metadata.
             for routed in filter(self._channels.is_routed, connection.exchanges):
                 self._gate.sender.recall(routed)
                 routed.pinned = True
@@ -155,7 +155,7 @@ class Timeouts:
     def expire_early(self, held: HeldRead) -> None:
         """Ends a hold at once if the only allowed broker is gone, or the client's token is above the head.
 
-        The client's own broker refuses such a token, if it implements KIP-1243 and the connection to it is open.
+        The client's own broker refuses such a token, if that broker implements KIP-1243 and the upstream is open.
         """
         exchange = held.exchange
         connection = held.exchange.connection
@@ -174,7 +174,7 @@ class Timeouts:
         if exchange.is_refresh and self._turn.now_ms < self.deadline_ms(exchange) and self._end_refresh(held):
             return
         if exchange.session_bound is not None and exchange.bound is not None:
-            # The writes of other sessions make no read fail.
+            # Retry with the session's own bound: the writes of other sessions must not make a read fail.
             exchange.bound = exchange.session_bound
             exchange.session_bound = None
             self._gate.sender.advance(connection)
@@ -205,7 +205,7 @@ class Timeouts:
             self._turn.add(Refuse(exchange, explain(held, now_ms)))
 
     def _end_refresh(self, held: HeldRead) -> bool:
-        """Sends a refresh that has waited for the stall limit; returns False if it has to end as other reads do."""
+        """Sends a refresh that has waited for the stall limit; returns False if the normal timeout rules apply."""
         exchange = held.exchange
         if exchange.connection.end_cause or held.bound.unreachable:
             return False
@@ -221,7 +221,10 @@ class Timeouts:
         return True
 
     def end_without_room(self, exchange: Exchange, follows: Channel | None) -> None:
-        """Ends a read that cannot be sent, when the limits allow no further hold."""
+        """Refuses a read, or closes its connection, because the purgatory is full.
+
+        The read stays queued instead if produce or fetch is in flight and the read will be retried anyway.
+        """
         connection = exchange.connection
         # The read is tried again once the upstream connection has opened, or the earlier read has its response.
         is_tried_again = not connection.end_cause and (connection.upstream is None or follows is not None)
@@ -238,6 +241,6 @@ class Timeouts:
 def _may_close_for_read(connection: ClientConnection) -> bool:
     """Returns False if the read has to get an error response, because the client needs the responses behind it.
 
-    The client of a broker that has closed its connection cannot ask for any of them again.
+    The client of a broker that has closed its connection cannot ask for those responses again.
     """
     return not (connection.end_cause or head_of_line.has_delayed_acknowledgements(connection))

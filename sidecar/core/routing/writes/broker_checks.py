@@ -1,9 +1,9 @@
 """Sends checks to a broker until the broker has passed them all.
 
-A check is a request that changes nothing, with a judge for the response (`sidecar.core.cluster.write_checks`). The
+A check is a request that changes nothing, with a function that evaluates the response (`cluster.write_checks`). The
 driver only sends the request (`AskBroker`) and reports what came back (`BrokerAnswered`).
 
-The sidecar asks as its own principal. Where that is refused, it asks as the client, if it can repeat the client's
+Checks are sent as the sidecar's principal. Refused checks are retried as the client, if the sidecar can repeat that
 login.
 """
 
@@ -28,13 +28,13 @@ from tidegate.sidecar.core.routing.reads.channels import Channels
 
 PAUSE_MS_MIN: Final = 5
 PAUSE_MS_MAX: Final = 100
-"""A broker that fails a check is asked again after a third of the time that it has taken, within these limits."""
+"""A failed check is retried after a third of the time since the broker's first check, within these limits."""
 IN_FLIGHT_MAX: Final = 20
 """How many checks of one write are sent to a broker at once. They share a connection with the probes."""
 CHECKS_MAX: Final = 200
 _REQUEST_BYTES_MAX: Final = 131_072
 _RESPONSE_BYTES_MAX: Final = 2_097_152
-"""Longer writes are not read; the response to CreateTopics has all configs of each topic."""
+"""Larger writes get no checks. The response limit is higher because CreateTopics returns all configs of each topic."""
 _WITHOUT_ANSWER: Final = {
     NoAnswer.UNREACHABLE: CheckResult.NOT_YET,
     NoAnswer.LOGIN_REFUSED: CheckResult.REFUSED,
@@ -43,7 +43,7 @@ _WITHOUT_ANSWER: Final = {
 
 
 class CheckReader:
-    """Reads the checks of one write from its request and response, in pieces and only when they are needed.
+    """Builds the checks for one write by decoding its request and response, lazily and one piece per `read_on`.
 
     Attributes:
         checks: None stands for a part of the write that cannot be checked.
@@ -77,7 +77,7 @@ def _read_checks(request: Request, payload: bytes) -> Pausing[tuple[list[Check],
         start = response_body_offset(payload, key, version)
         response, _ = yield from read_piecewise(payload, start, response_table(key), version)
     except CodecError:
-        # Only the broker knows this version.
+        # The broker may support an API version that the sidecar cannot decode.
         return [None], False
     row = WRITES[key]
     checks = list(islice(row.checks(written, response), CHECKS_MAX + 1))
@@ -113,7 +113,7 @@ class CheckRequests:
         self.purgatory.turn.add(request)
 
     def answered(self, event: BrokerAnswered) -> None:
-        """Passes the response to a check on to its verifier."""
+        """Passes the response to a check to the `BrokerVerifier` that sent the check."""
         if (asked := self._asked.pop(event.number, None)) is not None:
             verifier, place, request = asked
             verifier.answered(place, request, event.answer)
@@ -125,7 +125,7 @@ class CheckRequests:
 
 
 class BrokerVerifier:
-    """Takes one incarnation of a broker through a list of checks, and wakes ``owner`` after each round of responses.
+    """Runs a list of checks against one incarnation of a broker, and wakes ``owner`` after each batch of responses.
 
     Args:
         client: the writer, whose identity is used if the sidecar's own lacks the permission.
@@ -167,7 +167,7 @@ class BrokerVerifier:
         self._logins: set[BeginLogin] = set()
 
     def ask(self) -> float:
-        """Sends the next checks if they are due; returns when to call it again, unless an answer comes first."""
+        """Sends the checks that are due; returns the next retry time, or `NEVER_MS` if done or awaiting responses."""
         while self.result is None and self.retry_ms <= self._requests.purgatory.turn.now_ms:
             self.retry_ms = NEVER_MS
             batch = self._pending[: self._at_once]
@@ -199,7 +199,7 @@ class BrokerVerifier:
         return None if client is None or (client.closed and client.identity != OWN) else client.identity
 
     def answered(self, place: int, request: AskBroker, answer: Mapping[str, object] | NoAnswer) -> None:
-        """Judges the answer to one check of the batch in flight."""
+        """Evaluates the response to the check at index ``place`` of the batch in flight."""
         if not self._owner.is_waiting:
             return
         check = request.check

@@ -1,4 +1,4 @@
-"""Detects bulk jobs: series of writes whose waits at the barrier add up to too much.
+"""Detects bulk jobs: series of writes whose waits at the barrier add up to `BULK_MS`.
 
 Writers are told apart by their client id, because a client spreads its writes over connections. This module knows only
 times. What was written and used is in the `use_table`.
@@ -19,7 +19,7 @@ FALLS_MIN: Final = 3
 """How many timeouts in a row must have fallen by the elapsed time to count as a countdown. kafka-go mixes fixed
 timeouts of 5000 and 2500 ms, so a single fall may be chance."""
 _JITTER_MS: Final = 100
-"""By how much the fall of a timeout may always differ from the elapsed time, since calls are queued a little apart."""
+"""The least tolerance when a timeout's decrease is compared with the elapsed time; calls are not queued at once."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,7 +97,7 @@ class BulkJobDetector:
         self._turn = turn
 
     def record_wait(self, exchange: Exchange, since_ms: float) -> WriteSeries:
-        """Adds a write whose response leaves now to its series. Time in which several writes waited counts once."""
+        """Adds a write whose response leaves now to its series. Overlapping waits count once."""
         now_ms = self._turn.now_ms
         series = self._series_of(exchange)
         if series is None:
@@ -119,12 +119,12 @@ class BulkJobDetector:
         return series
 
     def job_of(self, exchange: Exchange) -> WriteSeries | None:
-        """Returns the bulk job that a write continues, if any. A queue that runs out of time counts as a bulk job."""
+        """Returns the bulk job that a write continues, if any. A series whose countdown `runs_out` counts too."""
         series = self._series_of(exchange)
         return series if series is not None and (series.is_bulk or series.countdown.after(exchange).runs_out) else None
 
     def runs_out_of_time(self, exchange: Exchange) -> bool:
-        """Returns whether holding this write could make the calls expire that its client has queued behind it."""
+        """Returns whether holding this write could time out the later calls in the client's queue."""
         series = self._series_of(exchange)
         return series is not None and exchange.request.timeout_ms > 0 and series.countdown.after(exchange).runs_out
 

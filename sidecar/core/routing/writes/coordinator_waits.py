@@ -1,17 +1,18 @@
-"""While the internal topic of groups or transactions is new, FindCoordinator names only coordinators that act as such.
+"""Holds FindCoordinator responses until the coordinator is ready, while a cluster's internal topics are new.
 
-The first FindCoordinator creates that topic. Brokers name the leader of a partition as soon as their image has it, but
-that one responds NOT_COORDINATOR until it has made the logs and loaded them, and many clients report that error.
+The first FindCoordinator creates the internal topic of groups or transactions. Brokers name a coordinator as soon as
+the topic is in their image. The coordinator responds NOT_COORDINATOR until it has created and loaded the partition,
+and many clients report that error.
 
-So the response waits until the coordinator describes the group or the transactional id without such an error. Where it
-may not be asked, the response waits until the topic is effective there. Share groups use the coordinator of groups.
+So the response waits until the coordinator describes the group or the transactional id without such an error. If the
+sidecar may not describe either, the response waits until the topic is effective at the coordinator.
 
-A broker that is late finds no coordinator at all, and some clients retry only twice. So such a request is repeated, for
-`REPEAT_MS_MAX` at most: the topic may never be made, as on a single broker with the default replication factor.
+A late broker finds no coordinator at all, and some clients retry only twice. The sidecar therefore repeats the request,
+for at most `REPEAT_MS_MAX`: on a single broker with the default replication factor, the topic is never created.
 
-A topic counts as new for `NEW_MS` after a response without a coordinator. Another client may have got that one, so the
-first response after the sidecar's start is checked too; if its coordinator is ready, no later one is. That happens once
-for a cluster: later responses without a coordinator mean that a broker restarts, and no consumer may wait longer then.
+A topic counts as new for `NEW_MS` after a response without a coordinator. A client outside the sidecar may have got
+that response, so the first response after the sidecar's start is checked too. A topic is new only once per cluster:
+later responses without a coordinator mean that a broker restarts, and consumers must not be delayed then.
 """
 
 from collections.abc import Mapping
@@ -41,12 +42,12 @@ NEW_MS: Final = 30_000
 REPEAT_MS_MAX: Final = 3000
 REPEAT_AFTER_MS: Final = 100
 ASKING_MAX: Final = 64
-"""Probes wait behind the checks, so further responses only wait until the topic is effective."""
+"""How many held responses may send checks, which delay probes. Further responses wait until the topic is effective."""
 _DESCRIBED_BY: Final = {
     0: (ApiKey.DESCRIBE_GROUPS, "groups", "groups"),
     1: (ApiKey.DESCRIBE_TRANSACTIONS, "transactional_ids", "transaction_states"),
 }
-"""By key type: the API that changes nothing, the field with the keys, and the one with the results."""
+"""By key type: the API of the check, the request field with the keys, and the response field with the results."""
 _NOT_YET: Final = frozenset(
     {ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS}
 )
@@ -58,10 +59,10 @@ class _InternalTopic:
     """What is known of the topic of one key type.
 
     Attributes:
-        was_missing: a response had no coordinator, or one was not ready, before any was found ready.
+        was_missing: a response named no coordinator, or named a coordinator that was not ready.
         new_until_ms: until when responses are checked.
-        repeats_until_ms: until when requests are repeated that find nobody; None before the first of them.
-        bound: includes its creation; None until a coordinator is named after it was missing.
+        repeats_until_ms: until when requests that find no coordinator are repeated; None before the first repeat.
+        bound: the offset that includes the topic's creation; None until a missing coordinator has appeared.
     """
 
     was_missing: bool = False
@@ -79,12 +80,13 @@ class CoordinatorWaits:
         self._topics: dict[int, _InternalTopic] = {}
 
     def reset(self) -> None:
-        """The cluster is another one."""
+        """Forgets the internal topics, because the cluster was formatted again."""
         self._topics.clear()
 
     def hold(self, exchange: Exchange, payload: bytes) -> bool:
-        """Holds a response that has just arrived; returns False if it has to be delivered instead."""
-        purgatory, request = self.requests.purgatory, exchange.request
+        """Holds a response that has just arrived; returns False if the caller has to deliver the response."""
+        purgatory = self.requests.purgatory
+        request = exchange.request
         if not (purgatory.settings.write_barrier.awaits_effect and request.payload and len(payload) <= PAUSE_BYTES):
             return False
         try:
@@ -110,7 +112,8 @@ class CoordinatorWaits:
         if not keys:
             return False
         if topic.was_missing and topic.bound is None:
-            topic.new_until_ms, topic.bound = purgatory.turn.now_ms + NEW_MS, Bound()
+            topic.new_until_ms = purgatory.turn.now_ms + NEW_MS
+            topic.bound = Bound()
             topic.bound.after_head(purgatory.turn.seq, WaitReason.NEW_COORDINATOR, effective=True)
         may_ask = len(purgatory.of_kind(HeldCoordinators)) < ASKING_MAX
         if not may_ask and topic.bound is None:
@@ -129,18 +132,19 @@ class CoordinatorWaits:
 
 
 class MissingCoordinator(HeldResponse):
-    """A response that names no coordinator. It is dropped after a pause, and its request is sent again."""
+    """A response that names no coordinator. After a pause, the response is dropped and the request is sent again."""
 
     def __init__(self, purgatory: Purgatory, exchange: Exchange, payload: bytes) -> None:
         super().__init__(purgatory, WaitReason.NEW_COORDINATOR, exchange, payload)
         self.deadline_ms = self.since_ms + REPEAT_AFTER_MS
 
     def try_complete(self, woken_by: View) -> None:
-        """Nothing but time ends it."""
+        """Does nothing, because only the end of the pause ends this wait."""
 
     def on_expiration(self) -> None:
-        """Sends the request again, or lets the response leave if that may not be."""
-        exchange, turn = self.exchange, self._purgatory.turn
+        """Sends the request again, or delivers the response if the connection does not allow a repeat."""
+        exchange = self.exchange
+        turn = self._purgatory.turn
         upstream = exchange.connection.upstream
         if upstream is None or not exchange.connection.forward_again(exchange, turn.now_ms):
             super().on_expiration()
@@ -174,7 +178,9 @@ class HeldCoordinators(HeldResponse):
 
     def try_complete(self, woken_by: View) -> None:
         """Releases the response once each coordinator is ready, or cannot be waited for."""
-        view, bound, retry_ms = self._purgatory.cluster.view, self._topic.bound, NEVER_MS
+        view = self._purgatory.cluster.view
+        bound = self._topic.bound
+        retry_ms = NEVER_MS
         if bound is not None:
             bound.resolve(view)
         silent: list[Broker] = []
@@ -198,16 +204,17 @@ class HeldCoordinators(HeldResponse):
         self._purgatory.complete(self, Outcome.PROVEN)
 
     def on_reset(self) -> None:
-        """It no longer waits for an offset."""
+        """Discards the offset of the topic's creation, which belongs to the former metadata log."""
         self._topic = _InternalTopic()
 
     def go_on(self, outcome: Outcome) -> None:
-        """A coordinator that has said that it is none is left out, so that the client asks again as it did before."""
-        payload, request = self.payload, self.exchange.request
+        """Delivers the response. Coordinators that are still not ready are removed, so that the client retries."""
+        payload = self.payload
+        request = self.exchange.request
         if denying := {node_id for node_id, check in self._asking.items() if check.was_late}:
             start = response_body_offset(payload, request.api_key, request.api_version)
             payload = finish(replace_coordinators(payload, request.api_version, start, partial(_without, denying)))
-        # The checks refer back to this wait.
+        # Breaks the reference cycle between the verifiers and this object.
         self._asking.clear()
         self._purgatory.respond(self.exchange, payload)
 

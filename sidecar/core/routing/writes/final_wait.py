@@ -1,4 +1,4 @@
-"""A sidecar that ends with its program waits for the writes that it has acknowledged without a proof.
+"""When the sidecar runs for one program and that program exits, waits for acknowledged but unproven writes.
 
 The next program has no sidecar that knows of these writes. So this wait includes expired writes and brokers that were
 given up, and lasts as long as a broker's position advances.
@@ -73,7 +73,7 @@ class FinalWait(DelayedOperation):
             self._warn("ending although the last changes are not known to be in effect on", behind)
 
     def _stands_still_ms(self, broker: Broker) -> float:
-        # An idle sidecar probes so seldom that an old position says nothing.
+        # An idle sidecar probes so seldom that an old position does not mean that the broker is stuck.
         moved_ms = self._moved_ms.get(broker.node_id) if broker.probe_sent > self._begun else None
         return (self.since_ms if moved_ms is None else moved_ms) + STANDSTILL_MS
 
@@ -82,5 +82,5 @@ class FinalWait(DelayedOperation):
         return lacking(self._pending.with_expired, (broker for broker in brokers if broker.up))
 
     def _warn(self, text: str, brokers: list[Broker]) -> None:
-        # The sidecar of a command logs nothing below a warning.
+        # A sidecar that wraps a command logs nothing below a warning.
         self._purgatory.turn.add(LogMessage("warning", f"{text} {broker_names([each.node_id for each in brokers])}"))

@@ -4,7 +4,7 @@ A broker is given up when it has not caught up within ``wait_timeout_ms``, and w
 than half of that. Without the gap, a broker at the limit would cost every other write the whole timeout.
 
 A broker without a position is given up for one kind of write at a time: without one log, topics, ACLs and credentials
-reach it in different ways, so each may be overdue alone.
+reach the broker in different ways, so one kind may be late while the others are not.
 """
 
 from collections.abc import Iterable
@@ -57,7 +57,7 @@ class GivenUpBrokers:
     def add_lagging(self, brokers: Iterable[Broker], bound: Bound) -> None:
         """Gives up the brokers that are down or below the bound, after a wait that took the whole timeout."""
         for broker in brokers:
-            # A live broker is not to blame if the head is unknown, or if no later record has proven the effect.
+            # A live broker is not given up if the head is unknown, or if no later record has proven the effect.
             if not broker.up or (not bound.head_promised and broker.visible < bound.visible):
                 self.add(broker.node_id)
 

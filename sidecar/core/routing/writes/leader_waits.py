@@ -1,10 +1,10 @@
 """A Metadata response with a new topic waits until the leaders that it names serve the topic.
 
-The responding broker may be ahead of the leaders, and a client fails at a leader that still denies the topic. A leader
+The responding broker may be ahead of the leaders, and a client fails at a leader that still lacks the topic. A leader
 is ready as soon as one of these holds:
 
 - The leader answers ListOffsets for the new partitions without an error.
-- The leader has applied the responding broker's position, which takes the next record of the log.
+- The leader has applied the responding broker's position, which only the next record of the log can prove.
 - The leader cannot be checked but shows that position, and nothing says that the topics are recent. This keeps the
   first listing of a thousand old topics from waiting for the next record.
 
@@ -46,7 +46,7 @@ class LeaderWaits:
     """Decides which Metadata responses are held.
 
     Attributes:
-        known: the topics for which nothing waits.
+        known: the topics that are not new, and so delay no response.
         waits: the present waits, by the checksum of their topics.
     """
 
@@ -172,7 +172,7 @@ class LeaderWait(DelayedOperation):
         return broker.positions and not self._cluster.has_no_offsets
 
     def _shows(self, broker: Broker) -> bool:
-        """Returns whether the image of a broker has the topics, as far as positions can tell."""
+        """Returns whether a broker's position includes the new topics; True if the broker has no position."""
         if broker.node_id == self._source or not self._has_positions(broker):
             return True
         return UNKNOWN_OFFSET < self._offset <= broker.visible

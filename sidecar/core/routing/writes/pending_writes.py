@@ -23,7 +23,7 @@ WRITES_MAX: Final = 256
 
 
 class PendingWrites(DelayedOperation):
-    """The list is in the purgatory until its writes are proven, or until ``wait_timeout_ms`` after the last write.
+    """The pending writes. Stays in the purgatory until all are proven, or ``wait_timeout_ms`` after the last write.
 
     Attributes:
         writes: the pending writes, in the order of their acknowledgements.
@@ -83,12 +83,12 @@ class PendingWrites(DelayedOperation):
     # Changes
 
     def add(self, write: Write) -> None:
-        """Makes a write pending, so that its uses wait for it."""
+        """Makes a write pending, so that uses of its names wait until the write is proven."""
         purgatory = self._purgatory
         writes = self.writes
         self._drop_proven()
         if len(writes) >= WRITES_MAX:
-            # If the oldest record took in every further write, no broker would ever catch up with that record.
+            # Merge the smallest pair. Always merging into the oldest write would keep raising that write's offset.
             sizes = [len(each.names) for each in writes]
             at = min(range(len(writes) - 1), key=lambda index: (sizes[index] + sizes[index + 1], -index))
             writes[at : at + 2] = [writes[at].merged_with(writes[at + 1])]
@@ -103,7 +103,7 @@ class PendingWrites(DelayedOperation):
             purgatory.wake(self)
 
     def add_expired(self, write: Write) -> None:
-        """Keeps a write that no use waits for, if any broker may lack the write."""
+        """Merges a write into `expired`, unless the write is proven at all brokers with a position."""
         brokers = self.cluster.with_position
         if all(map(write.is_proven_at, brokers)):
             return

@@ -42,10 +42,10 @@ class LastWrite:
 
     Attributes:
         series: the writer's series.
-        changes_partitions, creates: the series has done so to the topic, and nobody has used the topic since.
-        rounds: how often the series has written the name, counting writes without a use between them once.
+        changes_partitions, creates: the series has changed the partitions of, or created, a topic unused since.
+        rounds: how many times the series has written the name; writes with no use in between count as one.
         had_first_use: a client has used the name for the first time since the write.
-        had_any_use: a client has used the name since the write, perhaps as it always did.
+        had_any_use: a client has used the name since the write, for the first time or not.
     """
 
     series: WriteSeries
@@ -81,7 +81,7 @@ class UseTable:
         return {each.node_id for each, row in self._rows.items() if each and not RECORDS.isdisjoint(row.apis)}
 
     def unused_partitions(self, topic: Name, now_ms: float) -> LastWrite | None:
-        """Returns the write that created or extended a topic, if nobody has used the topic and the series goes on."""
+        """Returns a topic's last write, if an ongoing series changed the partitions and no first use has followed."""
         write = self._written_names.get(topic)
         if write is None or write.had_first_use or not write.changes_partitions:
             return None
@@ -111,7 +111,7 @@ class UseTable:
         _remember(self._written_prefixes, prefixes, write, WRITTEN_PREFIXES_MAX)
 
     def mark_writes_used(self, use: Use) -> list[WriteSeries]:
-        """Marks the last writes of a use's names as used; returns the series that seem to use what they write."""
+        """Marks the last writes of a use's names as used; returns the series whose bulk timers must be reset."""
         named = [(self._written_names[name], name) for name in use.since if name in self._written_names]
         for prefix, write in self._written_prefixes.items():
             named += [(write, name) for name in Names(prefixes=frozenset({prefix})).among(use.since)]

@@ -1,6 +1,6 @@
-"""Makes a use wait for the pending writes that name it, and for no other writes.
+"""Makes a use wait for the pending writes that share a name with the use, and for no other writes.
 
-A *use* is a request that a broker judges by its topics, ACLs or credentials: a login, offsets, a commit, joining a
+A *use* is a request whose result depends on topics, ACLs or credentials: a login, offsets, a commit, joining a
 group, a produce, a fetch. A use waits until the writes are proven at its own broker, and is forwarded after the timeout
 at the latest. Two kinds of uses do not wait:
 
@@ -8,8 +8,8 @@ at the latest. Two kinds of uses do not wait:
 - Produce and fetch on a connection that carried records before the write, because the relay forwards these without the
   core. The client's first Metadata request for the topic waits instead, for all brokers with such connections.
 
-The relay normally shows the core only the first request of each kind. It shows more only while writes are pending, or
-while a series of writes may become a bulk job, because uses are what tells a test suite from a bulk job.
+The relay normally passes the core only the first request of each API. The core sees more while writes are pending, or
+while a series of writes may become a bulk job, because a series whose writes are used is not a bulk job.
 """
 
 from collections import Counter
@@ -35,7 +35,7 @@ from tidegate.sidecar.core.sessions.apis import COORDINATED, LOGINS, RECORDS, is
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 SAMPLING_AFTER_MS: Final = 1000
-"""Records are sampled once a series has waited this long, so that a few writes cost produce and fetch nothing."""
+"""Produce and fetch are sampled only once a series has waited this long, so that a few writes do not slow them."""
 SAMPLE_MS: Final = 1000
 SAMPLES_MAX: Final = 512
 SAMPLES_PER_CONNECTION: Final = 16
@@ -70,7 +70,7 @@ class Uses:
     # Which requests are inspected
 
     def watch_after_write(self, series: WriteSeries | None = None) -> None:
-        """Has the relay show the next requests, if a write is pending or ``series`` may become a bulk job."""
+        """Has the relay pass requests to the core, if a write is pending or ``series`` may become a bulk job."""
         turn = self._turn
         is_auto = self._purgatory.settings.write_barrier is Barrier.AUTO
         if is_auto and series is not None and series.waited_ms >= SAMPLING_AFTER_MS:
@@ -113,7 +113,7 @@ class Uses:
         return self.pending.has_write_before(self.table.first_request(connection, RECORDS) or self._turn.seq)
 
     def record_forwarded(self, connection: ClientConnection, request: Request) -> None:
-        """Records a plain request that is forwarded. Unless it `watches` the API, the core sees no more of its kind."""
+        """Records a plain request that is forwarded. Later requests of the API bypass the core unless `watches`."""
         connection.is_running |= request.is_data
         self._relay_skips |= not self._is_watching
         if (request.is_data or request.api_key in COORDINATED) and not connection.closed:
@@ -150,7 +150,7 @@ class Uses:
         return by_client_id if api_key in COORDINATED else use
 
     def _with_earlier_topics(self, connection: ClientConnection, since: Mapping[Name, Seq]) -> Mapping[Name, Seq]:
-        """Backdates the topics that a running client asked for in Metadata while the relay hid the client's uses."""
+        """Backdates each topic's first use to the client id's Metadata request, if that came before watching began."""
         earlier = dict(since)
         for name in since if connection.client_id is not None else ():
             if NEVER < (asked := self.table.first_use(connection.client_id or "", name)) < self._watching_since:
@@ -162,7 +162,10 @@ class Uses:
             series.reset_timer(self._turn.now_ms)
 
     def must_wait(self, connection: ClientConnection, use: Use) -> bool:
-        """Returns whether a pending write delays a use at the client's broker; if so, report `UseRequested`."""
+        """Returns whether a pending write delays a use at the client's broker.
+
+        If so, the caller has to send the event `UseRequested` to the core.
+        """
         broker = self._purgatory.cluster.view.brokers.get(connection.node_id)
         return broker is not None and bool(self.pending.awaited_by(use, [broker]))
 
@@ -244,7 +247,7 @@ class AwaitedWrites:
         brokers = self.brokers
         self.is_proven &= len(brokers) == len(self._node_ids)
         while self.writes:
-            # The latest write comes first: by the time it is proven, positions have proven most earlier writes.
+            # The latest write comes first: once that write is proven, positions have proven most earlier writes.
             write = self.writes[-1]
             behind = [broker for broker in brokers if not write.is_proven_at(broker)]
             node_ids = frozenset(b.node_id for b in behind if b.responds and b.node_id not in self.pending.given_up)

@@ -1,6 +1,6 @@
 """The record of one metadata write: what the write names, and at which brokers it is proven.
 
-The record does not know who waits for it.
+Waiters are not stored here: uses wait in the purgatory, with the `Write` as their key.
 """
 
 from collections.abc import Collection, Sequence
@@ -23,7 +23,7 @@ from tidegate.sidecar.core.sessions.session import Session
 NAMES_MAX: Final = 10_000
 """A write with more names and prefixes counts as naming everything."""
 _CHECKED_REQUEST_BYTES_MAX: Final = 8192
-"""Checking all that a larger request names would take as long as waiting for the next record."""
+"""A larger request gets no checks, which would take as long as waiting for the next record of the metadata log."""
 
 
 class Write(DelayedOperation):
@@ -32,13 +32,13 @@ class Write(DelayedOperation):
     Attributes:
         names: the topics, groups, transactional ids and users that the write concerns.
         deleted: the topics that the write has deleted.
-        changes_partitions: the write creates, extends or deletes topics, so it concerns their present users too.
+        changes_partitions: the write creates, extends or deletes topics, which affects their present clients too.
         is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
         needs_effect: a broker has to apply the write; otherwise showing the write is enough.
         session_name: the writer's session; None if there is no single writer.
         received: the event with which the sidecar learned of the write.
         acknowledged: the event with which the write became pending; `NEVER` before.
-        bound: the position that proves the write. It is a promise until a head or `locate` gives the offset.
+        bound: the position that proves the write. A promise until a head or `locate` gives the offset.
         head: the head that gave the offset, if a head did.
         checks: the requests that can prove the write sooner than ``bound``; None if there are none.
         newly_checked: the brokers that have passed the checks since the caller of `send_checks` last cleared this set.
@@ -124,7 +124,7 @@ class Write(DelayedOperation):
         self._purgatory.wake(self)
 
     def waive_effect(self) -> None:
-        """Lets a broker prove the write by showing it, because a reload has lowered the barrier."""
+        """Requires brokers only to show the write, not to apply it, after a reload has lowered ``write_barrier``."""
         self.needs_effect = False
         self.bound.effective = UNKNOWN_OFFSET
         self.bound.head_effective = NEVER
@@ -142,7 +142,7 @@ class Write(DelayedOperation):
         return merged
 
     def without_checks(self) -> "Write":
-        """Returns a copy that only a position can prove."""
+        """Returns a copy without checks or their results, so that only a broker's position can prove the copy."""
         return self.merged_with(self)
 
     # Checks
@@ -192,7 +192,7 @@ class Write(DelayedOperation):
             purgatory.wake(self)
 
     def try_complete(self, woken_by: View) -> None:
-        """Sends checks to the wanted brokers that show the write, and ends when all wanted brokers are proven."""
+        """Checks each broker passed to `prove` once the broker shows the write; ends when all have a proof."""
         purgatory = self._purgatory
         brokers = purgatory.cluster.view.brokers
         self.resolve(woken_by.head, purgatory.cluster.view.head)

@@ -37,7 +37,7 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 ASKING_MAX: Final = 16
 """Only this many held writes, the oldest, send checks. When many more are held, the next record soon proves them."""
 ACCESS_WRITES_MAX: Final = 8
-"""How many pending ACLs and credentials are checked for their writers' reads. A longer run has no reads in between."""
+"""How many pending `is_access` writes are checked at once. A writer with more is unlikely to read in between."""
 PENDING_BYTES_MAX: Final = 32_768
 """A pending write with a longer request and response drops its checks, which would keep both in memory."""
 _TIMEOUT_MARGIN: Final = 0.1
@@ -62,7 +62,7 @@ class Cause(Enum):
     """Why a response leaves although a broker may not show the change yet."""
 
     OVERDUE = "late"
-    """The broker did not catch up within ``wait_timeout_ms``. The value is a released label of a metric."""
+    """The broker did not catch up within ``wait_timeout_ms``. The value is a published metric label."""
     STALLED = "stalled"
     """The response could wait no longer: produce or fetch waited behind it, or the connection ended."""
     TIMEOUT = "timeout"
@@ -112,7 +112,7 @@ class WriteBarrier:
                 held.release(Cause.STALLED)
         if not is_held:
             self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
-        # A response that is not held still waits behind held responses, and its timeout applies to them.
+        # A response that is not held still waits behind held responses, which must leave before its timeout.
         self._watch_timeout(exchange)
         return is_held
 
@@ -185,7 +185,7 @@ class WriteBarrier:
             advice = _NOW_ON_USE if self.pending.is_possible else _FASTER_WITH_HEAD
         writes = f"metadata writes in a row of client {exchange.request.client_id!r}"
         text = f"bulk job {self.bulk_jobs}: {writes} have waited {BULK_MS // 1000} s for brokers. {advice}"
-        # The sidecar of a factory logs nothing below a warning.
+        # A sidecar started by a client factory logs nothing below a warning.
         self.purgatory.turn.add(LogMessage("warning", text))
 
     def _watch_timeout(self, exchange: Exchange) -> None:
@@ -314,7 +314,7 @@ class HeldWrite(HeldResponse):
         """Updates and returns the list of brokers that have a position, but no proof of the write.
 
         Each broker wakes the write, so testing all brokers every time would cost the square of their number. While the
-        roster and the bound stay the same, no proof is lost, and only brokers with news need a test.
+        `roster` and the bound stay the same, no proof is lost, so only changed or newly checked brokers are tested.
         """
         cluster = self._purgatory.cluster
         write = self.write
@@ -352,7 +352,7 @@ class HeldWrite(HeldResponse):
         if cluster.has_no_offsets:
             return NOTHING
         if self.write.bound.head_promised and cluster.head_is_refused:
-            # The search needs these probes, and wakes the write when it has an offset.
+            # The search needs these probes, and wakes the write once the offset is found.
             return Awaited(Probes(head=True))
         return awaited_at(self.write.bound, behind)
 
@@ -430,7 +430,7 @@ class HeldWrite(HeldResponse):
         )
         self.write.stop_checks()
         self._barrier.acknowledge(self.exchange, self.payload, self.write, self.since_ms, is_pending=is_pending)
-        # A search may outlast its hold, but only a few searches at a time.
+        # The search continues after the response has left, unless too many searches are running.
         if len(purgatory.of_kind(WriteSearch)) > 2 * ASKING_MAX:
             self._end_search()
         self._search = None

@@ -1,11 +1,11 @@
-"""Finds out which brokers have a write by asking for its object, where the metadata log does not tell.
+"""Finds out which brokers have a write by asking for the written object, if the head or positions are hidden.
 
     no head       once a broker has shown the object, its next position includes the write. The write is then
                   *located*, and the barrier goes on as with a head
     no position   such a broker has to show the object itself
 
-A search ends with the deadline of its write. It may outlast the hold: the session still learns where the write is, and
-a broker that was given up can show that it is prompt again.
+A search may continue after the response has left, until the write's deadline. The session then still gets the offset,
+and a broker that was given up is waited for again if the broker shows the object within half of the timeout.
 """
 
 from typing import Final
@@ -29,7 +29,7 @@ class WriteSearch(DelayedOperation):
     """The search for one write. Each finding wakes the held response to that write.
 
     Attributes:
-        offset: a position that includes the write; None until it is located.
+        offset: a position that includes the write; None until the write is located.
         found: the brokers that need not be asked any more; False for a broker that cannot be checked.
         late_ms: how long a broker took that responded without the object at first; 0 if none did.
     """
@@ -54,7 +54,7 @@ class WriteSearch(DelayedOperation):
         self._asking: dict[NodeId, BrokerVerifier] = {}
 
     def try_complete(self, woken_by: View) -> None:
-        """Takes the answers so far, and asks the brokers that are due."""
+        """Records the results of finished checks, and sends the checks that are due."""
         if not self._checks.read_on():
             self._purgatory.pause(self)
             return
@@ -70,13 +70,13 @@ class WriteSearch(DelayedOperation):
             self.end()
 
     def on_expiration(self) -> None:
-        """Gives up the brokers that lack the object. If no broker shows it, the object was overwritten instead."""
+        """Gives up the brokers that lack the object. If all lack the object, assumes it was overwritten instead."""
         self.end()
         for node_id in self._missing() if self.found else ():
             self._given_up.add_for(node_id, self._write.request.api_key)
 
     def end(self) -> None:
-        """Stops asking. The checks refer back to the search, and would keep the write until a garbage collection."""
+        """Ends the search, and breaks the reference cycle with the verifiers so that the write is freed at once."""
         self._purgatory.remove(self)
         self._asking.clear()
 
@@ -123,7 +123,7 @@ class WriteSearch(DelayedOperation):
         return NEVER_MS
 
     def _locate(self) -> None:
-        """Sets `offset` once a broker that has shown the object was probed again, unless it has restarted."""
+        """Sets `offset` once a broker that has shown the object was probed again, in the same incarnation."""
         for node_id, promise in list(self._shown_by.items()) if self.offset is None else ():
             broker = self._cluster.view.brokers.get(node_id)
             if broker is None or broker.incarnation != promise.incarnation:
