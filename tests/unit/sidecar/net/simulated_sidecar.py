@@ -31,7 +31,7 @@ from tidegate.sidecar.net.clients.connection import Client
 PEER = "127.0.0.1:50000"
 ORDERS = {"topics": [{"name": "orders"}]}
 VERSIONS = request(ApiKey.API_VERSIONS, 0, 1, {})
-METADATA = request(ApiKey.METADATA, 12, 2, {"topics": [], "allow_auto_topic_creation": False})
+METADATA = request(ApiKey.METADATA, 12, 2, {"topics": [], "allow_auto_topic_creation": False}, about="reader")
 CREATE = request(ApiKey.CREATE_TOPICS, 7, 3, {**ORDERS, "timeout_ms": 600_000})
 LIST_OFFSETS = request(ApiKey.LIST_OFFSETS, 7, 4, ORDERS)
 FETCH = request(ApiKey.FETCH, 12, 5, {})
@@ -187,7 +187,7 @@ class SimulatedSidecar:
 
     def reads(self, node_id):
         """Returns the clients' Metadata requests that a broker has received."""
-        return [each for each in self.brokers[node_id].asked_for(ApiKey.METADATA) if not each.client_id]
+        return [each for each in self.brokers[node_id].asked_for(ApiKey.METADATA) if each.client_id == "reader"]
 
     def catch_up(self):
         """Lets all brokers show all writes, and a further record every 500 ms, as an idle cluster does."""

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-from types import SimpleNamespace
 
 import pytest
 
@@ -12,8 +11,9 @@ from tests.support.sidecar_app import serving
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.systems import needs_other_host
 from tests.support.waiting import until
-from tests.unit.sidecar.core.conversation import Conversation
-from tests.unit.sidecar.net.brokers.network import Owner, failure, ignore, plain_login, settle, wait
+from tests.unit.sidecar.core.conversation import quorum
+from tests.unit.sidecar.net.brokers.network import failure, ignore, plain_login, settle, wait
+from tests.unit.sidecar.net.lone_driver import LoneDriver
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
@@ -44,7 +44,7 @@ from tidegate.sidecar.core.cluster.events import (
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 from tidegate.sidecar.core.cluster.write_checks import BeginLogin, Describe
 from tidegate.sidecar.core.exchanges.actions import AskBroker
-from tidegate.sidecar.core.exchanges.events import BrokerAnswered, Event, NoAnswer
+from tidegate.sidecar.core.exchanges.events import BrokerAnswered, Event, NoAnswer, Tick
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
@@ -114,11 +114,10 @@ async def test_after_an_upgrade_a_live_broker_is_asked_second(monkeypatch: pytes
         asked.append(server)
         raise BrokerUnavailable("connect", "refused")
 
-    core = Conversation(brokers=1).core
+    driver = LoneDriver()
+    driver.discover(1)
     monkeypatch.setattr(Discovery, "_ask_server", refuse)
-    discovery = Discovery(
-        SimpleNamespace(cluster=core.cluster, probes=core.probes), [first, second, third], timeout_ms=1000
-    )
+    discovery = BrokerPool(driver, Connector(ClusterSecurity()), [first, second, third]).discovery
     discovery.also_ask([third, unlisted, first])
     with pytest.raises(ClusterUnreachable):
         await discovery.list_brokers()
@@ -137,10 +136,15 @@ LOGIN = BeginLogin("SCRAM-SHA-256", "bob", b"", 0)
 async def pooled(network, security=None, *, is_idle=False):
     """Yields a pool that watches a broker, the broker, and the pool's driver."""
     broker = (await network.cluster(sasl=security and FakeSasl(passwords={"alice": "secret"}))).brokers[1]
-    driver = Owner()
-    driver.core = SimpleNamespace(probes=SimpleNamespace(cluster=Conversation().core.cluster, is_idle=is_idle))
-    driver.core.probes.cluster.members.cluster_id = "fake"
-    driver.next_channel_id, driver.identities = lambda: 5, SimpleNamespace(login=lambda identity: None)
+    driver = LoneDriver()
+    driver.discover(1)
+    if is_idle:
+        driver.report(ProbeOpened(1, str(broker.address)))
+        driver.report(PositionReceived(1, driver.broker_pool.probes[1], 100))
+        driver.report(HeadReceived(1, driver.broker_pool.heads[1], quorum(100)))
+        driver.clock_ms += 600_000
+        driver.report(Tick())
+        assert driver.core.probes.is_idle
     pool = BrokerPool(driver, Connector(security or ClusterSecurity()), [HostPort(*broker.address)])
     with contextlib.closing(pool):
         pool.execute(Watch(FIRST))
@@ -182,7 +186,7 @@ async def test_reads_are_relayed_on_a_channel_until_its_identity_is_gone(network
     async with pooled(network) as (pool, broker, driver):
         await outcome(pool, driver, OpenChannel(1, OWN))
         for _ in range(2):
-            pool.relay(1, OWN, READ, lambda payload: driver.handle("response"))
+            pool.relay(1, OWN, READ, lambda payload: driver.events.append("response"))
             await settle()
             pool.close_channels(OWN)
         assert (driver.events, broker.asked[-1].connection, len(network.open_wires)) == (["response"], 2, 1)

@@ -1,232 +1,212 @@
-"""The channels for routed reads to one broker: when they open, close and pause."""
+"""The channels for routed reads: when they open, close and pause."""
 
 import asyncio
+import contextlib
+import errno
 import logging
-from types import SimpleNamespace
 
 import pytest
 
-from tests.support.simulated_time import at, elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.brokers.network import Owner, failure, logged, wait
+from tests.support.simulated_time import elapsed_s, in_simulated_time, skip_to, sleep_until
+from tests.unit.sidecar.net.brokers.network import ignore, logged
+from tests.unit.sidecar.net.simulated_sidecar import (
+    CREATE,
+    FETCH,
+    METADATA,
+    NO_BARRIER,
+    about,
+    instant,
+    simulated,
+    with_logins,
+)
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
-from tidegate.sidecar.core.cluster.ids import OWN
-from tidegate.sidecar.core.exchanges.events import ChannelCongested
-from tidegate.sidecar.core.sessions.apis import Kind
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.channels import Channels
-from tidegate.sidecar.net.brokers.connector import Priority
-from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN
-
-BOB = 7
+from tidegate.codec.frames import frame
+from tidegate.sidecar.net import response_budget
+from tidegate.sidecar.net.response_budget import BYTES_MAX, LARGE_BYTES_MIN, Claim
 
 
-class Connection:
-    position, resolved_address = 100, "10.0.0.1:9092"
-    is_open, is_paused, has_calls, in_flight, responses = True, False, False, 0, 0
-
-    def __init__(self, on_lost):
-        self.on_lost, self.sent = on_lost, []
-
-    def close(self, cause="ours"):
-        self.is_open, self.closed_s = False, elapsed_s()
-        asyncio.get_running_loop().call_soon(self.on_lost, cause)
-
-    def check_if_idle(self, timeout_ms):
-        self.sent.append(f"a check within {timeout_ms} ms")
-
-    def relay(self, payload, on_response):
-        self.sent.append(payload)
-
-    def pause_reading(self):
-        self.is_paused = True
-
-    def resume_reading(self):
-        self.is_paused = False
+@contextlib.asynccontextmanager
+async def routing(network, user=None, **sasl):
+    """Yields a sidecar, and a client of broker 2 whose reads only broker 1 can answer."""
+    async with simulated(network, consistency=NO_BARRIER, **with_logins(**sasl) if user else {}) as sidecar:
+        client = await sidecar.connect(2)
+        if user:
+            await client.log_in(user)
+        await client.ask(CREATE)
+        yield sidecar, client
 
 
-class Scene(Owner):
-    """The channels to broker 1; stands in for the driver, and for the probe that opens connections."""
-
-    node_id, login, timeout_ms, is_closed, fault, has_room = 1, "own", 1000, False, None, False
-
-    def __init__(self):
-        super().__init__()
-        self.logins, self.refusals, self.attempts, self.opened, self.claims = {BOB: "bob"}, [], [], [], []
-        self.identities = SimpleNamespace(login=self.logins.get, login_refused=lambda *each: self.refusals.append(each))
-        budget = SimpleNamespace(admits=lambda key, claim: self.claims.append(claim) or self.has_room)
-        self.responses = SimpleNamespace(budget=budget)
-        self.established, self.reads, self.silent_since_ms = {(1, OWN): "known"}, [], 10_000
-        known = SimpleNamespace(
-            established=self.established,
-            reads_on=lambda channel: self.reads,
-            silent_for=lambda timeout_ms, now_ms: ["known"] * (self.silent_since_ms + timeout_ms <= now_ms),
-        )
-        settings = SimpleNamespace(wait_timeout_ms=4000)
-        self.core = SimpleNamespace(gate=SimpleNamespace(channels=known, settings=settings))
-        self.channels = Channels(self, self)
-
-    def now_ms(self):
-        return 10_000
-
-    def next_channel_id(self):
-        return len(self.attempts) + 1
-
-    async def connect(self, login, on_lost, priority):
-        self.attempts.append((login, priority))
-        await asyncio.sleep(0)
-        if self.fault:
-            raise BrokerUnavailable(self.fault, "no")
-        self.opened.append(Connection(on_lost))
-        return self.opened[-1]
-
-    async def open(self, identity=OWN):
-        await self.channels.open_channel(identity)
-        assert self.taken() == [ChannelOpened(1, len(self.attempts), 100, identity, "10.0.0.1:9092")]
-        return self.opened[-1]
+def channels(network):
+    """Returns the connections that have carried a client's read."""
+    return [wire for wire in network.wires if b"reader" in wire.written]
 
 
-def read(api_key=ApiKey.METADATA, *, all_topics=True, beside=Kind.READ):
-    connection = SimpleNamespace(relayed=SimpleNamespace(count=0), exchanges=[SimpleNamespace(kind=beside)])
-    return SimpleNamespace(request=SimpleNamespace(api_key=api_key, lists_all_topics=all_topics), connection=connection)
+async def idle_until(time_s):
+    """Skips the probes of the time in between."""
+    await instant()
+    skip_to(time_s)
+    await instant()
 
 
 @in_simulated_time
-async def test_only_the_first_channel_after_a_clients_login_is_exempt_from_the_limit():
-    it = Scene()
-    for identity in (OWN, BOB, BOB):
-        await it.open(identity)
-        it.channels.close_channel(identity)
-    it.channels.forget(BOB)
-    channel = await it.open(BOB)
-    it.channels.forget(BOB)
-    await wait(1000)
-    normal, exempt = ("bob", Priority.NORMAL), ("bob", Priority.CLIENT)
-    assert (it.attempts, it.events, channel.closed_s) == ([("own", Priority.NORMAL), exempt, normal, exempt], [], 0)
+async def test_channel_ends_with_its_identity(network):
+    async with routing(network, "bob") as (sidecar, client):
+        for _ in range(2):
+            await client.ask(METADATA)
+        (channel,) = channels(network)
+        assert [read.principal for read in sidecar.reads(1)] == ["bob", "bob"]
+        assert not channel.ended
+        client.close()
+        await instant()
+        assert channel.ended
+        await idle_until(301)
 
 
 @in_simulated_time
-async def test_a_read_is_sent_behind_a_check_and_only_on_an_open_channel():
-    async def channel_of(identity):
-        return it.channels.channel(identity)
+async def test_first_channels_skip_the_limit(network):
+    async with routing(network, "bob") as (sidecar, _):
+        for user in "cdefgh":
+            sidecar.cluster.sasl.passwords[user] = "secret"
+            client = await sidecar.connect(2)
+            await client.log_in(user)
+            await client.ask(METADATA)
+        assert len(channels(network)) == 6
+        assert elapsed_s() < 0.5
 
-    it = Scene()
-    channel = await it.open()
-    for identity in (OWN, BOB):
-        it.channels.relay(identity, b"read", None)
-    assert channel.sent == ["a check within 1000 ms", b"read"]
-    assert await failure(channel_of(BOB)) == ("closed", "it is not connected")
 
-
-@pytest.mark.parametrize(
-    ("identity", "fault", "refusals"),
-    [(BOB, "login", [(BOB, "broker 1: no")]), (BOB, "connect", []), (OWN, "login", [])],
-)
-@pytest.mark.parametrize("is_closed", [False, True])
+@pytest.mark.parametrize("user", [None, "bob"])
 @in_simulated_time
-async def test_a_channel_that_cannot_be_opened_is_reported_while_its_broker_is_watched(
-    caplog, identity, fault, refusals, is_closed
-):
-    caplog.set_level(logging.DEBUG)
-    it = Scene()
-    it.fault, it.is_closed = fault, is_closed
-    await it.channels.open_channel(identity)
-    assert (it.events, it.refusals) == ([ChannelClosed(1, None, identity)] * (not is_closed), refusals)
-    assert logged(caplog) == [("DEBUG", "broker 1: no")]
+async def test_lost_channel_reopens_slowly(network, user):
+    async with routing(network, user) as (_, client):
+        for _ in range(6):
+            assert await client.ask(METADATA)
+            channels(network)[-1].peer.close()
+            await instant()
+        assert len(channels(network)) == 6
+        assert elapsed_s() > 1
+
+
+@pytest.mark.parametrize("user", [None, "bob"])
+@in_simulated_time
+async def test_failed_connect_is_retried(network, caplog, user):
+    caplog.set_level(logging.DEBUG, "tidegate.links")
+    async with routing(network, user) as (sidecar, client):
+        await sleep_until(2)
+        network.faults[tuple(sidecar.brokers[1].address)] = OSError(errno.ECONNREFUSED, "Connection refused")
+        await client.send(METADATA)
+        await sleep_until(2.1)
+        assert any(level == "DEBUG" and text.startswith("broker 1: ") for level, text in logged(caplog))
+        network.faults.clear()
+        await sleep_until(5)
+        assert len(sidecar.reads(1)) == 1
 
 
 @in_simulated_time
-async def test_an_identity_that_is_gone_gets_no_channel():
-    it = Scene()
-    asyncio.get_running_loop().call_soon(it.logins.clear)
-    await it.channels.open_channel(BOB)
-    assert (it.events, it.opened[0].is_open) == ([], False)
-    await it.channels.open_channel(BOB)
-    assert (it.events, len(it.attempts), it.refusals) == ([ChannelClosed(1, None, BOB)], 1, [])
+async def test_refused_login_is_not_repeated(network):
+    async with routing(network, "bob") as (sidecar, client):
+        del sidecar.cluster.sasl.passwords["bob"]
+        await client.ask(METADATA)
+        logins = sidecar.brokers[1].asked_for(ApiKey.SASL_AUTHENTICATE)
+        assert sum(b"bob" in login.payload for login in logins) == 1
+        assert not channels(network)
 
 
-@pytest.mark.parametrize(("cause", "refusals"), [("closed", []), ("login", [(BOB, "the credentials have expired")])])
 @in_simulated_time
-async def test_a_lost_channel_is_reported_once(cause, refusals):
-    it = Scene()
-    channel = await it.open(BOB)
-    channel.close(cause)
-    await wait(1000)
-    it.channels.relay(BOB, b"read", None)
-    assert (it.events, it.refusals, channel.sent) == ([ChannelClosed(1, 1, BOB)], refusals, [])
+async def test_expired_login_is_not_repeated(network):
+    async with routing(network, "bob", lifetime_ms=10_000) as (sidecar, client):
+        await client.ask(METADATA)
+        del sidecar.cluster.sasl.passwords["bob"]
+        await sleep_until(9.5)
+        await client.ask(METADATA)
+        logins = sidecar.brokers[1].asked_for(ApiKey.SASL_AUTHENTICATE)
+        assert sum(b"bob" in login.payload for login in logins) == 2
 
 
-@pytest.mark.parametrize(
-    ("used_s", "responds_s", "closed_s"), [(None, 0, 300), (100, 0, 400), (0.5, 0, 301), (None, 302.5, 303)]
-)
 @in_simulated_time
-async def test_a_channel_is_closed_after_five_minutes_without_use_once_nothing_is_in_flight(
-    used_s, responds_s, closed_s
-):
-    it = Scene()
-    channel = await it.open()
-    channel.in_flight = 1
-    at(responds_s, setattr, channel, "in_flight", 0)
-    if used_s:
-        at(used_s, it.channels.channel, OWN)
-    await wait(1000)
-    assert (channel.closed_s, it.events) == (closed_s, [ChannelClosed(1, 1, OWN)])
+async def test_client_leaves_during_login(network):
+    async with routing(network, "bob") as (sidecar, client):
+        sidecar.brokers[1].handlers[ApiKey.SASL_AUTHENTICATE] = lambda request: asyncio.sleep(0.5, {})
+        await client.send(METADATA)
+        await sleep_until(0.2)
+        client.close()
+        await sleep_until(1)
+        assert [bool(wire.ended) for wire in network.wires if b"bob" in wire.written] == [True, True]
 
 
-@pytest.mark.parametrize("has_room", [True, False])
+@pytest.mark.parametrize(("used_s", "closed_s"), [(0, 301), (100, 400)])
 @in_simulated_time
-async def test_a_large_response_congests_its_channel_and_is_read_once_there_is_room(has_room):
-    it = Scene()
-    channel, it.has_room = await it.open(), has_room
-    channel.on_response_begun(LARGE_BYTES_MIN - 1)
-    assert (it.claims, it.events) == ([], [])
-    channel.on_response_begun(LARGE_BYTES_MIN)
-    (claim,) = it.claims
-    assert (claim.size, it.events, channel.is_paused) == (LARGE_BYTES_MIN, [ChannelCongested("known")], not has_room)
-    claim.read_on()
-    assert not channel.is_paused
-    it.channels.close_channel(OWN)
-    channel.on_response_begun(LARGE_BYTES_MIN)
-    assert it.claims == [claim]
+async def test_idle_channel_closes(network, used_s, closed_s):
+    """The first check comes five minutes after the opening, and the next at least a second later."""
+    async with routing(network) as (_, client):
+        await client.ask(METADATA)
+        (channel,) = channels(network)
+        if used_s:
+            await idle_until(used_s)
+            await client.ask(METADATA)
+        await idle_until(used_s + 298)
+        await sleep_until(used_s + 302)
+        assert channel.ended[1] == about(closed_s)
+        assert await client.ask(METADATA)
+        assert elapsed_s() == about(used_s + 302)
 
 
-@pytest.mark.parametrize(
-    ("scene", "connection", "may_wait", "is_over"),
-    [
-        ({}, {}, True, False),
-        ({}, {"responses": 1}, False, True),
-        ({}, {"is_open": False}, False, True),
-        ({}, {"has_calls": True}, False, False),
-        ({"silent_since_ms": 9001}, {}, True, False),
-        ({"silent_since_ms": 9000}, {}, False, False),
-        ({"silent_since_ms": 9000}, {"in_flight": 1}, True, False),
-        ({"reads": [read(), read(ApiKey.DESCRIBE_ACLS)]}, {}, False, False),
-        ({"reads": [read(), read(all_topics=False)]}, {}, False, False),
-        ({"reads": [read(), read(beside=Kind.PLAIN)]}, {}, False, False),
-        (None, {}, False, False),
-    ],
-    ids=[
-        "like reads",
-        "complete",
-        "closed",
-        "a check behind it",
-        "silent briefly",
-        "silent for a quarter of the timeout",
-        "an earlier response is on its way",
-        "another API",
-        "a short read",
-        "a plain request",
-        "unknown to the core",
-    ],
-)
 @in_simulated_time
-async def test_a_large_response_may_wait_only_while_that_delays_nothing_else(scene, connection, may_wait, is_over):
-    it = Scene()
-    channel = await it.open()
-    it.reads, channel.in_flight = [read(), read()], 2
-    channel.on_response_begun(LARGE_BYTES_MIN)
-    vars(channel).update(connection)
-    vars(it).update(scene or {})
-    if scene is None:
-        it.established.clear()
-    assert (it.claims[0].may_wait(), it.claims[0].is_over()) == (may_wait, is_over)
+async def test_idle_channel_is_checked_at_use(network):
+    async with routing(network) as (sidecar, client):
+        await client.ask(METADATA)
+        await idle_until(200)
+        await client.ask(METADATA)
+        asked = [each.api_key for each in sidecar.brokers[1].asked if each.connection == sidecar.reads(1)[0].connection]
+        assert asked[-3:] == [ApiKey.METADATA, ApiKey.API_VERSIONS, ApiKey.METADATA]
+
+
+@contextlib.asynccontextmanager
+async def without_room(network, monkeypatch, size=LARGE_BYTES_MIN):
+    """Yields a channel with two clients' reads, whose first response has begun while the budget is used up."""
+    monkeypatch.setattr(response_budget, "OVERDUE_S", 99)
+    async with routing(network) as (sidecar, client):
+        sidecar.app.driver.responses.budget.admits("another response", Claim(BYTES_MAX, lambda: False))
+        ignore(sidecar.brokers[1], ApiKey.METADATA)
+        ignore(sidecar.brokers[2], ApiKey.FETCH)
+        for each in (client, await sidecar.connect(2)):
+            await each.send(METADATA)
+        await sleep_until(0.02)
+        first, _ = sidecar.reads(1)
+        await first.send(frame(first.payload[4:8].ljust(size, b"\0"))[:100])
+        await instant()
+        (channel,) = channels(network)
+        yield sidecar, client, channel
+
+
+@pytest.mark.parametrize("size", [LARGE_BYTES_MIN - 1, LARGE_BYTES_MIN])
+@in_simulated_time
+async def test_only_large_response_pauses(network, monkeypatch, size):
+    async with without_room(network, monkeypatch, size) as (_, _, channel):
+        assert channel.is_paused == (size == LARGE_BYTES_MIN)
+
+
+@in_simulated_time
+async def test_pause_lasts_quarter_of_timeout(network, monkeypatch):
+    async with without_room(network, monkeypatch) as (_, _, channel):
+        await sleep_until(0.74)
+        assert channel.is_paused
+        await sleep_until(0.78)
+        assert not channel.is_paused
+
+
+@in_simulated_time
+async def test_fetch_ends_the_pause(network, monkeypatch):
+    async with without_room(network, monkeypatch) as (_, client, channel):
+        await client.send(FETCH)
+        await sleep_until(0.03)
+        assert not channel.is_paused
+
+
+@in_simulated_time
+async def test_own_check_ends_the_pause(network, monkeypatch):
+    async with without_room(network, monkeypatch) as (sidecar, _, channel):
+        ignore(sidecar.brokers[1], ApiKey.DESCRIBE_CLUSTER)
+        check = asyncio.create_task(channel.protocol.call_newest(ApiKey.DESCRIBE_CLUSTER, {}, 1000))
+        await sleep_until(0.03)
+        assert not channel.is_paused
+        check.cancel()

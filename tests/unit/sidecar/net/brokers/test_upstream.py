@@ -16,10 +16,13 @@ from tests.support.fake_login import FakeSasl
 from tests.support.sidecar_app import serving
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to
 from tests.support.waiting import PATIENCE_S
-from tests.unit.sidecar.net.brokers.network import SILENCE, Owner, Wire, ignore, logged, settle, wait
+from tests.unit.sidecar.net.brokers.network import SILENCE, Wire, ignore, logged, settle, wait
+from tests.unit.sidecar.net.lone_driver import LoneDriver
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.codec.headers import RequestHeader, encode_request_header
+from tidegate.sidecar.core.cluster.events import PositionReceived, ProbeClosed, ProbeOpened
+from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.exchanges.events import UpstreamClosed, UpstreamOpened
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.net.brokers import upstream as upstream_module
@@ -27,10 +30,8 @@ from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.upstream import Upstream
 from tidegate.sidecar.net.credentials.access import ClientTls, Endpoint
 from tidegate.sidecar.net.credentials.sasl import Credentials
-from tidegate.sidecar.net.iteration_limit import IterationLimit
-from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN
-from tidegate.sidecar.net.side import Burst, Side
+from tidegate.sidecar.net.side import Side
 
 VISITS = 5
 
@@ -78,9 +79,9 @@ class Client:
 
     peer, relies_on_delivery, sent_acks_zero = PEER, False, False
 
-    def __init__(self):
+    def __init__(self, connection):
         self.listener = SimpleNamespace(lends_identity=True)
-        self.connection = Connection()
+        self.connection = connection
         self.updates, self.closes = 0, []
 
     def update_reading(self):
@@ -88,11 +89,6 @@ class Client:
 
     def close(self, cause):
         self.closes.append(cause)
-
-
-class Connection:
-    def __init__(self):
-        self.exchanges, self.upstream_in_flight, self.relayed = [], [], SimpleNamespace(count=0)
 
 
 class Relay:
@@ -115,25 +111,29 @@ class Relay:
         self.broker.write(b"".join(behind))
 
 
-class Scene(Owner):
+class Scene(LoneDriver):
     """An upstream connection to broker 1, which begins to open, and its driver.
 
     Attributes:
-        drops: the sizes and causes of what is reported as dropped.
         claims: those that the budget was given; it admits them if it `has_room`.
     """
 
-    reachability, connect_timeout_ms, has_room = None, 1500, False
+    has_room = False
 
     def __init__(self, network, *, login=None, tls=None, host=BROKER[0], **client):
         super().__init__()
-        self.network, self.found = network, Endpoint(host, BROKER[1], tls, login)
-        self.deliveries, self.drops, self.claims, self.burst = set(), [], [], Burst()
-        self.piecewise_tasks, self.disconnects = PiecewiseTasks(), IterationLimit()
-        self.core, self.limits = SimpleNamespace(cluster=SimpleNamespace(live=[1])), SimpleNamespace(frame_bytes=9999)
-        budget = SimpleNamespace(admits=lambda key, claim: self.claims.append(claim) or self.has_room)
-        self.responses = SimpleNamespace(budget=budget, is_gone=lambda exchange: False)
-        self.client, self.relay = Client(), Relay(self.counters)
+        self.network = network
+        self.found = Endpoint(host, BROKER[1], tls, login)
+        self.connect_timeout_ms = 1500
+        self.claims = []
+        self.responses.budget.admits = lambda key, claim: self.claims.append(claim) or self.has_room
+        self.discover(1)
+        self.report(ProbeOpened(1, "127.0.0.1:9001"))
+        self.report(PositionReceived(1, self.broker_pool.probes[1], 100))
+        connection = self.core.open_client(1, OWN)
+        connection.relayed = SimpleNamespace(count=0)
+        self.client = Client(connection)
+        self.relay = Relay(self.counters)
         vars(self.client).update(client)
         self.upstream = Upstream(self, self.client, self.relay)
         self.upstream.open(1)
@@ -143,12 +143,13 @@ class Scene(Owner):
             raise self.found
         return self.found
 
-    def next_channel_id(self):
-        return 5
+    def fail_probes(self):
+        self.report(ProbeClosed(1, "timeout"))
 
-    def dropped(self, peer, size, cause):
-        if size > 0:
-            self.drops.append((size, cause))
+    @property
+    def drops(self):
+        """The sizes and causes of what is reported as dropped."""
+        return [(size, cause) for cause, size in self.counters.dropped_bytes.items()]
 
     @property
     def wire(self):
@@ -214,13 +215,13 @@ async def test_requests_are_buffered_until_the_connection_is_open(network):
     assert (upstream.is_congested, upstream.is_full(4), upstream.is_full(5)) == (True, True, False)
     assert (upstream.undelivered_bytes, upstream.delivered_bytes, upstream.was_reset) == (5, 0, False)
     await wait(1)
-    assert (it.wire.written, it.events) == (b"12345", [UpstreamOpened(it.client.connection, 5, "127.0.0.1:9001")])
+    assert (it.wire.written, it.events) == (b"12345", [UpstreamOpened(it.client.connection, 1, "127.0.0.1:9001")])
     assert (upstream.is_full(0), it.client.updates, it.wire.is_paused) == (False, 1, False)
     assert (it.counters.broker_connections[1], it.counters.opened["broker"]) == (1, 1)
     assert it.wire.socket.options[socket.SOL_SOCKET, socket.SO_KEEPALIVE]
     it.wire.buffered_bytes = 2
     assert (upstream.undelivered_bytes, upstream.delivered_bytes) == (2, 3)
-    it.core.cluster.live.clear()
+    it.fail_probes()
     await wait(300)
     assert it.kinds == [UpstreamOpened], "no timeout is left"
 
@@ -251,14 +252,14 @@ async def test_both_sides_send_in_bursts_once_the_connection_is_open(network, si
 async def test_a_broker_that_cannot_be_reached_is_reported_with_the_reason(
     network, caplog, login, fault, down_s, ends_s, reason
 ):
-    caplog.set_level(logging.INFO)
+    caplog.set_level(logging.INFO, "tidegate.upstream")
     if isinstance(fault, ssl.SSLError):
         fault.verify_message = fault.verify_code = None
     network.faults[BROKER] = fault or OSError(errno.ECONNREFUSED, "Connection refused")
     it, times = Scene(network, login=login), []
     it.handle = lambda event: times.append((type(event), elapsed_s()))
     it.relay.broker.write(b"12345")
-    at(down_s, it.core.cluster.live.clear)
+    at(down_s, it.fail_probes)
     await wait(20)
     assert (times, it.drops, it.closed, it.relay.broker.ended) == ([(UpstreamClosed, ends_s)], [], {}, True)
     assert [text.partition(";")[0] for _, text in logged(caplog)] == [
@@ -309,11 +310,11 @@ async def test_the_end_is_reported_once_the_port_has_its_new_state(network, was_
 @pytest.mark.parametrize(("host", "family"), [("127.0.0.1", socket.AF_INET), ("::1", socket.AF_INET6)])
 @in_simulated_time
 async def test_a_broker_that_accepts_gets_two_minutes_for_tls_whatever_its_probes_say(network, caplog, host, family):
-    caplog.set_level(logging.INFO)
+    caplog.set_level(logging.INFO, "tidegate.upstream")
     network.listen(host, BROKER[1])
     tls = ClientTls(context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), server_hostname="kafka")
     it = Scene(network, host=host, tls=tls)
-    it.core.cluster.live.clear()
+    it.fail_probes()
     await wait(130)
     (connected,) = network.sockets
     assert (connected.family, connected.is_blocking) == (family, False)
@@ -531,7 +532,7 @@ async def test_a_broker_that_reads_nothing_for_two_minutes_loses_its_client(netw
     await wait(1)
     stalls = not reads_again
     assert (it.client.closes, it.drops) == (["broker_stalled"] * stalls, [(5, "broker_stalled")] * stalls)
-    assert logged(caplog) == [("WARNING", f"client {PEER} closed: broker 1 has read nothing for 120 s")] * stalls
+    assert logged(caplog)[:1] == [("WARNING", f"client {PEER} closed: broker 1 has read nothing for 120 s")] * stalls
     assert it.wire.is_closing() is stalls
 
 

@@ -11,12 +11,12 @@ import pytest
 from tests.support.kafka.ports import free_ports
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.waiting import until
+from tests.unit.sidecar.net.lone_driver import LoneDriver
 from tests.unit.sidecar.running import occupied
 from tidegate.config.sidecar import Limits
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.messages.addresses import ExtraPorts
-from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.brokers.reachability import PortState
 from tidegate.sidecar.net.clients import listener as module
 from tidegate.sidecar.net.clients import port as port_module
@@ -29,8 +29,8 @@ IN_USE = "Address already in use"
 only_linux = pytest.mark.skipif(sys.platform != "linux", reason="only there does a port that refuses keep its socket")
 
 
-class Sidecar:
-    """Stands in for all that surrounds a listener with two node ports, and keeps what that tells it.
+class Sidecar(LoneDriver):
+    """The driver of a listener with two node ports; also stands in for the state file and the service manager.
 
     Attributes:
         saved: the node ports in the state file.
@@ -40,12 +40,9 @@ class Sidecar:
     """
 
     def __init__(self):
+        super().__init__()
         self.bootstrap, self.first, self.second, *self.extra = free_ports(5)
-        self.members = SimpleNamespace(addresses={}, fenced={})
-        self.core = SimpleNamespace(cluster=self)
-        self.responses = self.log_throttle = self
-        self.counters, self.limits, self.audit = Counters(), Limits(), None
-        self.own_addresses, self.clients = set(), []
+        self.responses.ports_changed = self.ports_changed
         self.remembered, self.ports, self.saved, self.advertised, self.states = {}, {}, {}, {}, {}
         self.stored, self.waits = [], 0
 
@@ -64,7 +61,7 @@ class Sidecar:
             self.sockets.close()
 
     def finds(self, listener, *node_ids):
-        self.members.addresses = dict.fromkeys(node_ids)
+        self.discover(*node_ids)
         for node_id in node_ids:
             listener.serve(node_id)
 
@@ -80,17 +77,11 @@ class Sidecar:
 
     def bootstrap_must_wait(self):
         self.waits += 1
-        return False
-
-    def log(self, logger, level, text):
-        logger.log(level, text)
-
-    def warn(self, peer, text):
-        module.log.warning(text)
+        return super().bootstrap_must_wait()
 
 
 @pytest.fixture
-def sidecar():
+async def sidecar():
     return Sidecar()
 
 
@@ -202,13 +193,13 @@ async def test_a_broker_without_a_port_is_logged_once_and_gets_that_of_one_that_
         sidecar.finds(listener, 1, 2, 3, 4)
         listener.retry()
         assert listener.without_port == {3, 4}
-        sidecar.members.addresses = dict.fromkeys((2, 3))
+        sidecar.discover(2, 3)
         listener.retry()
         assert listener.without_port == set()
         assert sidecar.saved == sidecar.advertised == {2: sidecar.second, 3: sidecar.first}
         assert sidecar.stored == list(bound(listener))
         assert sidecar.stored[1:] == ["own/node/default/2", "own/node/default/3"]
-    assert caplog.messages == [
+    assert [line for line in caplog.messages if line.startswith("listener")] == [
         f"listener default: no port is left for broker {n}; widen its node_ports" for n in (3, 4)
     ]
 
@@ -281,7 +272,8 @@ async def test_a_port_that_was_taken_while_it_refused_is_no_longer_advertised(si
 
 
 @in_simulated_time
-async def test_clients_that_a_reload_no_longer_accepts_are_closed_one_by_one_within_ten_seconds(sidecar):
+async def test_clients_that_a_reload_no_longer_accepts_are_closed_one_by_one_within_ten_seconds(monkeypatch):
+    sidecar = Sidecar()
     closed = []
 
     def client(name, of, refusal):
@@ -290,8 +282,9 @@ async def test_clients_that_a_reload_no_longer_accepts_are_closed_one_by_one_wit
         )
 
     async with sidecar.listening() as listener:
-        sidecar.clients = [client("accepted", listener, ""), client("of another listener", None, "why")]
-        sidecar.clients += [client(number, listener, "why") for number in range(4)]
+        clients = [client("accepted", listener, ""), client("of another listener", None, "why")]
+        clients += [client(number, listener, "why") for number in range(4)]
+        monkeypatch.setattr(Sidecar, "clients", clients)
         assert listener.trusted == ()
         listener.reconfigure(SimpleNamespace(trusted=(b"authority",)), ("alice",))
         assert (listener.trusted, listener.allowed_clients) == ((b"authority",), ("alice",))
@@ -319,7 +312,7 @@ async def test_handshakes_count_towards_the_limits_of_connections_and_end_with_t
         for _ in range(3):
             socket.create_connection((HOST, sidecar.bootstrap)).close()
         await until(lambda: listener.acceptor.pending + len(caplog.messages) == 3)
-        assert [line.partition(",")[0] for line in caplog.messages] == [f"refused: {why}"]
+        assert [f"refused: {why}" in line for line in caplog.messages] == [True]
     await until(lambda: not listener.acceptor.pending)
 
 
