@@ -13,6 +13,7 @@ from tidegate.backend.metadata.access.client import Client
 from tidegate.backend.metadata.image import records, sorting
 from tidegate.backend.metadata.image.tokens import TokenSettings
 from tidegate.backend.metadata.reads.dispatch import READS, Reader, handle_read
+from tidegate.backend.metadata.writes import elections
 from tidegate.backend.metadata.writes.dispatch import WriteContext, WriteRequest, decide
 from tidegate.backend.net.listener.encoding import decode_body, encode_body
 from tidegate.backend.net.quorum import turns
@@ -168,3 +169,8 @@ async def test_small_read_overtakes_a_list(monkeypatch):
             assert not listing.done()
             await backend.controller.append([records.RemoveTopicRecord(topic_id=(100).to_bytes(16))])
             assert [topic["name"] for topic in (await listing).body["topics"]] == sorted(NAMES)
+
+
+def test_elections_keep_no_traceback(image):
+    finish(respond(image, ApiKey.ELECT_LEADERS, 2, {"topic_partitions": None}))
+    assert elections._NOT_NEEDED.__traceback__ is None
