@@ -5,7 +5,7 @@ import pytest
 from tests.support.fake_broker import FakeBroker
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time, sleep_until
 from tests.support.waiting import until
-from tests.unit.sidecar.net.brokers.network import SILENCE, delay, ignore
+from tests.unit.sidecar.net.brokers.network import SILENCE, delay, failure, ignore
 from tests.unit.sidecar.net.fakes import Harness
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import (
@@ -295,6 +295,7 @@ async def test_removed_broker_is_not_probed(network, caplog):
         gone.asked.clear()
         await sleep_until(45)
         assert not gone.asked
+        assert await failure(sidecar.app.driver.endpoint(2)) == ("closed", "it is not in the list of live brokers")
 
 
 @pytest.mark.parametrize("is_refused", [True, False])
