@@ -32,6 +32,9 @@ log = logging.getLogger("tidegate.config")
 
 Model = TypeVar("Model", bound=BaseModel)
 
+_PREFER_FILE_BROKERS: Final = "TIDEGATE_PREFER_FILE_BROKERS"
+"""The chart sets this variable if `cluster.bootstrap_servers` is only its default: Helm cannot read `command_config`.
+A key would not do, because an older image refuses unknown keys."""
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
     ("cluster", "address_map"): "--map-address",
@@ -175,6 +178,8 @@ def _with_command_config(document: Document, command: Sequence[str]) -> Any:
                 raise ConfigError([document.fault(at, "cannot be combined with cluster.security; leave one out")])
             if (keys := _from_properties(path, read_bytes(path), "bootstrap_servers" not in cluster, command)) is None:
                 raise file_error(path, "must have a client's properties, such as security.protocol=SASL_SSL")
+            if "bootstrap_servers" in keys and os.environ.get(_PREFER_FILE_BROKERS) == "true":
+                cluster.pop("bootstrap_servers", None)
             return {**sections, "cluster": {**keys, **cluster, "command_config": path}}
         case other:
             return other

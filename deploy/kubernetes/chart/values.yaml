@@ -3,7 +3,7 @@ image: tidegate
 # Its configuration: docs/configuration.md. The sidecar reloads it; pods are replaced only for keys that need a restart.
 config:
   cluster:
-    # A list of brokers, or auto: those in the file `command_config`, and without that file kafka-bootstrap.kafka:9092.
+    # A list of brokers, or auto: those in the file `command_config`, or else kafka-bootstrap.kafka:9092.
     bootstrap_servers: auto
   limits:
     drain_timeout_ms: 10000

@@ -179,6 +179,8 @@ def test_the_pod_monitor_sends_the_admin_token_if_its_secret_is_certain(file, se
     assert endpoint.get("authorization") == (sent and {"credentials": sent})
 
 
+DEFAULT_BROKER = "kafka-bootstrap.kafka:9092"
+WITH_BROKERS = "bootstrap.servers=of-file:9096"
 SIDECAR = {"name": "KAFKA_BOOTSTRAP_SERVERS", "value": "127.0.0.1:19092"}
 OVERRIDE = {"name": "KAFKA_BOOTSTRAP_SERVERS", "value": "localhost:19092"}
 REFERENCE = {"name": "BROKERS", "value": "$(KAFKA_BOOTSTRAP_SERVERS)"}
@@ -219,17 +221,23 @@ def test_application_has_one_name():
 
 
 @pytest.mark.parametrize(
-    ("keys", "policy", "broker", "ports"),
+    ("line", "keys", "policy", "broker", "ports"),
     [
-        ({}, {}, "of-file:9096", [9092, 9093, 9094, 9096, 9098]),
-        ({}, {"kafkaPorts": [9096]}, "of-file:9096", [9096]),
-        ({"bootstrap_servers": ["kafka-bootstrap.kafka:9092"]}, {}, "kafka-bootstrap.kafka:9092", [9092]),
+        (WITH_BROKERS, {}, {}, "of-file:9096", [9092, 9093, 9094, 9096, 9098]),
+        (WITH_BROKERS, {}, {"kafkaPorts": [9096]}, "of-file:9096", [9092, 9096]),
+        (WITH_BROKERS, {"bootstrap_servers": [DEFAULT_BROKER]}, {}, DEFAULT_BROKER, [9092]),
+        ("security.protocol=SSL", {}, {"kafkaPorts": [9096]}, DEFAULT_BROKER, [9092, 9096]),
     ],
 )
-def test_brokers_of_command_config(keys, policy, broker, ports, tmp_path):
+def test_brokers_of_command_config(line, keys, policy, broker, ports, tmp_path, monkeypatch):
     file = tmp_path / "client.properties"
-    file.write_text("bootstrap.servers=of-file:9096")
-    found = rendered(tmp_path, {"config": {"cluster": {"command_config": str(file), **keys}}, "networkPolicy": policy})
+    file.write_text(line)
+    cluster = {"command_config": str(file), **keys}
+    found = rendered(tmp_path, {"config": {"cluster": cluster}, "networkPolicy": policy, "env": [REFERENCE]})
+    (sidecar,) = pod(found)["initContainers"]
+    assert REFERENCE in sidecar["env"]
+    for variable in sidecar["env"]:
+        monkeypatch.setenv(variable["name"], variable["value"])
     assert list(map(str, configured(found).cluster.bootstrap_servers)) == [broker]
     assert found["NetworkPolicy"]["spec"]["egress"][0] == {"ports": [{"port": port} for port in ports]}
 

@@ -4,13 +4,15 @@
 {{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}
 {{- $cluster := $config.cluster | default dict }}
 {{- if eq (toString $cluster.bootstrap_servers) "auto" }}
-{{- if $cluster.command_config }}
-{{- $_ := unset $cluster "bootstrap_servers" }}
-{{- else }}
 {{- $_ := set $cluster "bootstrap_servers" (list "kafka-bootstrap.kafka:9092") }}
 {{- end }}
-{{- end }}
 {{- toYaml $config }}
+{{- end }}
+
+{{- /* Whether the brokers in the configuration are only the default, for a `command_config` that names none. */ -}}
+{{- define "tidegate.prefersFileBrokers" -}}
+{{- $cluster := .Values.config.cluster | default dict }}
+{{- if and $cluster.command_config (eq (toString $cluster.bootstrap_servers) "auto") }}true{{ end }}
 {{- end }}
 
 {{- /* Where the pod reaches the first listener. Helm cannot see the value of a `${NAME}`, and takes the default for it. */ -}}

@@ -53,7 +53,8 @@ tidegate/deployment: "true"
 {{- /* Helm cannot read the brokers' ports from a file in a Secret. */ -}}
 {{- define "tidegate.guessesKafkaPorts" -}}
 {{- $cluster := (include "tidegate.config" . | fromYaml).cluster | default dict }}
-{{- if and $cluster.command_config (not $cluster.bootstrap_servers) (not .Values.networkPolicy.kafkaPorts) }}true{{ end }}
+{{- $areInFile := or (include "tidegate.prefersFileBrokers" .) (not $cluster.bootstrap_servers) }}
+{{- if and $cluster.command_config $areInFile (not .Values.networkPolicy.kafkaPorts) }}true{{ end }}
 {{- end }}
 
 {{- /* `bootstrap_servers` is a list or a text with commas, and an address may lack its port, or have it in a variable. */ -}}

@@ -4,7 +4,11 @@ name: tidegate
 image: {{ .Values.image }}
 restartPolicy: Always
 args: [run, --config, /etc/tidegate/sidecar.yaml]
-{{- with .Values.env }}
+{{- $env := .Values.env | default list }}
+{{- if include "tidegate.prefersFileBrokers" . }}
+{{- $env = prepend $env (dict "name" "TIDEGATE_PREFER_FILE_BROKERS" "value" "true") }}
+{{- end }}
+{{- with $env }}
 env:
   {{- toYaml . | nindent 2 }}
 {{- end }}
