@@ -18,7 +18,7 @@ from tidegate.sidecar.survey import ClusterUnreachable, Timeouts, surveying
 from tidegate.sidecar_admin import SidecarAdmin, SidecarUnreachable
 
 TIMEOUT_S: Final = 45.0
-"""Less than the whole trial may take, so that the reason is still reported."""
+"""Less than the whole trial may take, so that the reason is still reported. Both grow for a slow login."""
 
 
 class Reach(StrEnum):
@@ -66,7 +66,7 @@ async def connection_fault(
         cluster.bootstrap_servers, cluster.security, timeouts, cluster.allowed_hosts, cluster.address_map
     ) as client:
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(TIMEOUT_S + cluster.security.sasl.extra_token_wait_s):
                 fault = "" if await client.reach_a_broker(brokers, cluster_id) else no_response(client)
         except ClusterUnreachable as error:
             fault = str(error)

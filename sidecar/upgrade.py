@@ -168,15 +168,14 @@ async def _run_trial_process(app: App) -> str:
     except OSError as error:
         raise UpgradeRefused(f"cannot run {command[0]}: {error.strerror}") from error
     assert trial.stdout is not None, "it is a pipe"
+    timeout_s = TRIAL_TIMEOUT_S + app.config.cluster.security.sasl.extra_token_wait_s
     try:
-        async with asyncio.timeout(TRIAL_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             while more := await trial.stdout.read(_OUTPUT_BYTES_MAX):
                 output = (output + more)[-_OUTPUT_BYTES_MAX:]
             code = await trial.wait()
     except TimeoutError as error:
-        raise UpgradeRefused(
-            f"the installed version did not check the configuration in {TRIAL_TIMEOUT_S:g} s"
-        ) from error
+        raise UpgradeRefused(f"the installed version did not check the configuration in {timeout_s:g} s") from error
     finally:
         if trial.returncode is None:
             with suppress(ProcessLookupError):

@@ -7,11 +7,13 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.issuer import Issuer
+from tests.support.kdc import REALM, Kdc, accept_kerberos
 from tests.support.sidecar import SidecarProcess
 from tests.unit.sidecar.connections.test_upgrade import upgraded
 from tests.unit.sidecar.net.credentials.test_secret_file import is_served
 from tests.unit.sidecar.running import running, settings
 from tidegate.config.values import HostPort
+from tidegate.sidecar import trial_connection
 from tidegate.sidecar.trial_connection import Reach, connection_fault, reach_at, reach_of
 
 REFUSED = "keeps serving: tidegate: the running sidecar is connected, but the installed version cannot connect"
@@ -44,6 +46,47 @@ async def test_refused_while_issuer_is_down(tmp_path):
                 issuer.response = token
                 await upgraded(sidecar)
                 assert await is_served(sidecar)
+
+
+@pytest.fixture
+def kdc(tmp_path, monkeypatch):
+    with Kdc(tmp_path, monkeypatch) as running_kdc:
+        yield running_kdc
+
+
+def with_kerberos(kdc, broker):
+    accept_kerberos(broker, kdc.add(f"kafka/127.0.0.1@{REALM}"))
+    sasl = {
+        "mechanism": "GSSAPI",
+        "kerberos_principal": "app",
+        "kerberos_keytab_file": str(kdc.add("app")),
+        "token_retry_backoff_max_ms": 0,
+    }
+    return {"bootstrap_servers": [str(broker.address)], "security": {"protocol": "SASL_PLAINTEXT", "sasl": sasl}}
+
+
+@pytest.mark.slow
+@pytest.mark.ci
+async def test_refused_while_kdc_is_down(kdc):
+    async with FakeCluster() as cluster:
+        with await started(cluster, with_kerberos(kdc, cluster.brokers[1]), identity="sidecar") as sidecar:
+            kdc.stop()
+            line = await upgraded(sidecar, "upgrad")
+            assert REFUSED in line
+            assert "the KDC cannot be reached" in line
+            assert await is_served(sidecar)
+            kdc.start()
+            await upgraded(sidecar)
+            assert await is_served(sidecar)
+
+
+@pytest.mark.slow
+async def test_kerberos_gets_extra_time(kdc, monkeypatch):
+    monkeypatch.setattr(trial_connection, "TIMEOUT_S", 0)
+    async with FakeCluster() as cluster:
+        broker = cluster.brokers[1]
+        assert "no response yet" in await connection_fault(settings(broker.address), Reach.LOGIN, [], None)
+        assert await connection_fault(settings(cluster=with_kerberos(kdc, broker)), Reach.LOGIN, [], None) == ""
 
 
 @pytest.mark.ci
