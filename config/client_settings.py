@@ -16,6 +16,7 @@ from typing import Any, Final, get_args
 
 from tidegate.config.cipher_suites import OF_TLS_1_3, openssl_name
 from tidegate.config.client_options import OF_LIBRDKAFKA, OTHER_TOKENS
+from tidegate.config.faults import ConfigError
 from tidegate.config.kerberos_settings import KERBEROS, translate_kerberos
 from tidegate.config.login_module import KERBEROS_MODULE, take_login_module
 from tidegate.config.oauth_settings import OAUTH, add_strimzi_variables, translate_oauth
@@ -49,7 +50,28 @@ def cluster_keys(properties: Mapping[str, Property], system: SystemProperties | 
         ConfigError: with the line and the name of each property that cannot be honoured.
     """
     is_java = "sasl.jaas.config" in properties or not any(map(OF_LIBRDKAFKA.fullmatch, properties))
-    settings = Translation(properties, system if system and is_java else {})
+    system = system if system and is_java else {}
+    try:
+        return _translate(properties, system)
+    except ConfigError as error:
+        if JAAS_FILE not in system or (keys := _without_jaas_file(properties, system)) is None:
+            raise
+        log.warning("%s", system[JAAS_FILE].fault(f"is ignored: {error}"))
+        return keys
+
+
+def _without_jaas_file(properties: Mapping[str, Property], system: SystemProperties) -> dict[str, Any] | None:
+    """Return the keys if the properties alone are a whole login; the JAAS file may then be for another program."""
+    try:
+        keys = _translate(properties, {name: each for name, each in system.items() if name != JAAS_FILE})
+    except ConfigError:
+        return None
+    # Without a module, Kerberos would log in as whoever has a ticket in the default cache.
+    return None if keys["security"].sasl.mechanism == "GSSAPI" else keys
+
+
+def _translate(properties: Mapping[str, Property], system: SystemProperties) -> dict[str, Any]:
+    settings = Translation(properties, system)
     keys: dict[str, Any] = {}
     if servers := settings.take("bootstrap.servers", "metadata.broker.list"):
         try:

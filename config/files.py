@@ -7,7 +7,7 @@ shown that may be the secret itself, given in the place of its file.
 from __future__ import annotations
 
 import codecs
-from pathlib import Path
+from pathlib import Path, PosixPath
 from typing import Final, TypeAlias, final
 
 from tidegate.config.faults import ConfigError, Fault
@@ -38,6 +38,14 @@ class Inline:
 
     def __hash__(self) -> int:
         return hash(self.content)
+
+
+@final
+class DefaultTrustStore(PosixPath):
+    """The file of `-Djavax.net.ssl.trustStore`.
+
+    The option may be meant for another program, so the store only adds to the system's authorities.
+    """
 
 
 Source: TypeAlias = Path | Inline

@@ -49,15 +49,8 @@ def _from_property(settings: Translation, inline: Property, mechanism: str) -> P
     return inline
 
 
-def _from_file(settings: Translation, file: Path, mechanism: str) -> Property | None:
-    try:
-        module = _read_module(file, settings.system[JAAS_FILE], mechanism)
-    except ConfigError as error:
-        if mechanism not in _TOKEN_MODULES:
-            raise
-        # These mechanisms can do without a module, and the file may be meant for another program.
-        settings.warn(settings.system[JAAS_FILE], f"is ignored: {error}")
-        return None
+def _from_file(settings: Translation, file: Path, mechanism: str) -> Property:
+    module = _read_module(file, settings.system[JAAS_FILE], mechanism)
     place = Property(source=str(file), line=module.line, key=JAAS.strip(), value="", jaas_entry=_ENTRY)
     for name, option in module.options.items():
         setting = replace(place, key=JAAS + name, line=option.line)

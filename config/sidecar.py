@@ -21,6 +21,7 @@ from pydantic import (
 
 from tidegate.config import rules
 from tidegate.config.cipher_suites import CipherSuite
+from tidegate.config.files import DefaultTrustStore
 from tidegate.config.values import (
     ANY_CASE,
     SERVERS_MAX,
@@ -97,6 +98,11 @@ class Ssl(Section):
     """Oldest accepted version of TLS."""
     cipher_suites: Annotated[tuple[CipherSuite, ...], Entries(0, 100), SPLIT_AT_COMMAS] = ()
     """Accepted cipher suites of TLS 1.2, by their OpenSSL names; empty: those of OpenSSL."""
+
+    @property
+    def trusts_system(self) -> bool:
+        """Whether outgoing connections trust the system's certificate authorities."""
+        return self.ca_file is None or isinstance(self.ca_file, DefaultTrustStore)
 
 
 class Sasl(Section):

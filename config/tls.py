@@ -18,8 +18,8 @@ from operator import attrgetter
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
 
-from tidegate.config.faults import ConfigError
-from tidegate.config.files import Source, file_error, read_secret
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.files import DefaultTrustStore, Source, file_error, read_secret
 from tidegate.config.sidecar import ClientAuth, Ssl
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def client_context(files: Ssl) -> TlsContext:
     context.check_hostname = files.verify_hostname
     # As in a trust store of Java, a trusted certificate need not be a root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    if files.ca_file is None:
+    if files.trusts_system:
         context.load_default_certs()
     _load_common(context, files)
     if files.cert_file is not None:
@@ -111,12 +111,12 @@ def _load_common(context: TlsContext, files: Ssl) -> None:
     if files.cipher_suites:
         context.set_ciphers(":".join(files.cipher_suites))
     if files.ca_file is not None:
-        authorities = _pem(files.ca_file, "CERTIFICATE", "certificate of an authority", files.ca_password_file)
-        context.trusted += (_hash(authorities),)
         try:
-            context.load_verify_locations(cadata=authorities)
-        except (ssl.SSLError, ValueError) as error:
-            raise file_error(files.ca_file, f"has a certificate that cannot be read ({_reason(error)})") from None
+            _load_authorities(context, files.ca_file, files.ca_password_file)
+        except ConfigError as error:
+            if not isinstance(files.ca_file, DefaultTrustStore):
+                raise
+            log.warning("%s", Fault(name="-Djavax.net.ssl.trustStore", reason=f"is ignored: {error}"))
     if files.crl_file is not None:
         revoked = _pem(files.crl_file, "X509 CRL", "revocation list")
         context.trusted += (_hash(revoked),)
@@ -126,6 +126,15 @@ def _load_common(context: TlsContext, files: Ssl) -> None:
                 context.load_verify_locations(cafile=path)
         except (ssl.SSLError, OSError) as error:
             raise file_error(files.crl_file, f"has a revocation list that cannot be read ({_reason(error)})") from None
+
+
+def _load_authorities(context: TlsContext, ca_file: Source, password_file: Source | None) -> None:
+    authorities = _pem(ca_file, "CERTIFICATE", "certificate of an authority", password_file)
+    context.trusted += (_hash(authorities),)
+    try:
+        context.load_verify_locations(cadata=authorities)
+    except (ssl.SSLError, ValueError) as error:
+        raise file_error(ca_file, f"has a certificate that cannot be read ({_reason(error)})") from None
 
 
 def _load_certificate(context: TlsContext, cert_file: Source, files: Ssl) -> None:

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from tidegate.config.client_options import is_without_effect, why_not_followed
 from tidegate.config.faults import ConfigError, Fault, dotted
+from tidegate.config.files import DefaultTrustStore
 from tidegate.config.properties import Property, provided
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.system_properties import SystemProperties, SystemProperty
@@ -96,7 +97,7 @@ class Translation:
         store = self.system_property("javax.net.ssl.trustStore")
         # If the file is missing, Java too falls back to the usual authorities.
         if store and os.path.isfile(store.value):
-            self.put(key, store.value, store)
+            self.put(key, DefaultTrustStore(store.value), store)
             if password := self.system_property("javax.net.ssl.trustStorePassword"):
                 self.put(password_key, password.inline(), password)
 

@@ -25,7 +25,7 @@ from pydantic import (
 )
 from pydantic_core import CoreSchema, core_schema
 
-from tidegate.config.files import Inline, Source
+from tidegate.config.files import DefaultTrustStore, Inline, Source
 from tidegate.config.redaction import HIDDEN, is_file_name
 
 PORT_MAX = 65535
@@ -344,7 +344,7 @@ def _source(value: object) -> Source:
 def _dumped(source: Source, info: SerializationInfo) -> Any:
     """A reload dumps and validates again, and must keep the content; JSON, as at /config, must have no secret."""
     if info.mode == "python":
-        return source if isinstance(source, Inline) else str(source)
+        return source if isinstance(source, Inline | DefaultTrustStore) else str(source)
     return str(source) if isinstance(source, Inline) or is_file_name(str(source)) else HIDDEN
 
 

@@ -6,6 +6,7 @@ are compared, not the contents of the files that they name.
 
 from collections.abc import Iterator
 
+from tidegate.config.files import DefaultTrustStore
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Cluster, Listener, Section, SecurityProtocol, SidecarConfig, Ssl
 
@@ -59,8 +60,12 @@ def _of_ssl(path: str, old: Ssl, new: Ssl) -> Iterator[str]:
 
 def _turned_off(path: str, old: Section, new: Section, *keys: str) -> Iterator[str]:
     for key in keys:
-        if getattr(old, key) and not getattr(new, key):
+        if _is_on(getattr(old, key)) and not _is_on(getattr(new, key)):
             yield f"{path}.{key} is off"
+
+
+def _is_on(value: object) -> bool:
+    return bool(value) and not isinstance(value, DefaultTrustStore)
 
 
 def _lowered(path: str, old: Section, new: Section, key: str, weakest_first: tuple[str, ...]) -> Iterator[str]:

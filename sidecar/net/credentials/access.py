@@ -219,7 +219,7 @@ class Access:
         The CAs of the system certify any host, to whoever owns it.
         """
         security = self._prepared.security
-        return is_tls(security.protocol) and security.ssl.verify_hostname and security.ssl.ca_file is not None
+        return is_tls(security.protocol) and security.ssl.verify_hostname and not security.ssl.trusts_system
 
     @property
     def login(self) -> Login | None:

@@ -33,6 +33,8 @@ KDC_TIMEOUT_S: Final = 120.0
 and does so again for each of the requests that a ticket takes."""
 PREFETCH_S: Final = 3.0
 """After this time, a renewal leaves the tickets of further brokers to their next login."""
+SYSTEM_KRB5_CONF: Final = "/etc/krb5.conf"
+"""Completes the file of Java's option, which may be meant for another program and lack the brokers' realm."""
 HOSTS_MAX: Final = 1000
 _SILENT_KDC: Final = "the KDC does not respond; check it, and its address in krb5.conf (KRB5_CONFIG)"
 _KEYTAB_FORMATS: Final = (b"\x05\x01", b"\x05\x02")
@@ -157,7 +159,7 @@ def _follow_krb5_conf_of_java() -> None:
             log.warning("%s", named.fault("is ignored, because KRB5_CONFIG names another file"))
     elif os.access(named.value, os.R_OK):
         # Not through os.environ, which the command of `tidegate run` inherits.
-        os.putenv("KRB5_CONFIG", os.path.abspath(named.value))
+        os.putenv("KRB5_CONFIG", f"{os.path.abspath(named.value)}:{SYSTEM_KRB5_CONF}")
     else:
         log.warning("%s", named.fault("is ignored, because its file cannot be read"))
 

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+import tidegate
+from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.sidecar_app import serving
@@ -12,6 +14,8 @@ from tests.support.waiting import until
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
+from tidegate.config.sidecar import Ssl
+from tidegate.config.tls import server_context
 
 OPTION = "-Djava.security.auth.login.config="
 SASL = "security.protocol=SASL_SSL\nsasl.mechanism="
@@ -132,6 +136,32 @@ def test_default_trust_store(monkeypatch):
     assert (own.ca_file, own.ca_password_file) == (Path("own.jks"), None)
     assert read(f"{PLAIN}sasl.username=a\nsasl.password=a").ssl.ca_file is None
     assert load_cluster("127.0.0.1:9", security={"security.protocol": "SSL"}).security.ssl.ca_file is None
+
+
+@pytest.mark.parametrize("store", ["brokers", "other", "broken"])
+async def test_store_adds_to_system_trust(store, tmp_path, monkeypatch, caplog):
+    brokers = Authority(tmp_path, "brokers")
+    stores = {"brokers": brokers.ca_file, "other": Authority(tmp_path, "other").ca_file, "broken": "login.conf"}
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djavax.net.ssl.trustStore={stores[store]}")
+    monkeypatch.setenv("SSL_CERT_FILE", str(stores["other" if store == "brokers" else "brokers"]))
+    files = read("security.protocol=SSL").ssl
+    assert Ssl.model_validate(files.model_dump()).trusts_system, "a reload dumps and validates the configuration"
+    async with FakeCluster(tls=server_context(Ssl(cert_file=brokers.sign("broker").both_file), "none")) as cluster:
+        found = await tidegate.wait_async(str(cluster.brokers[1].address), command_config="client.properties")
+    assert found.brokers == (1,)
+    assert ("trustStore: is ignored: login.conf" in caplog.text) == (store == "broken")
+
+
+@pytest.mark.parametrize("option", ['unsecuredLoginStringClaim_sub="ann"', 'clientId="${unset}"'])
+def test_whole_login_needs_no_jaas_file(option, caplog):
+    jaas = f"KafkaClient {{ a.OAuthBearerLoginModule required {option}; }};"
+    assert read(OAUTH.replace("https://issuer.test", "file:/token"), jaas).sasl.token_file == Path("/token")
+    assert "is ignored: login.conf:1" in caplog.text
+
+
+def test_kerberos_needs_its_module():
+    with pytest.raises(ConfigError, match="must have the login module Krb5LoginModule"):
+        read(f"{SASL}GSSAPI")
 
 
 def test_principal_option_wins(monkeypatch):

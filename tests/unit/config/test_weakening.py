@@ -3,6 +3,7 @@
 import pytest
 import yaml
 
+from tidegate.config.files import DefaultTrustStore
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.weakening import weakenings
 
@@ -55,3 +56,11 @@ def test_only_the_way_down_is_named(strong, weak, clause):
 
 def test_another_file_is_no_weakening():
     assert list(weakenings(parsed(STRICT), parsed(STRICT.replace(": /", ": /new/")))) == []
+
+
+def test_default_trust_store_is_weaker():
+    tree = yaml.safe_load(STRICT)
+    tree["cluster"]["security"]["ssl"]["ca_file"] = DefaultTrustStore("/cacerts")
+    assert list(weakenings(parsed(STRICT), SidecarConfig.model_validate(tree))) == [
+        "cluster.security.ssl.ca_file is off"
+    ]

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+import tidegate
 from tests.support.fake_broker import FakeCluster
 from tests.support.kdc import REALM, Kdc, accept_kerberos
 from tests.support.waiting import PATIENCE_S
@@ -55,6 +56,15 @@ async def test_krb5_conf_from_kafka_opts(kdc, logins, monkeypatch):
     done = await succeeds("run", "--", "sh", "-c", "echo ${KRB5_CONFIG-unset}")
     assert set(logins) == {(f"app@{REALM}", SERVICE)}
     assert done.stdout == "unset\n"
+
+
+async def test_unrelated_krb5_conf(kdc, logins, monkeypatch):
+    (kdc.folder / "other.conf").write_text("[libdefaults]\ndns_lookup_kdc = false\ndns_lookup_realm = false\n")
+    monkeypatch.setattr("tidegate.sidecar.net.credentials.kerberos.SYSTEM_KRB5_CONF", str(kdc.config))
+    monkeypatch.delenv("KRB5_CONFIG")
+    monkeypatch.setenv("KAFKA_OPTS", "-Djava.security.krb5.conf=other.conf", prepend=" ")
+    await tidegate.wait_async(command_config="client.properties")
+    assert set(logins) == {(f"app@{REALM}", SERVICE)}
 
 
 async def test_krb5_config_comes_first(logins, monkeypatch):
