@@ -6,12 +6,14 @@ waits for earlier ones. The exit code is 1 if a call failed, or something was no
 """
 
 import argparse
+import os
 import sys
 from collections import Counter
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 from tests.benchmarks.bulk_jobs import (
     beside_producer,
@@ -22,6 +24,7 @@ from tests.benchmarks.bulk_jobs import (
     remove_all,
 )
 from tests.benchmarks.bulk_loops import LOOPS, prepare
+from tests.benchmarks.routes import BASELINE
 from tests.benchmarks.write_barrier import say
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin
@@ -35,6 +38,7 @@ SIDECARS = {
     "default": ("alice", {}),
     "on_use": ("alice", {"write_barrier": "on_use"}),
     "effective": ("alice", {"write_barrier": "effective"}),
+    BASELINE: ("alice", {}),
     REFUSED: ("bob", {}),
 }
 """The sidecar's own user and its section `consistency`, for each mode; bob is refused DescribeQuorum."""
@@ -95,7 +99,8 @@ def sizes_of(job, args):
 
 def modes_of(job, args):
     """Returns the modes in which a job runs, `DIRECT` first."""
-    return sorted(args.modes or MODES.get(job, (DIRECT, "default")), key=lambda mode: mode != DIRECT)
+    modes = sorted(args.modes or MODES.get(job, (DIRECT, "default")), key=lambda mode: mode != DIRECT)
+    return [*modes, BASELINE] if args.baseline else modes
 
 
 def measure(version, args):
@@ -110,7 +115,9 @@ def measure(version, args):
             for size in sizes_of(job, args):
                 direct_s = None
                 for mode in modes_of(job, args):
-                    seconds, errors, not_made = run(cluster, job, size, mode)
+                    checkout = {"PYTHONPATH": str(args.baseline.resolve())} if mode == BASELINE else {}
+                    with patch.dict(os.environ, checkout):
+                        seconds, errors, not_made = run(cluster, job, size, mode)
                     compared = f"{seconds - direct_s:+.1f} | {seconds / direct_s:.2f}" if direct_s else " | "
                     direct_s = seconds if mode == DIRECT else direct_s
                     failed = ", ".join(f"{count} {error}" for error, count in Counter(errors).items()) or 0
@@ -127,7 +134,9 @@ def main(arguments=None):
     parser.add_argument("--jobs", nargs="+", choices=jobs, default=jobs, help="by default all")
     parser.add_argument("--sizes", nargs="+", type=int, default=SIZES, help=f"topics that a job provisions {SIZES}")
     parser.add_argument("--passes", type=int, help="of a job that repeats calls; by default each has its own number")
-    parser.add_argument("--modes", nargs="+", choices=[DIRECT, *SIDECARS], help="by default each job has its own")
+    modes = [mode for mode in (DIRECT, *SIDECARS) if mode != BASELINE]
+    parser.add_argument("--modes", nargs="+", choices=modes, help="by default each job has its own")
+    parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="of another version, run with its defaults")
     args = parser.parse_args(arguments)
     say("| Kafka | job | topics or passes | mode | seconds | more than direct | ratio | errors | not made |")
     say("|---" * 9 + "|")

@@ -25,6 +25,7 @@ ALICE = PlainLogin.of("alice")
 EFFECTIVE = {"consistency": {"write_barrier": "effective"}}
 """What `auto` does with writes that are not part of a bulk job."""
 WRITES = 200
+IDLE_S = 5
 IN_A_ROW = 10
 """Writes of each client before the other route has its turn."""
 BY_NAME = {kind.name: kind for kind in KINDS}
@@ -63,12 +64,12 @@ async def measure(routes, kind, clients, writes, limit_s):
     return latencies.values()
 
 
-async def run(routes, kinds, writes, limit_s):
+async def run(routes, kinds, at_a_time, writes, limit_s):
     """Prints a Markdown table in ms, row by row."""
     say("| Write | at a time | writes | direct p50 | sidecar p50 | ratio | direct p99 | sidecar p99 |")
     say("|---" * 8 + "|")
     # The first rows also warm up the brokers.
-    for clients in (10, 1):
+    for clients in at_a_time:
         for name in kinds:
             direct, through = await measure(routes, BY_NAME[name], clients, writes, limit_s)
             cells = [f"{percentile(each, share):.0f}" for share in (50, 99) for each in (direct, through)]
@@ -89,13 +90,21 @@ def main(arguments=None):
     parser.add_argument("--kinds", nargs="+", choices=BY_NAME, default=USUAL, help="of writes")
     parser.add_argument("--rounds", type=int, default=WRITES, help=f"writes for each row and route ({WRITES})")
     parser.add_argument("--seconds", type=float, default=math.inf, help="after which a row ends with fewer writes")
+    parser.add_argument("--at-a-time", type=int, nargs="+", default=(10, 1), help="writers, with rows for each number")
+    parser.add_argument("--idle-ms", type=int, default=500, help="the cluster's metadata.max.idle.interval.ms")
     args = parser.parse_args(arguments)
-    with KafkaCluster(version=args.version) as cluster, TemporaryDirectory() as folder:
+    overrides = {"metadata.max.idle.interval.ms": args.idle_ms}
+    with KafkaCluster(version=args.version, overrides=overrides) as cluster, TemporaryDirectory() as folder:
         login = login_settings(ALICE, Path(folder))
         with SidecarProcess(cluster.sasl_bootstrap, settings=login | EFFECTIVE) as sidecar:
-            asyncio.run(run((cluster.sasl_brokers[1], sidecar.nodes[1]), args.kinds, args.rounds, args.seconds))
+            routes = cluster.sasl_brokers[1], sidecar.nodes[1]
+            asyncio.run(run(routes, args.kinds, args.at_a_time, args.rounds, args.seconds))
             given_up = SidecarAdmin(sidecar.admin).metric("tidegate_holds_total", outcome="given_up")
+        before = cluster.image_offset(1)
+        time.sleep(IDLE_S)
+        growth = (cluster.image_offset(1) - before) / IDLE_S
     say(f"\nKafka {args.version}; {given_up:.0f} responses left without proof.")
+    say(f"The idle metadata log grows by {growth:.1f} records a second.")
 
 
 if __name__ == "__main__":
