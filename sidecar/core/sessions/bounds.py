@@ -204,10 +204,10 @@ class Bound:
     def renew_broker(self, broker: Broker, seq: Seq) -> bool:
         """Moves an unresolved promise on the same incarnation to ``seq``; returns False if there is none.
 
-        The broker itself still satisfies the promise. After False, the caller has to call `after_broker`.
+        This excludes no further broker. After False, the caller has to call `after_broker`, which may exclude some.
         """
         former = self.brokers.get(broker.node_id)
-        if former is None or former.incarnation != broker.incarnation:
+        if former is None or former.incarnation != broker.incarnation or former.offset != UNKNOWN_OFFSET:
             return False
         self.brokers[broker.node_id] = AfterBroker(broker.incarnation, seq)
         return True

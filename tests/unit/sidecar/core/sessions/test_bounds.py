@@ -370,6 +370,12 @@ def test_a_promise_is_renewed_only_on_the_same_process(other, seq) -> None:
     assert required(bound) == {"brokers": {1: AfterBroker(0, seq)}}
 
 
+def test_limited_promise_is_not_renewed() -> None:
+    """Other brokers may satisfy such a promise, so the fast path has to drop its routes to them."""
+    bound = Bound(brokers={1: AfterBroker(0, Seq(60), 12)})
+    assert not bound.renew_broker(broker(), Seq(70))
+
+
 def test_an_offset_explains_a_bound_only_if_it_raises_it_and_is_effective_only_on_request() -> None:
     bound = Bound(visible=10, why=WaitReason.OWN_WRITE)
     for offset in (10, 9):
