@@ -331,9 +331,10 @@ def _may_create(patch: Patch) -> None:
     patch.setattr(connection, "_all_on", lambda channel, reads: all(read.channel is channel for read in reads))
 
 
-@bug("own", "a read of the authorizer need not show the writes of its session in effect", Kind.CALM)
+@bug("own", "a read of log directories need not show the writes of its session in effect", Kind.CALM)
 def _writes_only_shown(patch: Patch) -> None:
     patch.setattr(bounds, "_ONLY_SHOWN", bounds._ONLY_SHOWN | {bounds.WaitReason.OWN_WRITE})
+    patch.setattr(bounds.Bound, "written", property(lambda _: -1, lambda *_: None))
 
 
 # ConsistencyState (KIP-1243)

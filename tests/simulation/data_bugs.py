@@ -64,7 +64,7 @@ def _one_after_the_other(patch: pytest.MonkeyPatch) -> None:
 
     def begin_anew(self: Timeouts, connection: ClientConnection) -> None:
         end_stall(self, connection)
-        stalls, now_ms = self.stalls, self._turn.now_ms
+        stalls, now_ms = self._stalls, self._turn.now_ms
         if stalls.is_over(connection, now_ms):
             stalls.end(connection)
             if head_of_line.is_blocked_by_read(connection):

@@ -145,6 +145,7 @@ class Driver:
         elif isinstance(event, ClientClosed):
             self._client_closed(event.connection)
         had_head = not core.cluster.head_is_refused
+        backlog = self._backlog()
         actions = core.handle(event, now_ms)
         if isinstance(event, ResponseReceived) and note_of(event.exchange).writes and not had_head:
             barrier_invariants.writes_are_held_without_a_head(self, event.exchange, actions)
@@ -155,7 +156,7 @@ class Driver:
         if world.log_replaced:
             world.check_log_replaced()
         world.forget_effects()
-        idle = isinstance(event, Tick) and not actions and core.wakeup_ms() <= now_ms
+        idle = isinstance(event, Tick) and not actions and core.wakeup_ms() <= now_ms and self._backlog() >= backlog
         self._ticks = self._ticks + 1 if idle else 0
         invariants.check(self, event)
 
@@ -169,6 +170,10 @@ class Driver:
             alive = process is not None and process.alive
             visible = process.visible if process is not None and alive else self.world.log.committed
             self.promised[broker.node_id, broker.incarnation, seq] = visible
+
+    def _backlog(self) -> int:
+        """Returns how many operations are woken. Trying a slice of them is progress, even without an action."""
+        return sum(map(len, self.core.gate.purgatory._woken))
 
     def _plan_tick(self) -> None:
         wakeup_ms = self.core.wakeup_ms()

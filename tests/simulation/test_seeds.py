@@ -13,7 +13,7 @@ from tidegate.sidecar.net.admin.counters import CAUSES, DECISIONS, OUTCOMES
 pytestmark = pytest.mark.timeout(900)
 """A machine may be slow."""
 
-COUNTED_SEEDS: Final = 320
+COUNTED_SEEDS: Final = 400
 CHUNK, CHUNKS = (10 * COUNTED_SEEDS, 50) if os.environ.get("TIDEGATE_NIGHTLY") else (COUNTED_SEEDS, 2)
 """Among hundreds of small chunks, some would have too few of a rare thing by chance."""
 COUNTS_MIN: Final = {

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from tests.simulation.requests import Seen
-from tests.simulation.scenario import KINDS
+from tests.simulation.scenario import KINDS, Kind
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.sidecar.core.cluster.ids import NEVER, Offset
@@ -34,7 +34,9 @@ class AskingWorld(World):
     def _ask(self) -> None:
         random, committed = self._token_random, self.log.committed
         merged = Offset(max(-1, committed + random.choice(OVER))) if random.random() < 0.5 else Offset(-1)
-        if names := [name for name in sorted(self._seen) if self.driver.core.sessions.find(name)]:
+        names = [name for name in sorted(self._seen) if self.driver.core.sessions.find(name)]
+        # Token requests count as held, so under a low limit they would crowd out the final reads.
+        if names and not (self.healed and self.scenario.kind is Kind.PRESSURE):
             request = TokenRequested(random.choice(names), merged)
             self._asked[request] = self.generation, self.seen(request.session_name), committed
             self.driver.handle(request)
