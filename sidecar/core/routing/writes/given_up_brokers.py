@@ -95,4 +95,5 @@ class GivenUpBrokers:
     def reset(self) -> None:
         """Waits for all brokers again, because the metadata log was replaced."""
         self.node_ids.clear()
+        self._by_api.clear()
         self._heads = RecentHeads(self._purgatory.turn)

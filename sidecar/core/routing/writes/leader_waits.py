@@ -11,9 +11,9 @@ is ready as soon as one of these holds:
 If a topic was missing before, its leader is checked only after catching up, because until then the leader may serve an
 earlier topic of that name.
 
-A topic that appears without a CreateTopics through this sidecar, as by auto-creation, is a write like any other. The
-response waits until all brokers show the topic, since any broker may coordinate its consumers. The topic also becomes
-a pending write, for the clients whose responses cannot wait that long.
+A topic that appears without a CreateTopics through this sidecar, as by auto-creation, becomes a pending write, so
+that a commit waits until its coordinator has the topic. The response still waits only for the leaders, because a
+producer may send no records at all until the response arrives.
 
 The response leaves unchanged, at the deadline of its read or the stall limit at the latest. Responses that list the
 same topics share one wait. A response may then also wait for pending writes (`Uses.awaited_by_metadata`).
@@ -31,7 +31,6 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.names import Names, Resource
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, Purgatory
-from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckRequests
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.uses import AwaitedWrites, Uses
@@ -85,6 +84,7 @@ class LeaderWaits:
             return None
         write = Write(self.requests, Names(frozenset((Resource.TOPIC, topic) for topic in new.untracked)))
         write.session_name = exchange.connection.session_name
+        write.delays_metadata = False
         self._uses.pending.add(write)
         self._uses.watch_after_write()
         return write
@@ -101,9 +101,7 @@ class LeaderWait(DelayedOperation):
         assert exchange.channel is not None, "a broker has responded"
         purgatory = self._purgatory = waits.requests.purgatory
         super().__init__(purgatory.turn.now_ms, purgatory.turn.now_ms + purgatory.settings.wait_timeout_ms)
-        awaits_all = new.untracked and purgatory.settings.write_barrier is not Barrier.ON_USE
-        others = purgatory.cluster.view.brokers if awaits_all else ()
-        self.leaders = {node_id: LedPartitions() for node_id in others} | new.leaders
+        self.leaders = dict(new.leaders)
         self._not_ready = dict(self.leaders)
         self._write = write
         self._waits = waits
@@ -164,8 +162,7 @@ class LeaderWait(DelayedOperation):
         self._end()
         for node_id in self.leaders:
             self._waits.given_up.add(node_id)
-            topic = "a topic that it leads" if node_id in self._new.leaders else "a new topic"
-            text = f"broker {node_id} was not ready for {topic} within consistency.wait_timeout_ms"
+            text = f"broker {node_id} was not ready for a topic that it leads within consistency.wait_timeout_ms"
             self._purgatory.turn.add(LogMessage("warning", f"{text}: clients are sent to it all the same"))
 
     def _has_positions(self, broker: Broker) -> bool:

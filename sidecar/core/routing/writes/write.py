@@ -33,6 +33,7 @@ class Write(DelayedOperation):
         names: the topics, groups, transactional ids and users that the write concerns.
         deleted: the topics that the write has deleted.
         changes_partitions: the write creates, extends or deletes topics, which affects their present clients too.
+        delays_metadata: False for auto-created topics, whose Metadata responses wait only for the leaders.
         is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
         needs_effect: a broker has to apply the write; otherwise showing the write is enough.
         session_name: the writer's session; None if there is no single writer.
@@ -52,6 +53,7 @@ class Write(DelayedOperation):
         self.names = _bounded(names)
         self.deleted = Names()
         self.changes_partitions = True
+        self.delays_metadata = True
         self.is_access = False
         self.needs_effect = needs_effect
         self.session_name: str | None = None
@@ -93,7 +95,7 @@ class Write(DelayedOperation):
 
     def delays(self, use: Use) -> bool:
         """Returns whether a use has to wait for this pending write, at brokers where the write is not proven."""
-        if self.acknowledged >= use.before:
+        if self.acknowledged >= use.before or not (self.delays_metadata or use.follows_partitions):
             return False
         if use.unnamed and self.names.has_kind(use.unnamed):
             return True
@@ -134,6 +136,7 @@ class Write(DelayedOperation):
         merged = Write(self._requests, self.names | later.names, needs_effect=self.needs_effect or later.needs_effect)
         merged.deleted = _bounded(self.deleted | later.deleted)
         merged.changes_partitions = self.changes_partitions or later.changes_partitions
+        merged.delays_metadata = self.delays_metadata or later.delays_metadata
         merged.is_access = self.is_access or later.is_access
         merged.session_name = self.session_name if self.session_name == later.session_name else None
         merged.acknowledged = self.acknowledged

@@ -15,6 +15,7 @@ from tidegate.sidecar.core.cluster.events import PositionReceived, ProbeDelayed
 from tidegate.sidecar.core.cluster.known_topics import DELETED_MAX, KnownTopics, serves
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
+from tidegate.sidecar.core.exchanges.names import Resource, Use
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes import leader_waits
 
@@ -318,15 +319,17 @@ def test_no_leader_has_to_reach_an_offset_of_another_log():
 
 
 @pytest.mark.parametrize("is_auto_created", [True, False])
-def test_auto_created_awaits_all_brokers(is_auto_created):
+def test_producer_awaits_only_leaders(is_auto_created):
     reader = Reader()
     talk = reader.talk
     reader.reads(MISSING)
     talk.core.gate.leader_waits.known.note_created([] if is_auto_created else ["orders"])
     reader.reads(topic(leaders=(1,)))
     talk.shows(1, 11)
-    assert reader.leader_says(True, 1) == ([] if is_auto_created else released())
-    assert talk.shows(2, 11) == (released() if is_auto_created else [])
+    assert reader.leader_says(True, 1) == released()
+    assert len(talk.core.gate.barrier.pending.writes) == is_auto_created
+    use = Use(since={(Resource.TOPIC, "orders"): talk.core.turn.seq}, before=talk.core.turn.seq)
+    assert not talk.core.gate.uses.delays_metadata(use)
 
 
 def test_commit_awaits_auto_created_topic():
