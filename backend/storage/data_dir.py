@@ -67,6 +67,21 @@ def check_majority(storages: Mapping[int, ReplicaStorage], voters: Collection[in
                 f"node {node_id} has committed records up to offset {committed - 1}, which the controllers {behind} "
                 f"lack. {LOST_DATA}"
             )
+        # Older releases stored no high watermark. But any record proves that a majority has voted in its epoch.
+        epoch = _last_epoch(storage)
+        behind = sorted(voter for voter in voters if voter in storages and _known_epoch(storages[voter]) < epoch)
+        if 2 * len(behind) > len(voters):
+            raise WrongDirectory(
+                f"node {node_id} has records of epoch {epoch}, which the controllers {behind} lack. {LOST_DATA}"
+            )
+
+
+def _last_epoch(storage: ReplicaStorage) -> int:
+    return storage.epochs[-1].epoch if storage.epochs else 0
+
+
+def _known_epoch(storage: ReplicaStorage) -> int:
+    return max(storage.read_election_state().leader_epoch, _last_epoch(storage))
 
 
 def _check_voters(directory: Path, cluster_id: str, voters: Collection[int]) -> None:

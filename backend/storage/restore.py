@@ -41,6 +41,7 @@ def restore(
             if target.exists():
                 raise WrongDirectory(f"{target} exists already. Move it away, or set another data_dir.")
         latest = _latest_copy(source, cluster_id)
+        _check_single_backup(source, data_dir)
         disk = latest.storage.disk
         epoch = latest.storage.read_election_state().leader_epoch + EPOCHS_SKIPPED
         write_election_state(disk, ElectionState(leader_epoch=epoch), sorted(voters))
@@ -94,6 +95,18 @@ def _latest_copy(source: Path, cluster_id: str) -> _Copy:
                 f"{latest.directory} and {copy.directory} have different histories. Name the directory to keep."
             )
     return latest
+
+
+def _check_single_backup(source: Path, data_dir: Path) -> None:
+    """A repeated `cp` or `mv` puts the new backup inside the old one, which would be restored unnoticed."""
+    pattern = "node-*" if is_node_directory(source) else "*/node-*"
+    for directory in sorted(filter(is_node_directory, source.glob(pattern))):
+        inner = source / directory.relative_to(source).parts[0]
+        if inner.resolve() != data_dir.resolve():
+            raise WrongDirectory(
+                f"{source} contains a second backup, {inner}, which may be newer. "
+                f"Name that directory, or move it out of {source}."
+            )
 
 
 def _check_unused(directory: Path) -> None:

@@ -111,12 +111,16 @@ async def test_data_dir_may_move(data, tmp_path, caplog):
 
 
 @pytest.mark.ci
-async def test_lost_directories(data, tmp_path):
+@pytest.mark.parametrize("older_release", [False, True])
+async def test_lost_directories(data, tmp_path, older_release):
     await run(cluster(data, THREE), "orders")
     shutil.rmtree(data / "node-11")
     assert await run(cluster(data, THREE)) == ["orders"]
     shutil.rmtree(data / "node-11")
     shutil.rmtree(data / "node-12")
+    if older_release:
+        for node_id in (1, 13):
+            (data / f"node-{node_id}/__cluster_metadata-0/high-watermark").unlink()
     with pytest.raises(StartError, match=r"the controllers \[11, 12\] lack"):
         await run(cluster(data, THREE))
     assert await run(restored(data, cluster(tmp_path / "new", THREE))) == ["orders"]
@@ -182,6 +186,19 @@ async def test_restore_takes_the_latest_log(data, tmp_path):
     stored = files(data)
     assert await run(restored(data, cluster(tmp_path / "new"))) == ["new-0", "old"]
     assert files(data) == stored
+
+
+@pytest.mark.parametrize("copied", ["data", "data/node-1"])
+async def test_backup_inside_a_backup(data, tmp_path, copied):
+    source = tmp_path / copied
+    backup = tmp_path / "backup"
+    for topic in ("old", "new"):
+        await run(cluster(data), topic)
+        shutil.copytree(source, backup / source.name if backup.exists() else backup)
+    settings = cluster(tmp_path / "new")
+    with pytest.raises(StorageError, match=f"second backup, .*/backup/{source.name},"):
+        restored(backup, settings)
+    assert await run(restored(backup / source.name, settings)) == ["new", "old"]
 
 
 async def test_restore_refuses_bad_input(data, tmp_path):
