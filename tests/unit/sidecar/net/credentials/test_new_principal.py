@@ -134,7 +134,9 @@ async def test_neither_readiness_nor_a_client_notices(tmp_path, monkeypatch, cap
             probed = sidecar.app.driver.broker_pool.broker(1).probe_connection
             caplog.clear()
             for token in (FIRST, OTHER, "opaque"):
-                file.write_text(token)
+                # The sidecar reads the file in a thread, and would warn of a file that is half written.
+                (tmp_path / "next").write_text(token)
+                (tmp_path / "next").replace(file)
                 principal = None
                 while principal != TOKENS[token] or probed.session.credentials.token != token:
                     await client.send_bytes(request(ApiKey.FETCH, 12, {}))
