@@ -7,7 +7,7 @@ from tidegate.backend.storage.errors import LOST_DATA, StorageError
 
 
 def explain(error: BaseException) -> str | None:
-    """The cause and remedy of a failure; None if it is a bug."""
+    """Returns the cause and remedy of an error for the operator; None for an unexpected error, which is a bug."""
     match error:
         case BindError():
             return f"{error}; free the port or change it in the configuration"

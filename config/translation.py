@@ -87,7 +87,7 @@ class Translation:
         return named or inline
 
     def system_property(self, name: str) -> Property | None:
-        """Return a system property in the place of a client's property; None if it is not set, or empty."""
+        """Return a Java `-D` option as a `Property`; None if the option is unset or empty."""
         if (found := self.system.get(name)) is None or not found.value:
             return None
         return Property(source=found.variable, line=None, key=name, value=found.value)

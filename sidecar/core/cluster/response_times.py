@@ -31,7 +31,7 @@ REFERENCES: Final = 2
 
 @dataclass(slots=True)
 class _History:
-    """What the probes of one broker have shown.
+    """One broker's run of slow probes, and the timers of its overload.
 
     Attributes:
         slow_probes: how many of the latest probes were slow, in a row.

@@ -61,7 +61,7 @@ class UseTable:
     """The uses of all clients."""
 
     def __init__(self) -> None:
-        # All client ids share the row None, so that one limit covers them.
+        # Each connection has a row. The uses of all client ids share the row with the key None, and its size limit.
         self._rows: dict[ClientConnection | None, _FirstUses] = {}
         self._written_names: dict[Name, LastWrite] = {}
         self._written_prefixes: dict[Name, LastWrite] = {}

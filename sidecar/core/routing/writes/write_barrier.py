@@ -39,7 +39,7 @@ ASKING_MAX: Final = 16
 ACCESS_WRITES_MAX: Final = 8
 """How many pending `is_access` writes are checked at once. A writer with more is unlikely to read in between."""
 PENDING_BYTES_MAX: Final = 32_768
-"""A pending write with a longer request and response drops its checks, which would keep both in memory."""
+"""Checks keep a write's request and response in memory, so a pending write above this size gets no checks."""
 _TIMEOUT_MARGIN: Final = 0.1
 _TIMEOUT_MARGIN_MS_MIN: Final = 100
 """A response leaves this much before the timeout of its request: the client's timer started before the sidecar's."""
