@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import errno
 import logging
+from collections.abc import Sized
 
 import pytest
 
@@ -60,6 +61,23 @@ async def test_channel_ends_with_its_identity(network):
         await instant()
         assert channel.ended
         await idle_until(301)
+
+
+@in_simulated_time
+async def test_ended_identity_leaks_nothing(network):
+    """Identities are never reused, so a leftover entry would show only as memory that grows with each login."""
+    async with routing(network, "bob") as (sidecar, client):
+        attributes = vars(sidecar.app.driver.broker_pool._channels[1])
+
+        def entry_count():
+            return sum(len(value) for value in attributes.values() if isinstance(value, Sized))
+
+        before = entry_count()
+        await client.ask(METADATA)
+        assert entry_count() > before
+        client.close()
+        await instant()
+        assert entry_count() == before
 
 
 @in_simulated_time

@@ -1,5 +1,7 @@
 """What a client gets for a broker's response, and what the sidecar learns from the response."""
 
+import asyncio
+
 import pytest
 
 from tests.support.fake_broker import FakeBroker
@@ -215,3 +217,26 @@ async def test_throttled_channel_is_replaced(network, throttle_ms, channels):
         client = await sidecar.connect(2, first=METADATA)
         await client.ask(METADATA)
         assert len({read.connection for read in sidecar.reads(1)}) == channels
+
+
+@in_simulated_time
+async def test_resent_read_drops_first_response(network):
+    """The channel is lost while its large response is being rewritten in pieces."""
+    async with simulated(network, consistency=NO_BARRIER) as sidecar:
+        await sidecar.create_topic()
+        client = await sidecar.connect(2, first=METADATA)
+        broker = sidecar.brokers[1]
+        describe = broker.handlers[ApiKey.METADATA]
+
+        def respond_and_hang_up(read):
+            broker.handlers[ApiKey.METADATA] = lambda again: describe(again) | ORDERS
+            asyncio.get_running_loop().call_soon(broker.hang_up, read.connection)
+            return describe(read) | {"topics": [{"name": "t" * 200}] * 2000}
+
+        broker.handlers[ApiKey.METADATA] = respond_and_hang_up
+        # The response to a read that may create topics is searched for missing topics, which takes many pieces.
+        may_create = {**ORDERS, "allow_auto_topic_creation": True}
+        body = await client.ask(request(ApiKey.METADATA, 12, 2, may_create, about="reader"))
+        await sleep_until(5)
+        assert [topic["name"] for topic in body["topics"]] == ["orders"]
+        assert (len(sidecar.reads(1)), len(client.responses)) == (3, 2)

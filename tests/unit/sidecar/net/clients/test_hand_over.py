@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to, sleep_until
 from tests.support.waiting import until
+from tests.unit.sidecar.net.brokers.network import amend
 from tests.unit.sidecar.net.simulated_sidecar import (
     ACKS_ONE,
     ACKS_ZERO,
@@ -20,6 +21,7 @@ from tests.unit.sidecar.net.simulated_sidecar import (
     simulated,
     with_logins,
 )
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
 
 SLOW_TO_READ = "broker 1 is slow to read records with acks=0"
@@ -91,6 +93,38 @@ async def test_stuck_produce_gets_30_s(network):
         await sidecar.app.hand_over()
         await sidecar.running
         assert producer.closed_s == about(1 + 30 + 4 + 1)
+
+
+@in_simulated_time
+async def test_stuck_produce_limit_is_exact(network):
+    resumed_s = []
+
+    async def check():
+        resumed_s.append(elapsed_s())
+
+    async with simulated(network) as sidecar:
+        await sidecar.waiting_client(ACKS_ONE, 99)
+        await sleep_until(1.12)
+        skip_to(1.125)
+        # Skipping a whole polling interval makes the next poll fall exactly on the limit.
+        at(31.02, skip_to, 31.125)
+        await sidecar.app.hand_over(check)
+    assert resumed_s == [about(31.125, 0.01)]
+
+
+@in_simulated_time
+async def test_unread_response_does_not_postpone(network, caplog):
+    """The producer's connection is still closing when the pause ends, but its records are delivered."""
+    async with simulated(network) as sidecar:
+        amend(sidecar.brokers[1], ApiKey.FETCH, responses=[{"partitions": [{"records": bytes(1 << 20)}]}])
+        producer = await sidecar.connect()
+        producer.transport.pause_reading()
+        await producer.send(ACKS_ZERO + FETCH)
+        producer.transport.write_eof()
+        await sidecar.app.hand_over()
+        assert elapsed_s() == about(4.5)
+        assert sidecar.produced() == 1
+    assert upgrade_log(caplog) == []
 
 
 @pytest.mark.parametrize("has_left", [True, False])
