@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import weakref
 from itertools import pairwise
-from types import SimpleNamespace
 
 import pytest
 
@@ -14,19 +13,8 @@ from tests.support.remedies import map_address
 from tests.support.sidecar_app import FAST, serving
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.waiting import until
-from tests.unit.sidecar.core.conversation import Conversation
-from tests.unit.sidecar.net.brokers.network import (
-    SILENCE,
-    Owner,
-    amend,
-    delay,
-    failure,
-    ignore,
-    logged,
-    plain_login,
-    settle,
-    wait,
-)
+from tests.unit.sidecar.net.brokers.network import SILENCE, amend, delay, failure, ignore, plain_login, settle, wait
+from tests.unit.sidecar.net.lone_driver import LoneDriver
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import ClusterSecurity
@@ -41,6 +29,7 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeOpened,
 )
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED
+from tidegate.sidecar.core.exchanges.events import StateRequested
 from tidegate.sidecar.net.brokers import broker_connection, connector
 from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe, is_own
 from tidegate.sidecar.net.brokers.connector import Connector
@@ -134,11 +123,17 @@ def any_rate(monkeypatch):
 
 @contextlib.contextmanager
 def watching(host="127.0.0.1", *, security=None, is_idle=False, spare=None, own=()):
-    """Yields a probe of broker 1, and its owner."""
-    owner = Owner()
+    """Yields a probe of broker 1, and its driver. The test orders the probes in the core's place."""
+    owner = LoneDriver()
     owner.own_addresses.update(own)
-    probes = SimpleNamespace(cluster=Conversation(brokers=1).core.cluster, is_idle=is_idle)
-    probes.cluster.members.cluster_id = "fake"
+    owner.discover(1, 2)
+    # A sidecar is idle while some broker is live and nobody looks at its state.
+    owner.report(ProbeOpened(2))
+    owner.report(PositionReceived(2, owner.broker_pool.probes[2], 100))
+    if not is_idle:
+        owner.report(StateRequested())
+    probes = owner.core.probes
+    assert probes.is_idle is is_idle
     probe = BrokerProbe(owner, Connector(security or ClusterSecurity()), Address(1, host, 9001), probes, spare)
     with contextlib.closing(probe):
         yield probe, owner
@@ -150,6 +145,10 @@ async def started(network, **settings):
 
 def hang_up(request):
     raise HangUp
+
+
+def probe_log(caplog):
+    return [(record.levelname, record.message) for record in caplog.records if record.name == "tidegate.links"]
 
 
 async def head_of(probe, owner):
@@ -237,7 +236,7 @@ async def test_a_lost_probe_connection_is_reported_once_and_replaced_at_once(net
         await wait(30)
         assert (owner.taken(), probe.fault) == ([ProbeOpened(1, "127.0.0.1:9001", 1000)], None)
     assert dict(owner.counters.probe_failures) == ({(1, cause): 1} if why else {})
-    assert logged(caplog) == ([("WARNING", f"broker 1 at 127.0.0.1:9001 is down: {why}")] if why else [])
+    assert probe_log(caplog) == ([("WARNING", f"broker 1 at 127.0.0.1:9001 is down: {why}")] if why else [])
 
 
 @pytest.mark.usefixtures("any_rate")
@@ -253,7 +252,7 @@ async def test_a_broker_that_is_down_is_tried_at_growing_random_intervals_until_
         )
         why = f"cannot connect: Connection refused; {map_address('127.0.0.1:9001')}"
         assert await failure(connection_of(probe)) == ("closed", why)
-        assert logged(caplog) == [("WARNING", f"broker 1 at 127.0.0.1:9001 is down: {why}")]
+        assert probe_log(caplog) == [("WARNING", f"broker 1 at 127.0.0.1:9001 is down: {why}")]
         broker = await started(network)
         await wait(1)
         network.dialled.clear()
@@ -298,7 +297,7 @@ async def test_a_refused_login_is_tried_rarely_but_the_broker_every_second(netwo
         assert network.times == [0, 1, 1.6, 2.6, 3.6, 4.6, 4.8]
         assert [each.connection for each in broker.asked_for(ApiKey.SASL_AUTHENTICATE)] == [1, 3, 7]
         assert (owner.taken(), network.open_wires) == ([LoginRefused(1, WRONG_PASSWORD)] * 3, [])
-        assert (await failure(connection_of(probe)), logged(caplog)) == (("login", WRONG_PASSWORD), [])
+        assert (await failure(connection_of(probe)), probe_log(caplog)) == (("login", WRONG_PASSWORD), [])
         sasl.passwords["alice"] = "secret"
         await wait(7)
         assert owner.taken() == [OPENED]
@@ -373,7 +372,7 @@ async def test_a_broker_that_is_advertised_at_our_own_port_is_not_used(network, 
         cause, text = await failure(probe.endpoint())
     ours = "it is advertised at 127.0.0.1:9001, a port of this sidecar; correct the broker's advertised.listeners"
     assert (cause, text == ours) == (("resolve", False) if host == "nowhere" else ("connect", True))
-    assert (("WARNING", f"broker 1 is not used: {text}") in logged(caplog)) is (cause == "connect")
+    assert (("WARNING", f"broker 1 is not used: {text}") in probe_log(caplog)) is (cause == "connect")
     assert network.dialled == []
 
 
