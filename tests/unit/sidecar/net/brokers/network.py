@@ -16,8 +16,6 @@ from tests.support.simulated_time import elapsed_s
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.files import Inline
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.sidecar.net.admin.counters import Counters
-from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 
 SILENCE = object()
@@ -195,6 +193,7 @@ class Network:
 
     def socket(self, family):
         self.sockets.append(Socket(family))
+        self.sockets[-1].created_s = elapsed_s()
         return self.sockets[-1]
 
     # The methods of an event loop
@@ -226,25 +225,6 @@ class Network:
         self.listeners[address] = factory
         listening = SimpleNamespace(getsockname=lambda: address, fileno=lambda: 1 << 20)
         return SimpleNamespace(sockets=[listening], close=lambda: self.listeners.pop(address))
-
-
-class Owner:
-    """Stands in for the driver: keeps the events, and passes them to a core if it has one."""
-
-    def __init__(self, core=None):
-        self.counters, self.own_addresses = Counters(), set()
-        self.log_throttle = LogThrottle(asyncio.get_running_loop().call_later)
-        self.events, self._core = [], core
-
-    def handle(self, event):
-        self.events.append(event)
-        if self._core is not None:
-            self._core(event)
-
-    def taken(self):
-        """Returns the events since the last call."""
-        events, self.events = self.events, []
-        return events
 
 
 async def _or_fault(outcome):
@@ -298,9 +278,9 @@ def ignore(broker, api_key):
     broker.handlers[api_key] = lambda request: None
 
 
-def plain_login():
-    """Returns the settings with which alice logs in; simulated time would not wait for a file to be read."""
-    sasl = {"mechanism": "PLAIN", "username": "alice", "password_file": Inline("the test", "secret")}
+def plain_login(user="alice"):
+    """Returns the settings with which a user logs in; simulated time would not wait for a file to be read."""
+    sasl = {"mechanism": "PLAIN", "username": user, "password_file": Inline("the test", "secret")}
     return ClusterSecurity.model_validate({"protocol": "SASL_PLAINTEXT", "sasl": sasl})
 
 

@@ -2,43 +2,23 @@
 
 import asyncio
 import logging
-from types import SimpleNamespace
 
 import pytest
 
 from tests.support.fake_login import FakeSasl
 from tests.support.remedies import CHECK_ADDRESS
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time
-from tests.unit.sidecar.core.conversation import Conversation
-from tests.unit.sidecar.net.brokers.network import Owner, amend, failure, ignore, logged, plain_login, settle, wait
+from tests.unit.sidecar.net.brokers.network import amend, failure, ignore, plain_login, settle, wait
+from tests.unit.sidecar.net.brokers.pooled_driver import pooled_driver
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
-from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed, LoginRefused
-from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
+from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
+from tidegate.sidecar.net.brokers import connector
 from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.description import describe
-from tidegate.sidecar.net.brokers.discovery import INTERVAL_S, RETRY_S, ClusterUnreachable, Discovery
-
-
-@pytest.mark.parametrize(("up", "pause_s"), [((), RETRY_S), ((1,), RETRY_S), ((1, 2), INTERVAL_S)])
-async def test_the_next_round_comes_soon_unless_all_brokers_are_up(up, pause_s):
-    async def list_brokers():
-        return SimpleNamespace(cluster=SimpleNamespace(cluster_id="c", brokers=()))
-
-    talk = Conversation(brokers=2)
-    talk.up(*up, at=10)
-    discovery = Discovery(
-        SimpleNamespace(cluster=talk.core.cluster, probes=talk.core.probes, owner=SimpleNamespace(log_throttle=None)),
-        [],
-        timeout_ms=1000,
-    )
-    discovery.list_brokers = list_brokers
-    assert await discovery._round() == pause_s
-
-
-# In simulated time
+from tidegate.sidecar.net.brokers.discovery import INTERVAL_S, RETRY_S, ClusterUnreachable
 
 REFUSED = f"cannot connect: Connection refused; {CHECK_ADDRESS}"
 
@@ -51,43 +31,55 @@ def address(node_id):
     return Address(node_id, "127.0.0.1", 9000 + node_id)
 
 
-def discovering(*node_ids, security=None, is_idle=False):
-    """Returns a discovery with these bootstrap servers, its core, and the owner between them. Nothing is probed."""
-    talk = Conversation(brokers=0)
-    owner = Owner(talk)
-    probes = SimpleNamespace(cluster=talk.core.cluster, is_idle=is_idle)
-    monitor = BrokerMonitor(
-        owner, probes, Connector(security or ClusterSecurity(), bootstrap=list(map(server, node_ids)))
-    )
-    found = Discovery(monitor, list(map(server, node_ids)), timeout_ms=2000)
-    return SimpleNamespace(discovery=found, talk=talk, owner=owner, monitor=monitor)
+def discovering(*node_ids, security=None, is_idle=True):
+    """Returns the broker pool of a driver with these bootstrap servers; an idle one probes once a minute."""
+    servers = list(map(server, node_ids))
+    return pooled_driver(servers, security, idle_interval_ms=60_000 if is_idle else 1000).broker_pool
 
 
-async def with_live_brokers(network, *bootstrap, **named):
-    """The same once brokers 1 and 2 of three are up, at offsets 10 and 20, with a connection each."""
-    cluster = await network.cluster(3)
-    it = discovering(*bootstrap, **named)
-    it.talk(ClusterDescribed("fake", 1, (address(1), address(2))))
+async def with_live_brokers(network, *bootstrap, sasl=None, **named):
+    """Returns a pool and three fake brokers, of which 1 and 2 are listed and probed, at offsets 10 and 20."""
+    cluster = await network.cluster(3, sasl=sasl)
     cluster.listed = {node_id: cluster.brokers[node_id].address for node_id in (1, 2)}
-    probes = {}
     for node_id in (1, 2):
-        it.talk.up(node_id, at=10 * node_id)
-        probes[node_id] = SimpleNamespace(probe_connection=await it.monitor.connector.connect(server(node_id)))
-    it.monitor.broker, it.brokers = probes.get, cluster.brokers
+        cluster.brokers[node_id].position = 10 * node_id
+    pool = discovering(*bootstrap, **named)
+    pool.owner.handle(ClusterDescribed("fake", 1, (address(1), address(2))))
+    await settle()
     network.dialled.clear()
-    return it
+    return pool, cluster.brokers
 
 
-def round_times(it):
+def round_times(pool):
     """Runs the discovery; returns a list that gets the time of each attempt."""
-    times, list_brokers = [], it.discovery.list_brokers
-    it.discovery.list_brokers = lambda: times.append(round(elapsed_s(), 6)) or list_brokers()
-    it.task = asyncio.create_task(it.discovery.run())
+    times, list_brokers = [], pool.discovery.list_brokers
+    pool.discovery.list_brokers = lambda: times.append(now_s()) or list_brokers()
+    pool.task = asyncio.create_task(pool.discovery.run())
     return times
 
 
 def dialled(network):
-    return [(at_s, port - 9000) for at_s, (_, port) in network.dialled]
+    return [(round(at_s, 3), port - 9000) for at_s, (_, port) in network.dialled]
+
+
+def now_s():
+    return round(elapsed_s(), 3)
+
+
+def known(pool):
+    return tuple(pool.cluster.members.addresses.values())
+
+
+@pytest.mark.parametrize(("down", "pause_s"), [((1, 2), RETRY_S), ((2,), RETRY_S), ((), INTERVAL_S)])
+@in_simulated_time
+async def test_down_broker_hastens_rounds(network, down, pause_s):
+    pool, brokers = await with_live_brokers(network, 3, is_idle=False)
+    for node_id in down:
+        await brokers[node_id].stop()
+    await settle()
+    times = round_times(pool)
+    await wait(pause_s + 0.1)
+    assert times == [0, pause_s]
 
 
 @pytest.mark.parametrize("source", ["DescribeCluster", "Metadata after an error", "Metadata", "Metadata v0"])
@@ -125,14 +117,15 @@ async def test_a_controller_and_a_cluster_without_live_brokers_describe_nothing(
 
 
 @in_simulated_time
-async def test_the_next_bootstrap_server_is_asked_after_a_second_and_no_connection_is_left(network):
+async def test_next_server_after_a_second(network):
     cluster = await network.cluster(2)
     ignore(cluster.brokers[1], ApiKey.DESCRIBE_CLUSTER)
-    it = discovering(1, 2)
-    listing = await it.discovery.list_brokers()
+    pool = discovering(1, 2)
+    listing = await pool.discovery.list_brokers()
     await settle()
-    assert (listing.server, listing.position, elapsed_s()) == (server(2), 100, 1)
-    assert (it.owner.events, network.open_wires) == ([listing.cluster], [])
+    assert (listing.server, listing.position, now_s()) == (server(2), 100, 1)
+    assert known(pool) == listing.cluster.brokers
+    assert [wire.is_closing() for wire in network.wires[:2]] == [True, False], "the second is kept for probes"
 
 
 @in_simulated_time
@@ -145,6 +138,7 @@ async def test_of_two_servers_that_respond_at_once_the_second_is_closed_too(netw
 
     for broker in cluster.brokers.values():
         broker.handlers[ApiKey.DESCRIBE_CLUSTER] = together
+    cluster.listed = {3: server(3)}
     at(1.5, go.set)
     await discovering(1, 2).discovery.list_brokers()
     await settle()
@@ -153,49 +147,50 @@ async def test_of_two_servers_that_respond_at_once_the_second_is_closed_too(netw
 
 @in_simulated_time
 async def test_live_brokers_are_asked_first_by_position_each_for_the_whole_timeout(network):
-    it = await with_live_brokers(network, 3)
+    pool, brokers = await with_live_brokers(network, 3)
     found = []
     for hangs in (2, 1, 3):
-        listing = await it.discovery.list_brokers()
-        found.append((listing.server, listing.position, elapsed_s()))
-        ignore(it.brokers[hangs], ApiKey.DESCRIBE_CLUSTER)
+        listing = await pool.discovery.list_brokers()
+        found.append((listing.server, listing.position, now_s()))
+        ignore(brokers[hangs], ApiKey.DESCRIBE_CLUSTER)
     assert found == [(server(2), 20, 0), (server(1), 10, 2), (server(3), 100, 6)]
     with pytest.raises(ClusterUnreachable) as caught:
-        await it.discovery.list_brokers()
+        await pool.discovery.list_brokers()
     assert str(caught.value).splitlines() == [f"{server(n)}: the cluster was not described in time" for n in (2, 1, 3)]
 
 
 @in_simulated_time
 async def test_a_broker_that_refuses_the_login_is_not_asked(network):
-    it = await with_live_brokers(network, 3)
-    it.talk(LoginRefused(2, "no"))
-    it.talk(LoginRefused(1, "no"))
-    await it.discovery.list_brokers()
+    sasl = FakeSasl()
+    pool, _ = await with_live_brokers(network, 3, sasl=sasl, security=plain_login())
+    assert set(pool.cluster.live) == {1, 2}
+    sasl.passwords["alice"] = "secret"
+    await pool.discovery.list_brokers()
     assert dialled(network) == [(0, 3)]
 
 
 @in_simulated_time
 async def test_new_bootstrap_servers_come_first_until_one_of_them_has_responded(network):
-    it = await with_live_brokers(network, 1)
-    it.discovery.use([server(1)])
-    found = [(await it.discovery.list_brokers()).server]
-    it.discovery.also_ask([server(4)])
-    it.discovery.use([server(3)])
-    await it.brokers[3].stop()
-    found.append((await it.discovery.list_brokers()).server)
-    await it.brokers[3].start()
-    found += [(await it.discovery.list_brokers()).server for _ in range(2)]
+    pool, brokers = await with_live_brokers(network, 1)
+    pool.discovery.use([server(1)])
+    found = [(await pool.discovery.list_brokers()).server]
+    pool.discovery.also_ask([server(4)])
+    pool.discovery.use([server(3)])
+    await brokers[3].stop()
+    found.append((await pool.discovery.list_brokers()).server)
+    await brokers[3].start()
+    found += [(await pool.discovery.list_brokers()).server for _ in range(2)]
     assert (found, dialled(network)) == ([server(n) for n in (2, 2, 3, 2)], [(0, 3), (0, 3)])
 
 
 @in_simulated_time
 async def test_inherited_brokers_are_forgotten_once_the_cluster_is_described(network):
-    await network.cluster()
-    it = discovering(3, 1)
-    it.discovery.also_ask([server(4)])
+    (await network.cluster()).listed = {5: server(5)}
+    pool = discovering(3, 1)
+    pool.discovery.also_ask([server(4)])
     for _ in range(2):
-        await it.discovery.list_brokers()
-    assert [node_id for _, node_id in dialled(network)] == [3, 4, 1, 3, 1]
+        await pool.discovery.list_brokers()
+    assert [node_id for _, node_id in dialled(network) if node_id != 5] == [3, 4, 1, 3, 1]
 
 
 @pytest.mark.parametrize(("bootstrap", "is_lasting"), [((1,), True), ((1, 2), False)])
@@ -211,51 +206,65 @@ async def test_a_failure_lasts_only_if_waiting_helps_with_no_server(network, boo
 @in_simulated_time
 async def test_rounds_come_every_five_seconds_and_up_to_24_times_rarer_while_idle(network, is_idle, expected):
     network.chance = 0.25
-    it = await with_live_brokers(network, 3, is_idle=is_idle)
-    times = round_times(it)
+    pool, _ = await with_live_brokers(network, 3, is_idle=is_idle)
+    times = round_times(pool)
     await wait(expected[-1] + 1)
-    assert (times, it.discovery.rounds) == (expected, 3)
+    assert (times, pool.discovery.rounds) == (expected, 3)
 
 
 @in_simulated_time
 async def test_a_refresh_or_new_servers_start_one_round_at_once_even_while_idle(network):
-    it = await with_live_brokers(network, 3, is_idle=True)
-    times = round_times(it)
-    at(20, it.discovery.refresh)
-    at(21, it.discovery.use, [server(3)])
-    at(22, it.discovery.use, [server(1)])
+    pool, _ = await with_live_brokers(network, 3)
+    times = round_times(pool)
+    at(20, pool.discovery.refresh)
+    at(21, pool.discovery.use, [server(3)])
+    at(22, pool.discovery.use, [server(1)])
     await wait(24)
     assert times == [0, 20, 22]
 
 
 @in_simulated_time
-async def test_a_failure_is_retried_twice_a_second_even_while_idle_and_each_change_is_logged(network, caplog):
+async def test_a_failure_is_retried_and_logged(network, caplog):
     caplog.set_level(logging.INFO)
-    it = discovering(2, 1, is_idle=True)
-    assert it.discovery.fault == "no server has responded yet"
-    times = round_times(it)
+    pool = discovering(2, 1)
+    assert pool.discovery.fault == "no server has responded yet"
+    times = round_times(pool)
     await wait(0.75)
     fault = f"127.0.0.1:9001: {REFUSED}; 127.0.0.1:9002: {REFUSED}"
-    assert (times, it.discovery.fault, it.discovery.described.is_set()) == ([0, 0.5], fault, False)
+    assert (times, pool.discovery.fault, pool.discovery.described.is_set()) == ([0, 0.5], fault, False)
     await network.cluster()
     await wait(1)
-    assert (it.discovery.fault, it.discovery.described.is_set()) == (None, True)
-    assert logged(caplog) == [
+    assert (pool.discovery.fault, pool.discovery.described.is_set()) == (None, True)
+    assert [(each.levelname, each.message) for each in caplog.records if each.name == "tidegate.discovery"] == [
         ("WARNING", f"cannot describe the cluster: {fault}"),
         ("INFO", "cluster fake has 1 brokers"),
     ]
 
 
 @in_simulated_time
-async def test_servers_that_refuse_the_login_stand_in_and_are_asked_ever_more_rarely(network):
+async def test_idling_does_not_delay_retry(network):
+    pool, brokers = await with_live_brokers(network, 4)
+    for broker in brokers.values():
+        amend(broker, ApiKey.DESCRIBE_CLUSTER, brokers=[])
+    times = round_times(pool)
+    await wait(1.1)
+    assert (times, pool.probes.is_idle) == ([0, 0.5, 1], True)
+
+
+@in_simulated_time
+async def test_servers_that_refuse_the_login_stand_in_and_are_asked_ever_more_rarely(network, monkeypatch):
+    # The probes of the stand-ins would use up the rate of connections.
+    monkeypatch.setattr(connector, "CONNECTS_MAX", 1000)
     cluster = await network.cluster(2, sasl=(sasl := FakeSasl()))
-    it = discovering(1, 3, 2, security=plain_login())
-    times = round_times(it)
+    pool = discovering(1, 3, 2, security=plain_login())
+    times = round_times(pool)
     await wait(5)
-    assert (times, it.discovery.described.is_set(), network.open_wires) == ([0, 1.6, 4.8], True, [])
-    assert set(it.owner.taken()) == {BrokersSeen((Address(-2, "127.0.0.1", 9001), Address(-4, "127.0.0.1", 9002)))}
+    assert (times, pool.discovery.described.is_set(), network.open_wires) == ([0, 1.6, 4.8], True, [])
+    assert known(pool) == (Address(-2, "127.0.0.1", 9001), Address(-4, "127.0.0.1", 9002))
     sasl.passwords["alice"] = "secret"
-    it.discovery.refresh()
+    # The only listed broker is down, so each round has to log in again.
+    cluster.listed = {5: server(5)}
+    pool.discovery.refresh()
     await settle()
     sasl.passwords.clear()
     await wait(2.5)
@@ -268,28 +277,29 @@ async def test_servers_that_refuse_the_login_stand_in_and_are_asked_ever_more_ra
 
 @in_simulated_time
 async def test_no_server_stands_in_while_a_broker_is_live(network):
-    it = await with_live_brokers(network, 3)
-    for broker in it.brokers.values():
-        del broker.handlers[ApiKey.DESCRIBE_CLUSTER]
-    round_times(it)
+    pool, brokers = await with_live_brokers(network, 3)
+    for node_id in (1, 2):
+        amend(brokers[node_id], ApiKey.DESCRIBE_CLUSTER, brokers=[])
+    del brokers[3].handlers[ApiKey.DESCRIBE_CLUSTER]
+    round_times(pool)
     await settle()
-    assert (it.discovery.rounds, it.owner.events) == (1, [])
+    assert (pool.discovery.rounds, known(pool)) == (1, (address(1), address(2)))
 
 
 @in_simulated_time
 async def test_a_server_that_hangs_does_not_stand_in(network):
     ignore((await network.cluster()).brokers[1], ApiKey.DESCRIBE_CLUSTER)
-    it = discovering(1)
-    times = round_times(it)
+    pool = discovering(1)
+    times = round_times(pool)
     await wait(3)
-    assert (times, it.owner.events, it.discovery.described.is_set()) == ([0, 2.5], [], False)
+    assert (times, known(pool), pool.discovery.described.is_set()) == ([0, 2.5], (), False)
 
 
 @in_simulated_time
 async def test_only_bootstrap_changes_the_id(network):
-    it = await with_live_brokers(network, 3)
+    pool, brokers = await with_live_brokers(network, 3)
     for node_id in (1, 2):
-        amend(it.brokers[node_id], ApiKey.DESCRIBE_CLUSTER, cluster_id="other")
-    assert (await it.discovery.list_brokers()).cluster.cluster_id == "fake"
-    amend(it.brokers[3], ApiKey.DESCRIBE_CLUSTER, cluster_id="other")
-    assert ((await it.discovery.list_brokers()).cluster.cluster_id, elapsed_s()) == ("other", 0)
+        amend(brokers[node_id], ApiKey.DESCRIBE_CLUSTER, cluster_id="other")
+    assert (await pool.discovery.list_brokers()).cluster.cluster_id == "fake"
+    amend(brokers[3], ApiKey.DESCRIBE_CLUSTER, cluster_id="other")
+    assert ((await pool.discovery.list_brokers()).cluster.cluster_id, now_s()) == ("other", 0)
