@@ -11,6 +11,7 @@ because simulated time would not wait for TCP's acknowledgements.
 import asyncio
 import contextlib
 import socket
+import weakref
 from functools import partial
 
 import pytest
@@ -27,6 +28,7 @@ from tidegate.codec.headers import peek_request, response_body_offset
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
 from tidegate.sidecar.net.clients.connection import Client
+from tidegate.sidecar.net.tls import open_tls
 
 PEER = "127.0.0.1:50000"
 ORDERS = {"topics": [{"name": "orders"}]}
@@ -70,6 +72,7 @@ class KafkaClient(asyncio.Protocol):
     """A client's end of its connection.
 
     Attributes:
+        accepted: a weak reference to the sidecar's `Client` at the other end.
         closed_s: when the client saw the sidecar end the connection; None before.
         ignores_close: the client then keeps its own side open.
     """
@@ -138,14 +141,28 @@ class SimulatedSidecar:
         self.clients = []
         self._network = network
 
-    async def connect(self, node_id=1, *, first=VERSIONS):
-        """Returns a client that has had its ``first`` response. Its ``upstream`` is the `Wire` to its broker."""
+    async def connect(self, node_id=1, *, first=VERSIONS, tls=None):
+        """Returns a client that has had its ``first`` response. Its ``upstream`` is the `Wire` to its broker.
+
+        Args:
+            tls: the client's context, if the listener has TLS.
+        """
         loop = asyncio.get_running_loop()
         driver = self.app.driver
         near, far = socket.socketpair()
         accepted = Client(driver, driver.listeners[0], node_id)
-        await loop.connect_accepted_socket(lambda: accepted, _Accepted(fileno=far.detach()))
-        _, client = await loop.connect_accepted_socket(KafkaClient, near)
+        client = KafkaClient()
+        accept = partial(loop.connect_accepted_socket, sock=_Accepted(fileno=far.detach()))
+        connect = partial(loop.connect_accepted_socket, sock=near)
+        if tls is None:
+            await accept(lambda: accepted)
+            await connect(lambda: client)
+        else:
+            await asyncio.gather(
+                open_tls(accept, accepted, driver.listeners[0].acceptor.context),
+                open_tls(connect, client, tls, server_hostname="127.0.0.1"),
+            )
+        client.accepted = weakref.ref(accepted)
         self.clients.append(client)
         await (client.ask(first) if first else instant())
         client.upstream = next((wire for wire in self._network.wires if wire.protocol is accepted.upstream), None)
@@ -205,7 +222,7 @@ class SimulatedSidecar:
 
 
 @contextlib.asynccontextmanager
-async def simulated(network, *, broker_count=2, sasl=None, carries_state=False, **sections):
+async def simulated(network, *, broker_count=2, sasl=None, carries_state=False, listener=None, **sections):
     """Yields a `SimulatedSidecar` with these sections of the configuration; almost no time has passed by then."""
     cluster = await network.cluster(broker_count, sasl=sasl)
 
@@ -220,7 +237,9 @@ async def simulated(network, *, broker_count=2, sasl=None, carries_state=False, 
         broker.handlers[ApiKey.PRODUCE] = lambda request: {} if request.body["acks"] else None
     port, admin, *node_ports = free_ports(6)
     tree = {
-        "listeners": [{"bind": f"127.0.0.1:{port}", "node_ports": f"{node_ports[0]}-{node_ports[-1]}"}],
+        "listeners": [
+            {"bind": f"127.0.0.1:{port}", "node_ports": f"{node_ports[0]}-{node_ports[-1]}", **(listener or {})}
+        ],
         "admin": {"bind": f"127.0.0.1:{admin}"},
         **sections,
         "cluster": {"bootstrap_servers": [str(cluster.brokers[1].address)], **sections.get("cluster", {})},

@@ -1,37 +1,46 @@
 """A client's connection to its broker: how it opens, is counted, waits for room, renews its login and ends."""
 
 import asyncio
+import contextlib
 import errno
+import gc
 import logging
 import socket
 import ssl
 import weakref
-from types import SimpleNamespace
+from itertools import permutations
+from unittest.mock import Mock, patch
 
 import pytest
 import uvloop
 
+from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster
-from tests.support.fake_login import FakeSasl
 from tests.support.sidecar_app import serving
-from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to
+from tests.support.simulated_time import at, in_simulated_time, sleep_until
 from tests.support.waiting import PATIENCE_S
-from tests.unit.sidecar.net.brokers.network import SILENCE, Wire, ignore, logged, settle, wait
-from tests.unit.sidecar.net.lone_driver import LoneDriver
+from tests.unit.sidecar.net.brokers.network import SILENCE, Wire, ignore, logged, plain_login, wait
+from tests.unit.sidecar.net.messages import request, response_to
+from tests.unit.sidecar.net.simulated_sidecar import (
+    ACKS_ONE,
+    ACKS_ZERO,
+    FETCH,
+    LIST_OFFSETS,
+    METADATA,
+    PEER,
+    VERSIONS,
+    about,
+    instant,
+    simulated,
+    with_logins,
+)
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
-from tidegate.codec.headers import RequestHeader, encode_request_header
-from tidegate.sidecar.core.cluster.events import PositionReceived, ProbeClosed, ProbeOpened
-from tidegate.sidecar.core.cluster.ids import OWN
-from tidegate.sidecar.core.exchanges.events import UpstreamClosed, UpstreamOpened
-from tidegate.sidecar.core.sessions.apis import Kind
-from tidegate.sidecar.net.brokers import upstream as upstream_module
+from tidegate.config.sidecar import ClusterSecurity
+from tidegate.sidecar.net import response_budget
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.upstream import Upstream
-from tidegate.sidecar.net.credentials.access import ClientTls, Endpoint
-from tidegate.sidecar.net.credentials.sasl import Credentials
-from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN
-from tidegate.sidecar.net.side import Side
+from tidegate.sidecar.net.response_budget import BYTES_MAX, LARGE_BYTES_MIN, Claim
 
 VISITS = 5
 
@@ -66,637 +75,651 @@ def test_an_upstream_connection_closed_while_opening_is_not_counted(monkeypatch:
 # In simulated time
 
 BROKER = "127.0.0.1", 9001
-PEER = "app:1"
-ALICE = Credentials(mechanism="PLAIN", username="alice", password="secret")
-BOB = Credentials(mechanism="PLAIN", username="bob", password="secret")
-REQUEST = frame(
-    encode_request_header(RequestHeader(api_key=ApiKey.API_VERSIONS, api_version=0, correlation_id=77, client_id="app"))
-)
+REFUSED = OSError(errno.ECONNREFUSED, "Connection refused")
+UNTRUSTED = ssl.SSLCertVerificationError()
+UNTRUSTED.verify_message = UNTRUSTED.verify_code = None
+
+plain_or_login = pytest.mark.parametrize("lends", [pytest.param(False, id="plain"), pytest.param(True, id="login")])
 
 
-class Client:
-    """Keeps what its upstream connection tells it."""
-
-    peer, relies_on_delivery, sent_acks_zero = PEER, False, False
-
-    def __init__(self, connection):
-        self.listener = SimpleNamespace(lends_identity=True)
-        self.connection = connection
-        self.updates, self.closes = 0, []
-
-    def update_reading(self):
-        self.updates += 1
-
-    def close(self, cause):
-        self.closes.append(cause)
+def one_broker(network, *, lends=False, lifetime_ms=0):
+    """Returns a `simulated` sidecar; if it ``lends`` its identity, it logs in as alice for its clients."""
+    settings = {"listener": {"identity": "sidecar"}, **with_logins(lifetime_ms=lifetime_ms)} if lends else {}
+    return simulated(network, broker_count=1, **settings)
 
 
-class Relay:
-    """Has real buffers, and keeps the responses."""
-
-    held, request_left, frame_bytes_max = False, 0, 1 << 16
-
-    def __init__(self, counters):
-        self.client, self.broker = Side(counters, True), Side(counters, False)
-        self.received, self.behind = [], []
-
-    def from_broker(self, data):
-        self.received.append(data)
-
-    def hold(self):
-        self.held = True
-
-    def send_held(self):
-        behind, self.behind, self.held = self.behind, [], False
-        self.broker.write(b"".join(behind))
-
-
-class Scene(LoneDriver):
-    """An upstream connection to broker 1, which begins to open, and its driver.
-
-    Attributes:
-        claims: those that the budget was given; it admits them if it `has_room`.
-    """
-
-    has_room = False
-
-    def __init__(self, network, *, login=None, tls=None, host=BROKER[0], **client):
-        super().__init__()
-        self.network = network
-        self.found = Endpoint(host, BROKER[1], tls, login)
-        self.connect_timeout_ms = 1500
-        self.claims = []
-        self.responses.budget.admits = lambda key, claim: self.claims.append(claim) or self.has_room
-        self.discover(1)
-        self.report(ProbeOpened(1, "127.0.0.1:9001"))
-        self.report(PositionReceived(1, self.broker_pool.probes[1], 100))
-        connection = self.core.open_client(1, OWN)
-        connection.relayed = SimpleNamespace(count=0)
-        self.client = Client(connection)
-        self.relay = Relay(self.counters)
-        vars(self.client).update(client)
-        self.upstream = Upstream(self, self.client, self.relay)
-        self.upstream.open(1)
-
-    async def endpoint(self, node_id):
-        if isinstance(self.found, Exception):
-            raise self.found
-        return self.found
-
-    def fail_probes(self):
-        self.report(ProbeClosed(1, "timeout"))
-
-    @property
-    def drops(self):
-        """The sizes and causes of what is reported as dropped."""
-        return [(size, cause) for cause, size in self.counters.dropped_bytes.items()]
-
-    @property
-    def wire(self):
-        return self.network.wires[-1]
-
-    @property
-    def kinds(self):
-        return [type(event) for event in self.events]
-
-    @property
-    def closed(self):
-        return {cause: count for (_, cause), count in self.counters.closed.items()}
-
-    def forgets_the_client(self):
-        """Whether the client is freed at once when nobody else refers to it."""
-        client, self.client = weakref.ref(self.client), None
-        return client() is None
-
-
-async def opened(network, **named):
-    network.listen(*BROKER)
-    it = Scene(network, **named)
-    await settle()
-    return it
-
-
-def accepting_at(network, time_s):
+def accept_at(network, time_s):
     """Lets attempts to connect hang until this time."""
-    network.listen(*BROKER)
     network.faults[BROKER] = accepted = asyncio.get_running_loop().create_future()
     at(time_s, lambda: accepted.done() or accepted.set_result(None))
 
 
-async def logged_in(network, lifetime_ms=10_000, **named):
-    """Returns an open connection with alice's login; one with the default lifetime is due to renew it at 8 s."""
-    sasl = FakeSasl(passwords={"alice": "secret", "bob": "secret"}, lifetime_ms=lifetime_ms)
-    broker = (await network.cluster(sasl=sasl)).brokers[1]
-    login = SimpleNamespace(current=lambda: ALICE, refresh=ALICE.refresh)
-    it = Scene(network, login=login, **named)
-    it.broker, it.sasl, it.login = broker, sasl, login
-    await settle()
-    return it
+def use_security(sidecar, security):
+    """Replaces `cluster.security` for new connections, as a reload does."""
+    access = sidecar.app.driver.broker_pool.connector.access
+    access.replace(access.prepare(security))
 
 
-def logins(it):
-    return [request.connection for request in it.broker.asked_for(ApiKey.SASL_AUTHENTICATE)]
+async def early_client(sidecar, data):
+    """Returns a client that has sent a request without waiting for its upstream connection."""
+    client = await sidecar.connect(first=None)
+    await client.send(data)
+    return client
 
 
-def is_deferred(side, wire):
-    """Whether the last of many writes in one turn of the event loop waits for the end of the turn."""
-    before = len(wire.written)
-    for _ in range(70):
-        side.write(REQUEST)
-    return len(wire.written) - before < 70 * len(REQUEST)
+async def leave(client):
+    client.close()
+    await instant()
+
+
+async def dismiss(client):
+    client.accepted().close("shutdown")
+    await instant()
+
+
+def broker_closes(sidecar):
+    return {cause: count for (side, cause), count in sidecar.counters.closed.items() if side == "broker" and count}
+
+
+def upstream_log(caplog):
+    return [record.message for record in caplog.records if record.name == "tidegate.upstream"]
+
+
+@pytest.fixture
+def no_gc():
+    gc.disable()
+    yield
+    gc.enable()
+
+
+# Opening
 
 
 @in_simulated_time
-async def test_requests_are_buffered_until_the_connection_is_open(network):
-    accepting_at(network, 1)
-    it = Scene(network)
-    it.relay.broker.write(b"12345")
-    upstream = it.upstream
-    assert (upstream.is_congested, upstream.is_full(4), upstream.is_full(5)) == (True, True, False)
-    assert (upstream.undelivered_bytes, upstream.delivered_bytes, upstream.was_reset) == (5, 0, False)
-    await wait(1)
-    assert (it.wire.written, it.events) == (b"12345", [UpstreamOpened(it.client.connection, 1, "127.0.0.1:9001")])
-    assert (upstream.is_full(0), it.client.updates, it.wire.is_paused) == (False, 1, False)
-    assert (it.counters.broker_connections[1], it.counters.opened["broker"]) == (1, 1)
-    assert it.wire.socket.options[socket.SOL_SOCKET, socket.SO_KEEPALIVE]
-    it.wire.buffered_bytes = 2
-    assert (upstream.undelivered_bytes, upstream.delivered_bytes) == (2, 3)
-    it.fail_probes()
-    await wait(300)
-    assert it.kinds == [UpstreamOpened], "no timeout is left"
+async def test_requests_wait_for_the_opening(network):
+    async with one_broker(network) as sidecar:
+        counters = sidecar.counters
+        own_count = counters.opened["broker"]
+        accept_at(network, 1)
+        client = await early_client(sidecar, FETCH)
+        upstream = client.accepted().upstream
+        size = len(FETCH)
+        assert (upstream.is_congested, upstream.is_full(size - 1), upstream.is_full(size)) == (True, True, False)
+        assert (upstream.undelivered_bytes, upstream.delivered_bytes) == (size, 0)
+        await wait(1)
+        wire = network.wires[-1]
+        assert (wire.written, len(client.responses)) == (FETCH, 1)
+        assert counters.broker_connections[1] == counters.opened["broker"] == own_count + 1
+        assert wire.socket.options[socket.SOL_SOCKET, socket.SO_KEEPALIVE]
+        wire.buffered_bytes = 2
+        assert (upstream.undelivered_bytes, upstream.delivered_bytes) == (2, size - 2)
+        wire.buffered_bytes = 0
+        await client.ask(METADATA)
+        assert wire.written == FETCH + METADATA
+        ignore(sidecar.brokers[1], ApiKey.API_VERSIONS)
+        await wait(40)
+        assert client.closed_s is None, "no timeout is left"
+
+
+@in_simulated_time
+async def test_opening_resumes_paused_client(network):
+    async with one_broker(network) as sidecar:
+        accept_at(network, 1)
+        records = {"acks": 0, "topic_data": [{"partition_data": [{"records": bytes(70_000)}]}]}
+        client = await early_client(sidecar, request(ApiKey.PRODUCE, 9, 1, records))
+        await client.send(ACKS_ZERO)
+        assert not client.accepted().transport.is_reading()
+        await wait(1)
+        assert sidecar.produced() == 2
 
 
 @pytest.mark.parametrize("side", ["client", "broker"])
 @in_simulated_time
-async def test_both_sides_send_in_bursts_once_the_connection_is_open(network, side):
-    network.listen(*BROKER)
-    it = Scene(network)
-    it.relay.client.open(to_client := Wire(None))
-    await settle()
-    assert is_deferred(getattr(it.relay, side), to_client if side == "client" else it.wire)
+async def test_both_sides_send_in_bursts(network, side):
+    async with one_broker(network) as sidecar:
+        client = await sidecar.connect()
+        sender = getattr(client.accepted().relay, side)
+        transport = client.upstream if side == "broker" else client.accepted().transport
+        with patch.object(transport, "write") as write:
+            for _ in range(70):
+                sender.write(ACKS_ZERO)
+        assert write.call_count < 70
 
 
 @pytest.mark.parametrize(
-    ("fault", "down_s", "ends_s", "reason"),
+    ("fault", "ends_s", "reason"),
     [
-        (None, 99, 0, "Connection refused"),
-        (OSError(), 99, 0, "OSError"),
-        (BrokerUnavailable("connect", "it is not allowed"), 99, 0, "it is not allowed"),
-        (ssl.SSLCertVerificationError(), 99, 0, "the certificate is not trusted: not valid"),
-        (SILENCE, 99, 10, "no connection within 10000 ms"),
-        (SILENCE, 2, 3, "no connection within cluster.probe.timeout_ms, and its probes fail"),
+        (REFUSED, 0, "Connection refused"),
+        (OSError(), 0, "OSError"),
+        (BrokerUnavailable("connect", "it is not allowed"), 0, "it is not allowed"),
+        (UNTRUSTED, 0, "the certificate is not trusted: not valid"),
+        (SILENCE, 10.5, "no connection within 10000 ms"),
     ],
 )
-@pytest.mark.parametrize("login", [None, ALICE], ids=["plain", "with a login"])
+@plain_or_login
 @in_simulated_time
-async def test_a_broker_that_cannot_be_reached_is_reported_with_the_reason(
-    network, caplog, login, fault, down_s, ends_s, reason
-):
+async def test_unreachable_broker_is_logged(network, caplog, lends, fault, ends_s, reason):
     caplog.set_level(logging.INFO, "tidegate.upstream")
-    if isinstance(fault, ssl.SSLError):
-        fault.verify_message = fault.verify_code = None
-    network.faults[BROKER] = fault or OSError(errno.ECONNREFUSED, "Connection refused")
-    it, times = Scene(network, login=login), []
-    it.handle = lambda event: times.append((type(event), elapsed_s()))
-    it.relay.broker.write(b"12345")
-    at(down_s, it.fail_probes)
-    await wait(20)
-    assert (times, it.drops, it.closed, it.relay.broker.ended) == ([(UpstreamClosed, ends_s)], [], {}, True)
-    assert [text.partition(";")[0] for _, text in logged(caplog)] == [
+    async with one_broker(network, lends=lends) as sidecar:
+        network.faults[BROKER] = fault
+        client = await early_client(sidecar, VERSIONS)
+        await wait(ends_s + 0.6)
+        assert client.closed_s == about(ends_s)
+        assert sidecar.close_causes == {"broker_unreachable": 1}
+        assert sidecar.counters.dropped_bytes == broker_closes(sidecar) == {}
+        assert all(each.is_closed for each in network.sockets)
+    assert [line.partition(";")[0] for line in upstream_log(caplog)] == [
         f"client {PEER}: cannot connect to broker 1: {reason}"
     ]
-    assert all(each.is_closed for each in network.sockets)
-    assert it.forgets_the_client()
 
 
-@pytest.mark.parametrize(
-    ("client", "closes", "drops", "kinds"),
-    [
-        ({"sent_acks_zero": True}, False, [(5, "broker_unreachable")], [UpstreamClosed]),
-        ({"relies_on_delivery": True}, True, [(5, "broker_unreachable")], []),
-        ({"sent_acks_zero": True}, True, [], []),
-    ],
-)
+@plain_or_login
 @in_simulated_time
-async def test_what_a_client_relies_on_is_dropped_if_the_broker_cannot_be_reached(
-    network, client, closes, drops, kinds
-):
-    it = Scene(network, **client)
-    it.relay.broker.write(b"12345")
-    assert it.upstream.sent_acks_zero is ("sent_acks_zero" in client)
-    if closes:
-        it.upstream.close()
-    await settle()
-    assert (it.drops, it.kinds, it.deliveries) == (drops, kinds, set())
+async def test_failed_probes_end_the_opening(network, caplog, no_gc, lends):
+    caplog.set_level(logging.INFO, "tidegate.upstream")
+    async with one_broker(network, lends=lends) as sidecar:
+        timeout_s = sidecar.app.config.cluster.probe.timeout_ms / 1000
+        network.faults[BROKER] = SILENCE
+        client = await early_client(sidecar, VERSIONS)
+        await sleep_until(1.5 * timeout_s)
+        await sidecar.brokers[1].stop()
+        await sleep_until(2 * timeout_s - 0.001)
+        assert upstream_log(caplog) == []
+        await wait(0.002)
+        why = "no connection within cluster.probe.timeout_ms, and its probes fail"
+        assert upstream_log(caplog) == [f"client {PEER}: cannot connect to broker 1: {why}"]
+        await wait(1)
+        assert client.accepted() is None
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+@in_simulated_time
+async def test_unreachable_broker_drops_records(network, has_left):
+    async with one_broker(network) as sidecar:
+        network.faults[BROKER] = SILENCE
+        producer = await early_client(sidecar, ACKS_ZERO)
+        if has_left:
+            await leave(producer)
+        assert [each.sent_acks_zero for each in sidecar.app.driver.deliveries] == [True] * has_left
+        await wait(12)
+        assert sidecar.counters.dropped_bytes == {"broker_unreachable": len(ACKS_ZERO)}
+        assert not sidecar.app.driver.deliveries
 
 
 @pytest.mark.parametrize("was_open", [True, False])
 @in_simulated_time
-async def test_the_end_is_reported_once_the_port_has_its_new_state(network, was_open):
-    if was_open:
-        network.listen(*BROKER)
-    it, asked = Scene(network), []
-    it.reachability = SimpleNamespace(connection_ended=lambda *given, was_open: asked.append((*given, was_open)))
-    await settle()
-    if was_open:
-        it.wire.comes(b"")
-        await settle()
-    ((node_id, report, told),) = asked
-    assert (node_id, told, UpstreamClosed in it.kinds) == (1, was_open, False)
-    report()
-    assert it.events[-1] == UpstreamClosed(it.client.connection)
+async def test_close_waits_for_port_state(network, was_open):
+    """A recent check of the port is enough after a close, but not after a failure to connect."""
+    async with one_broker(network) as sidecar:
+        first = await sidecar.connect()
+        second = await sidecar.connect()
+        first.upstream.peer.close()
+        await instant()
+        network.faults[BROKER] = REFUSED
+        if was_open:
+            second.upstream.peer.close()
+        else:
+            second = await sidecar.connect(first=None)
+        await wait(0.2)
+        assert second.closed_s is not None
+        assert sidecar.app.driver.listeners[0].refusing == ([] if was_open else [1])
 
 
-@pytest.mark.parametrize(("host", "family"), [("127.0.0.1", socket.AF_INET), ("::1", socket.AF_INET6)])
+@pytest.mark.parametrize(("host", "family"), [("127.0.0.2", socket.AF_INET), ("::1", socket.AF_INET6)])
 @in_simulated_time
-async def test_a_broker_that_accepts_gets_two_minutes_for_tls_whatever_its_probes_say(network, caplog, host, family):
+async def test_tls_gets_two_minutes(network, caplog, host, family):
+    """The broker accepts connections, so its failing probes do not count."""
     caplog.set_level(logging.INFO, "tidegate.upstream")
-    network.listen(host, BROKER[1])
-    tls = ClientTls(context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), server_hostname="kafka")
-    it = Scene(network, host=host, tls=tls)
-    it.fail_probes()
-    await wait(130)
-    (connected,) = network.sockets
-    assert (connected.family, connected.is_blocking) == (family, False)
-    assert connected.options[socket.IPPROTO_TCP, socket.TCP_NODELAY]
-    assert (it.wire.written[:1], it.wire.ended, it.kinds) == (b"\x16", ("aborted", 120), [UpstreamClosed])
-    assert logged(caplog)[0][1].endswith("it accepts connections, but does not respond")
+    async with simulated(network, cluster={"allowed_hosts": ["*"]}) as sidecar:
+        network.listen(host, 9002)
+        sidecar.cluster.listed = sidecar.cluster.addresses() | {2: Address(host, 9002)}
+        use_security(sidecar, ClusterSecurity(protocol="SSL"))
+        sidecar.app.discovery.refresh()
+        await sleep_until(1)
+        await sidecar.connect(2, first=None)
+        await sleep_until(2)
+        (wire,) = (each for each in network.wires if each.socket in network.sockets)
+        await sleep_until(122)
+        assert (wire.socket.family, wire.socket.is_blocking) == (family, False)
+        assert wire.socket.options[socket.IPPROTO_TCP, socket.TCP_NODELAY]
+        assert (wire.written[:1], wire.ended) == (b"\x16", ("aborted", about(121.5)))
+        assert sidecar.close_causes == {"broker_unreachable": 1}
+    assert upstream_log(caplog)[0].endswith("it accepts connections, but does not respond")
+
+
+@pytest.mark.parametrize(("closes_s", "acks", "ends_s"), [(0.5, 1, 6), (3, 1, 8), (0.5, 0, 121), (3, 0, 121)])
+@in_simulated_time
+async def test_close_shortens_a_hung_login(network, closes_s, acks, ends_s):
+    """The login gets five more seconds, unless records would be lost."""
+    async with one_broker(network, lends=True) as sidecar:
+        accept_at(network, 1)
+        ignore(sidecar.brokers[1], ApiKey.SASL_HANDSHAKE)
+        client = await early_client(sidecar, ACKS_ONE if acks else ACKS_ZERO)
+        await sleep_until(closes_s)
+        await dismiss(client)
+        await sleep_until(ends_s + 1)
+        assert network.wires[-1].ended == ("aborted", about(ends_s))
+
+
+@pytest.mark.parametrize(("identity", "principal"), [("sidecar", "alice"), ("client", None)])
+@in_simulated_time
+async def test_login_only_with_lent_identity(network, identity, principal):
+    async with simulated(network, listener={"identity": identity}, **with_logins()) as sidecar:
+        await sidecar.connect()
+        assert [each.principal for each in sidecar.brokers[1].asked if each.payload == VERSIONS[4:]] == [principal]
+
+
+# Closing
+
+
+@in_simulated_time
+async def test_close_stops_a_needless_opening(network, no_gc):
+    async with one_broker(network) as sidecar:
+        own_wires = list(network.wires)
+        accept_at(network, 1)
+        client = await sidecar.connect(first=None)
+        await leave(client)
+        await wait(12)
+        assert (network.wires, sidecar.app.driver.deliveries) == (own_wires, set())
+        assert client.accepted() is None
+
+
+@in_simulated_time
+async def test_late_opening_is_not_counted(network):
+    async with one_broker(network) as sidecar:
+        own_count = sidecar.counters.broker_connections[1]
+        network.faults[BROKER] = SILENCE
+        client = await sidecar.connect(first=None)
+        wire = Wire(client.accepted().upstream)
+        await leave(client)
+        wire.protocol.connection_made(wire)
+        await instant()
+        assert wire.ended == ("closed", about(0))
+        assert (broker_closes(sidecar), sidecar.counters.broker_connections[1]) == ({}, own_count)
+
+
+@pytest.mark.parametrize("acks", [0, 1])
+@in_simulated_time
+async def test_early_close_still_sends(network, acks):
+    async with one_broker(network) as sidecar:
+        deliveries = sidecar.app.driver.deliveries
+        accept_at(network, 1)
+        await dismiss(await early_client(sidecar, ACKS_ONE if acks else ACKS_ZERO))
+        assert len(deliveries) == (acks == 0)
+        await wait(12)
+        assert (sidecar.produced(), network.wires[-1].ended) == (1, ("closed", about(1)))
+        assert (broker_closes(sidecar), deliveries, sidecar.counters.dropped_bytes) == ({"ours": 1}, set(), {})
+
+
+@pytest.mark.parametrize("breaks", [False, True])
+@in_simulated_time
+async def test_acks_one_gets_five_seconds(network, breaks):
+    async with one_broker(network) as sidecar:
+        producer = await sidecar.stalled_producer(ACKS_ONE)
+        wire = producer.upstream
+        wire.abort = Mock(wraps=wire.abort)
+        await dismiss(producer)
+        wire.protocol.data_received(b"late")
+        if breaks:
+            at(2, wire.breaks)
+        await wait(7)
+        assert wire.ended == (("broken", 2) if breaks else ("aborted", about(5)))
+        assert wire.abort.called is not breaks
+        assert (broker_closes(sidecar), sidecar.counters.dropped_bytes) == ({"ours": 1}, {})
+
+
+@in_simulated_time
+async def test_close_waits_for_acks_zero(network, caplog):
+    async with one_broker(network) as sidecar:
+        deliveries = sidecar.app.driver.deliveries
+        producer = await sidecar.stalled_producer()
+        wire = producer.upstream
+        upstream = wire.protocol
+        upstream.pause_reading()
+        upstream.pause_writing()
+        producer.accepted().transport.abort()
+        await instant()
+        upstream.pause_reading()
+        upstream.resume_writing()
+        await wait(6)
+        assert (wire.ended, wire.is_paused, deliveries) == (None, False, {upstream})
+        wire.transmit()
+        close = wire.close
+        wire.close = lambda: wire.write(b"the close_notify of TLS") or close()
+        await wait(0.25)
+        assert (wire.ended[0], upstream.undelivered_bytes, sidecar.produced()) == ("closed", 0, 1)
+        wire.breaks()
+        await wait(125)
+        assert (deliveries, broker_closes(sidecar), logged(caplog)) == (set(), {"ours": 1}, [])
+
+
+@in_simulated_time
+async def test_second_close_changes_nothing(network):
+    async with one_broker(network) as sidecar:
+        producer = await sidecar.stalled_producer(has_left=True)
+        producer.upstream.protocol.close()
+        at(1, producer.upstream.breaks)
+        await wait(125)
+        assert sidecar.counters.dropped_bytes == {"broker_closed": len(ACKS_ZERO)}
+        assert not sidecar.app.driver.deliveries
+
+
+@pytest.mark.parametrize(("is_open", "acks"), [(True, 0), (True, 1), (False, 0)])
+@in_simulated_time
+async def test_giving_up_reports_once(network, is_open, acks):
+    async with one_broker(network) as sidecar:
+        own_count = len(network.wires)
+        data = ACKS_ONE if acks else ACKS_ZERO
+        if is_open:
+            producer = await sidecar.stalled_producer(data)
+        else:
+            accept_at(network, 1)
+            producer = await early_client(sidecar, data)
+        upstream = producer.accepted().upstream
+        if not acks:
+            await leave(producer)
+        upstream.give_up("shutdown")
+        assert (sidecar.app.driver.deliveries, upstream.undelivered_bytes) == (set(), 0)
+        await wait(12)
+        assert sidecar.counters.dropped_bytes == ({} if acks else {"shutdown": len(data)})
+        assert [wire.ended for wire in network.wires[own_count:]] == [("aborted", about(0))] * is_open
+        assert broker_closes(sidecar) == ({"ours": 1} if is_open else {})
 
 
 @pytest.mark.parametrize(
-    ("closes_s", "sent_acks_zero", "ends_s"), [(0.5, False, 6), (3, False, 8), (0.5, True, 121), (3, True, 121)]
-)
-@in_simulated_time
-async def test_a_login_that_hangs_gets_five_seconds_after_a_close_unless_records_would_be_lost(
-    network, closes_s, sent_acks_zero, ends_s
-):
-    accepting_at(network, 1)
-    it = Scene(network, login=ALICE, sent_acks_zero=sent_acks_zero)
-    it.relay.broker.write(b"12345")
-    at(closes_s, it.upstream.close)
-    await wait(130)
-    assert (it.wire.ended, it.events) == (("aborted", ends_s), [])
-
-
-@pytest.mark.parametrize("lends_identity", [True, False])
-@in_simulated_time
-async def test_the_sidecar_logs_in_only_for_clients_of_a_listener_that_lends_its_identity(network, lends_identity):
-    it = await logged_in(network, 0, listener=SimpleNamespace(lends_identity=lends_identity))
-    it.relay.broker.write(REQUEST)
-    await wait(1000)
-    assert (it.broker.asked[-1].principal, len(it.relay.received)) == ("alice" if lends_identity else None, 1)
-    assert (it.kinds, it.relay.held) == ([UpstreamOpened], False)
-
-
-@pytest.mark.parametrize("relies_on_delivery", [True, False])
-@in_simulated_time
-async def test_a_close_without_requests_stops_the_opening(network, relies_on_delivery):
-    accepting_at(network, 1)
-    it = Scene(network, relies_on_delivery=relies_on_delivery)
-    await settle()
-    it.upstream.close()
-    await wait(60)
-    assert (network.wires, it.events, it.deliveries, it.relay.broker.ended) == ([], [], set(), True)
-    assert it.forgets_the_client()
-
-
-@in_simulated_time
-async def test_a_connection_that_opens_after_its_close_is_closed_and_not_counted(network):
-    it = Scene(network)
-    await asyncio.sleep(0)
-    it.upstream.close()
-    it.upstream.connection_made(wire := Wire(it.upstream))
-    await settle()
-    assert (wire.ended, it.events, it.closed, it.counters.broker_connections[1]) == (("closed", 0), [], {}, 0)
-
-
-@pytest.mark.parametrize("relies_on_delivery", [True, False])
-@in_simulated_time
-async def test_requests_are_still_sent_after_a_close_that_comes_before_the_opening(network, relies_on_delivery):
-    accepting_at(network, 1)
-    it = Scene(network, relies_on_delivery=relies_on_delivery)
-    it.relay.broker.write(b"12345")
-    it.upstream.close()
-    assert bool(it.deliveries) is relies_on_delivery
-    await wait(60)
-    assert (it.wire.written, it.wire.ended, it.closed) == (b"12345", ("closed", 1), {"ours": 1})
-    assert (it.events, it.deliveries, it.drops, it.counters.broker_connections[1]) == ([], set(), [], 0)
-
-
-@pytest.mark.parametrize(("sent_s", "ended"), [(None, ("aborted", 5)), (2, ("broken", 2))])
-@in_simulated_time
-async def test_a_close_waits_five_seconds_for_requests_that_the_client_sends_again(network, sent_s, ended):
-    it = await opened(network)
-    it.wire.buffered_bytes, aborts, abort = 5, [], it.wire.abort
-    it.wire.abort = lambda: aborts.append(elapsed_s()) or abort()
-    it.upstream.close()
-    it.wire.protocol.data_received(b"late")
-    if sent_s:
-        at(sent_s, it.wire.breaks)
-    await wait(60)
-    assert (it.wire.ended, aborts, it.relay.received) == (ended, [] if sent_s else [5], [])
-    assert (it.kinds, it.drops, it.deliveries, it.closed) == ([UpstreamOpened], [], set(), {"ours": 1})
-
-
-@in_simulated_time
-async def test_a_close_waits_for_requests_that_the_client_relies_on_and_reads_meanwhile(network):
-    it = await opened(network, relies_on_delivery=True)
-    it.wire.buffered_bytes = 5
-    it.upstream.pause_reading()
-    it.upstream.pause_writing()
-    it.upstream.close()
-    it.upstream.pause_reading()
-    it.upstream.resume_writing()
-    await wait(6)
-    assert (it.wire.ended, it.wire.is_paused, it.deliveries) == (None, False, {it.upstream})
-    it.wire.buffered_bytes, close = 0, it.wire.close
-    it.wire.close = lambda: setattr(it.wire, "buffered_bytes", 24) or close()
-    await wait(0.25)
-    assert (it.wire.ended[0], it.upstream.undelivered_bytes) == ("closed", 0), "the close_notify of TLS does not count"
-    it.wire.breaks()
-    await wait(300)
-    assert (it.deliveries, it.drops, it.closed, it.client.closes) == (set(), [], {"ours": 1}, [])
-
-
-@in_simulated_time
-async def test_a_second_close_changes_nothing(network):
-    it = await opened(network, relies_on_delivery=True)
-    it.wire.buffered_bytes = 5
-    it.upstream.close()
-    it.upstream.close()
-    await wait(1)
-    it.wire.breaks()
-    await wait(300)
-    assert (it.deliveries, it.drops, it.client.closes) == (set(), [(5, "broker_closed")], [])
-
-
-@pytest.mark.parametrize(("is_open", "relies_on_delivery"), [(True, True), (True, False), (False, True)])
-@in_simulated_time
-async def test_giving_up_aborts_and_reports_what_the_client_relies_on_once(network, is_open, relies_on_delivery):
-    accepting_at(network, 0.5 if is_open else 2)
-    it = Scene(network, relies_on_delivery=relies_on_delivery)
-    it.relay.broker.write(b"12345")
-    await wait(1)
-    if is_open:
-        it.wire.buffered_bytes = 5
-    it.deliveries.add(it.upstream)
-    it.upstream.give_up("shutdown")
-    assert (it.deliveries, it.upstream.undelivered_bytes, it.relay.broker.ended) == (set(), 0, True)
-    await wait(60)
-    assert it.drops == [(5, "shutdown")] * relies_on_delivery
-    assert ([wire.ended for wire in network.wires], it.kinds) == (
-        [("aborted", 1)] * is_open,
-        [UpstreamOpened] * is_open,
-    )
-
-
-@pytest.mark.parametrize(
-    ("ends", "socket_error", "cause"),
+    ("end", "socket_error", "cause"),
     [
         (lambda wire: wire.comes(b""), 0, "broker_closed"),
         (lambda wire: wire.comes(b""), errno.ECONNRESET, "broker_reset"),
         (lambda wire: wire.breaks(BrokenPipeError()), 0, "broker_reset"),
+        (lambda wire: wire.breaks(), 0, "broker_closed"),
     ],
 )
 @in_simulated_time
-async def test_an_end_by_the_broker_is_reported_and_counted_by_its_kind(network, ends, socket_error, cause):
-    it = await opened(network)
-    it.wire.socket.error = socket_error
-    ends(it.wire)
-    await settle()
-    assert (it.kinds, it.closed, it.counters.broker_connections[1]) == ([UpstreamOpened, UpstreamClosed], {cause: 1}, 0)
-    assert (it.upstream.was_reset, it.relay.broker.ended) == (cause == "broker_reset", True)
-    assert it.forgets_the_client()
+async def test_end_by_broker_is_counted(network, no_gc, end, socket_error, cause):
+    async with one_broker(network) as sidecar:
+        own_count = sidecar.counters.broker_connections[1]
+        client = await sidecar.connect()
+        wire = client.upstream
+        wire.protocol.pause_writing()
+        wire.socket.error = socket_error
+        end(wire)
+        await wait(1)
+        assert client.closed_s == about(0)
+        assert (broker_closes(sidecar), sidecar.counters.broker_connections[1]) == ({cause: 1}, own_count)
+        upstream = weakref.ref(wire.protocol)
+        wire.protocol = None
+        assert (client.accepted(), upstream()) == (None, None), "freed without the garbage collector"
 
 
 @pytest.mark.parametrize(
-    ("error", "is_closed", "received"), [(OSError(), False, [b"last"]), (OSError(), True, []), (None, False, [])]
+    ("error", "is_closed", "count"), [(OSError(), False, 1), (OSError(), True, 0), (None, False, 0)]
 )
 @in_simulated_time
-async def test_responses_that_arrived_before_a_write_failed_are_delivered(
-    network, monkeypatch, error, is_closed, received
-):
-    monkeypatch.setattr(upstream_module, "take_unread", lambda transport: b"last")
-    it = await opened(network)
-    it.wire.breaks(error)
-    if is_closed:
-        it.upstream.close()
-    await settle()
-    assert it.relay.received == received
+async def test_failed_write_keeps_responses(network, error, is_closed, count):
+    async with one_broker(network) as sidecar:
+        client = await sidecar.waiting_client(LIST_OFFSETS, 99)
+        near, far = socket.socketpair()
+        with near, far:
+            far.send(response_to(LIST_OFFSETS[4:], offset=100, state=None))
+            client.upstream.socket.fileno = near.fileno
+            client.upstream.breaks(error)
+            if is_closed:
+                client.upstream.protocol.close()
+            await instant()
+        assert len(client.responses[1:]) == count
 
 
-@pytest.mark.parametrize("sent_acks_zero", [True, False])
-@pytest.mark.parametrize("sizes", [(0, 0, 0), (9, 2, 3), (1, 9, 3), (1, 2, 9)])
+@pytest.mark.parametrize(
+    ("acks", "sizes"), [(0, (0, 0, 0)), (0, (9, 2, 3)), (0, (1, 9, 3)), (0, (1, 2, 9)), (1, (9, 9, 9))]
+)
 @in_simulated_time
-async def test_records_without_acks_count_as_dropped_by_the_most_that_was_seen_waiting(network, sent_acks_zero, sizes):
+async def test_largest_backlog_is_dropped(network, acks, sizes):
     """A transport forgets its buffer when it breaks."""
-    it = await opened(network, sent_acks_zero=sent_acks_zero)
-    watched, at_eof, at_last = sizes
-    if watched:
-        it.wire.buffered_bytes = watched
-        it.upstream.pause_writing()
+    async with one_broker(network) as sidecar:
+        wire = (await early_client(sidecar, ACKS_ONE if acks else ACKS_ZERO)).upstream
+        watched, at_eof, at_last = sizes
+        if watched:
+            wire.buffered_bytes = watched
+            wire.protocol.pause_writing()
+            await wait(1)
+            wire.buffered_bytes = at_eof
+            wire.protocol.eof_received()
+        wire.buffered_bytes = at_last
+        wire.breaks()
+        await wait(125)
+        assert sidecar.counters.dropped_bytes == ({"broker_closed": 9} if watched and not acks else {})
+        assert wire.protocol.undelivered_bytes == 0
+
+
+@pytest.mark.parametrize("stalls", [True, False])
+@in_simulated_time
+async def test_stalled_broker_loses_client(network, caplog, stalls):
+    async with one_broker(network) as sidecar:
+        producer = await sidecar.stalled_producer()
+        upstream = producer.upstream.protocol
+        for call in (upstream.pause_writing, upstream.resume_writing, upstream.pause_writing, upstream.pause_writing):
+            call()
+            assert producer.accepted().transport.is_reading() is (call == upstream.resume_writing)
         await wait(1)
-        it.wire.buffered_bytes = at_eof
-        it.upstream.eof_received()
-    it.wire.buffered_bytes = at_last
-    it.wire.breaks()
-    await wait(300)
-    assert it.drops == [(9, "broker_closed")] * (sent_acks_zero and any(sizes))
-    assert (it.client.closes, it.upstream.undelivered_bytes) == ([], 0)
-
-
-@in_simulated_time
-async def test_a_connection_that_has_ended_is_freed_without_the_garbage_collector(network):
-    it = await opened(network)
-    it.upstream.pause_writing()
-    it.wire.breaks()
-    await settle()
-    upstream, it.upstream, it.wire.protocol = weakref.ref(it.upstream), None, None
-    assert upstream() is None
-
-
-@pytest.mark.parametrize("reads_again", [False, True])
-@in_simulated_time
-async def test_a_broker_that_reads_nothing_for_two_minutes_loses_its_client(network, caplog, reads_again):
-    it = await opened(network, relies_on_delivery=True)
-    it.wire.buffered_bytes = 5
-    for call in (it.upstream.pause_writing, it.upstream.resume_writing, it.upstream.pause_writing):
-        updates = it.client.updates
-        call()
-        assert (it.upstream.is_full(99), it.client.updates) == (call == it.upstream.pause_writing, updates + 1)
-    it.upstream.pause_writing()
-    await wait(1)
-    if reads_again:
-        it.upstream.resume_writing()
-    skip_to(121)
-    await wait(1)
-    stalls = not reads_again
-    assert (it.client.closes, it.drops) == (["broker_stalled"] * stalls, [(5, "broker_stalled")] * stalls)
-    assert logged(caplog)[:1] == [("WARNING", f"client {PEER} closed: broker 1 has read nothing for 120 s")] * stalls
-    assert it.wire.is_closing() is stalls
+        if not stalls:
+            upstream.resume_writing()
+        await sleep_until(122)
+        assert producer.upstream.is_closing() is stalls
+        assert sidecar.close_causes == ({"broker_stalled": 1} if stalls else {})
+        assert sidecar.counters.dropped_bytes == ({"broker_stalled": len(ACKS_ZERO)} if stalls else {})
+    assert upstream_log(caplog) == [f"client {PEER} closed: broker 1 has read nothing for 120 s"] * stalls
 
 
 @pytest.mark.parametrize(
     ("data", "cause", "why"),
     [
         (b"HTTP/1.1 400", "http", "this is the port of an HTTP server: use the port of a Kafka broker"),
-        (b"\xff\xff\xff\xff", "protocol", "a negative size"),
+        (b"\xff" * 12, "protocol", "frame.size at byte 0: -1 bytes; the limit is 2147483647 (limits.frame_bytes)"),
     ],
 )
 @in_simulated_time
-async def test_a_malformed_response_closes_both_connections(network, caplog, data, cause, why):
-    it = await opened(network)
-    it.upstream.unreadable(data, "a negative size")
-    await settle()
-    assert (it.client.closes, it.closed) == (["broker_malformed"], {cause: 1})
+async def test_malformed_response_closes_both(network, caplog, data, cause, why):
+    async with one_broker(network) as sidecar:
+        sidecar.brokers[1].handlers[ApiKey.FETCH] = lambda fetch: fetch.send(data)
+        await early_client(sidecar, FETCH)
+        assert broker_closes(sidecar) == {cause: 1}
+        await wait(1)
+        assert sidecar.close_causes == {"broker_malformed": 1}
     assert logged(caplog) == [("WARNING", f"client {PEER}: malformed response from broker 1: {why}")]
 
 
-READ = SimpleNamespace(kind=Kind.READ)
-REASONS = {
-    "slow": (lambda it: it.upstream.pause_reading(), lambda it: it.upstream.resume_reading()),
-    "turn": (lambda it: it.upstream.leave_response(), lambda it: it.upstream.read_left_response()),
-    "room": (lambda it: it.upstream.response_collected(READ, LARGE_BYTES_MIN), lambda it: it.claims[0].read_on()),
-}
+# Pausing
 
 
-@pytest.mark.parametrize("first", REASONS)
-@pytest.mark.parametrize("second", REASONS)
+@pytest.fixture
+def patient_budget(monkeypatch):
+    monkeypatch.setattr(response_budget, "OVERDUE_S", 99)
+
+
+def use_budget(sidecar, size=BYTES_MAX):
+    sidecar.app.driver.responses.budget.admits("another response", Claim(size, lambda: False))
+
+
+async def begin_response(sidecar, data=METADATA, size=LARGE_BYTES_MIN):
+    """Returns a client whose broker has sent only the first bytes of a response."""
+    client = await sidecar.connect()
+    client.upstream.peer.pause_reading()
+    await client.send(data)
+    await wait(0.02)
+    client.upstream.comes(frame(data[8:12].ljust(size, b"\0"))[:100])
+    await instant()
+    return client
+
+
+@pytest.mark.parametrize("reasons", [*permutations(["slow", "turn", "room"], 2)], ids="-".join)
 @in_simulated_time
-async def test_reading_is_paused_as_long_as_any_reason_holds(network, first, second):
-    it, paused = await opened(network), []
-    reasons = [REASONS[name] for name in dict.fromkeys((first, second))]
-    for step in (*(begins for begins, _ in reasons), *(ends for _, ends in reasons)):
-        step(it)
-        paused.append(it.wire.is_paused)
-    assert paused == [True] * (2 * len(reasons) - 1) + [False]
+async def test_paused_while_any_reason_holds(network, patient_budget, reasons):
+    async with one_broker(network) as sidecar:
+        use_budget(sidecar, BYTES_MAX if "room" in reasons else 0)
+        client = await begin_response(sidecar)
+        accepted = client.accepted()
+        begin = {"slow": accepted.pause_writing, "turn": accepted.upstream.leave_response, "room": lambda: None}
+        end = {
+            "slow": accepted.resume_writing,
+            "turn": accepted.upstream.read_left_response,
+            "room": lambda: use_budget(sidecar, 0),
+        }
+        paused = []
+        for step in (*map(begin.get, reasons), *map(end.get, reasons)):
+            step()
+            await wait(0.01)
+            paused.append(client.upstream.is_paused)
+        assert paused == [True, True, True, False]
 
 
 @in_simulated_time
-async def test_a_pause_before_the_opening_takes_effect_with_it(network):
-    network.listen(*BROKER)
-    it = Scene(network)
-    for begins, _ in REASONS.values():
-        begins(it)
-    it.upstream.resume_reading()
-    it.upstream.pause_reading()
-    await settle()
-    assert (it.wire.is_paused, it.claims) == (True, [])
-
-
-@in_simulated_time
-async def test_only_large_responses_to_gated_reads_need_room(network):
-    it = await opened(network)
-    it.upstream.response_collected(READ, LARGE_BYTES_MIN - 1)
-    it.upstream.response_collected(SimpleNamespace(kind=Kind.PLAIN), LARGE_BYTES_MIN)
-    it.has_room = True
-    it.upstream.response_collected(READ, LARGE_BYTES_MIN)
-    assert ([claim.size for claim in it.claims], it.wire.is_paused) == ([LARGE_BYTES_MIN], False)
+async def test_early_pause_takes_effect(network):
+    async with one_broker(network) as sidecar:
+        accept_at(network, 1)
+        accepted = (await sidecar.connect(first=None)).accepted()
+        accepted.resume_writing()
+        accepted.upstream.leave_response()
+        accepted.pause_writing()
+        await wait(1)
+        assert network.wires[-1].is_paused
 
 
 @pytest.mark.parametrize(
-    "change",
-    [
-        lambda it: it.upstream.close(),
-        lambda it: it.relay.hold(),
-        lambda it: setattr(it.client, "sent_acks_zero", True),
-        lambda it: setattr(it.client.connection.relayed, "count", 1),
-    ],
-    ids=["closed", "a login is due", "acks=0", "a plain request"],
+    ("data", "size", "pauses"),
+    [(METADATA, LARGE_BYTES_MIN, True), (METADATA, LARGE_BYTES_MIN - 1, False), (VERSIONS, LARGE_BYTES_MIN, False)],
+    ids=["large read", "small read", "plain"],
 )
 @in_simulated_time
-async def test_a_response_waits_for_room_only_while_that_delays_nothing_else(network, change):
-    it = await opened(network)
-    it.upstream.response_collected(READ, LARGE_BYTES_MIN)
-    (claim,) = it.claims
-    assert claim.may_wait() is True
-    change(it)
-    assert claim.may_wait() is False
-    claim.read_on()
-    assert it.wire.is_paused is it.relay.broker.ended
+async def test_only_large_reads_need_room(network, data, size, pauses):
+    async with one_broker(network) as sidecar:
+        use_budget(sidecar, BYTES_MAX - LARGE_BYTES_MIN)
+        await begin_response(sidecar, data, size)
+        assert (await begin_response(sidecar)).upstream.is_paused is pauses
+
+
+@pytest.mark.parametrize("change", ["closed", "login is due", "acks=0", "fetch"])
+@in_simulated_time
+async def test_wait_for_room_delays_nothing(network, patient_budget, change):
+    async with one_broker(network, lends=True, lifetime_ms=2000) as sidecar:
+        use_budget(sidecar)
+        client = await begin_response(sidecar)
+        assert client.upstream.is_paused
+        if change == "closed":
+            await dismiss(client)
+        elif change == "login is due":
+            await sleep_until(1.9)
+        else:
+            await client.send(FETCH if change == "fetch" else ACKS_ZERO)
+        await wait(0.01)
+        assert client.upstream.is_paused is (change == "closed")
 
 
 # Renewing the login
 
 
+@contextlib.asynccontextmanager
+async def renewable(network, until_s=9):
+    """Yields a sidecar and a client, whose session is due to be renewed from 8 s on."""
+    async with one_broker(network, lends=True) as sidecar:
+        # The sidecar's own connections have logged in already, and need no renewal.
+        sidecar.cluster.sasl.lifetime_ms = 10_000
+        sidecar.brokers[1].asked.clear()
+        client = await sidecar.connect()
+        await sleep_until(until_s)
+        yield sidecar, client
+
+
+def logins(sidecar):
+    """Returns the connection of each login, counted from the client's first."""
+    numbers = [login.connection for login in sidecar.brokers[1].asked_for(ApiKey.SASL_AUTHENTICATE)]
+    return [number - numbers[0] + 1 for number in numbers]
+
+
+def delay_handshake(sidecar, **response):
+    sidecar.brokers[1].handlers[ApiKey.SASL_HANDSHAKE] = lambda request: asyncio.sleep(1, response)
+
+
 @in_simulated_time
-async def test_a_session_is_renewed_at_the_first_request_after_most_of_it_has_passed(network):
-    it = await logged_in(network)
-    for count in (2, 3):
-        await wait(7.5)
-        assert not it.relay.held
-        await wait(1.5)
-        assert (it.relay.held, len(logins(it))) == (True, count - 1)
-        it.relay.behind.append(REQUEST)
-        it.upstream.reauthenticate()
-        it.upstream.reauthenticate()
-        await settle()
-        assert (logins(it), it.broker.asked[-1].client_id, it.relay.held) == ([1] * count, "app", False)
-        assert (len(it.relay.received), it.client.updates, it.wire.is_paused) == (count - 1, count, False)
-    assert (it.kinds, it.counters.opened["broker"]) == ([UpstreamOpened], 1)
-    it.upstream.close()
-    await wait(60)
-    assert (it.closed, it.relay.held) == ({"ours": 1}, False)
+async def test_next_request_renews_session(network):
+    async with renewable(network, 0) as (sidecar, client):
+        opened = sidecar.counters.opened["broker"]
+        for count in (1, 2):
+            await wait(7.5)
+            await client.ask(FETCH)
+            await wait(1.5)
+            assert logins(sidecar) == [1] * count
+            await client.send(METADATA + FETCH)
+            await wait(0.05)
+            assert (logins(sidecar), len(client.responses)) == ([1] * (count + 1), 1 + 3 * count)
+        relay = client.accepted().relay
+        await leave(client)
+        await wait(10)
+        assert (sidecar.counters.opened["broker"], broker_closes(sidecar), relay.held) == (opened, {"ours": 1}, False)
 
 
-@pytest.mark.parametrize("busy", ["a gated request", "a plain request", "a request in part"])
+@pytest.mark.parametrize("busy", ["gated request", "plain request", "partial request"])
 @pytest.mark.parametrize("is_closed", [False, True])
 @in_simulated_time
-async def test_a_renewal_waits_for_what_the_broker_was_sent(network, busy, is_closed):
-    it = await logged_in(network)
-    connection = it.client.connection
-    await wait(9)
-    it.relay.behind.append(REQUEST)
-    connection.upstream_in_flight = ["behind"] + ["sent"] * (busy == "a gated request")
-    connection.relayed.count, it.relay.request_left = busy == "a plain request", busy == "a request in part"
-    it.upstream.reauthenticate()
-    await wait(0.1)
-    assert logins(it) == [1]
-    if is_closed:
-        it.upstream.close()
-    else:
-        connection.upstream_in_flight, connection.relayed.count, it.relay.request_left = ["behind"], 0, 0
-    await wait(0.01)
-    assert logins(it) == [1] * (2 - is_closed)
-    assert not [task for task in asyncio.all_tasks() if "reauthenticate" in repr(task)]
+async def test_renewal_waits_for_responses(network, busy, is_closed):
+    records = {"acks": 0, "topic_data": [{"partition_data": [{"records": bytes(100_000)}]}]}
+    produce = request(ApiKey.PRODUCE, 9, 1, records)
+    async with renewable(network, 7.5) as (sidecar, client):
+        client.upstream.peer.pause_reading()
+        await client.send({"gated request": METADATA, "plain request": FETCH, "partial request": produce[:-1]}[busy])
+        await sleep_until(9)
+        written = client.upstream.written
+        client.upstream.protocol.reauthenticate()
+        await wait(0.1)
+        assert client.upstream.written == written
+        if is_closed:
+            client.accepted().transport.abort()
+        elif busy == "partial request":
+            await client.send(produce[-1:])
+        client.upstream.peer.resume_reading()
+        await wait(0.01)
+        assert logins(sidecar) == [1] * (2 - is_closed)
+        assert not [task for task in asyncio.all_tasks() if "reauthenticate" in repr(task)]
 
 
-@pytest.mark.parametrize("ends", [lambda it: it.upstream.close(), lambda it: it.wire.close()], ids=["ours", "broker's"])
+@pytest.mark.parametrize("by_broker", [False, True])
 @in_simulated_time
-async def test_a_connection_that_is_ending_is_not_renewed(network, caplog, ends):
-    it = await logged_in(network)
-    await wait(9)
-    it.wire.buffered_bytes = 1
-    ends(it)
-    it.upstream.reauthenticate()
-    await settle()
-    assert (it.wire.protocol, logged(caplog)) == (it.upstream, [])
+async def test_no_renewal_while_closing(network, caplog, by_broker):
+    async with renewable(network) as (_, client):
+        wire = client.upstream
+        upstream = wire.protocol
+        wire.buffered_bytes = 1
+        (wire if by_broker else upstream).close()
+        await client.send(FETCH)
+        assert (wire.protocol, logged(caplog)) == (upstream, [])
 
 
 @in_simulated_time
-async def test_a_renewal_reads_its_responses_although_the_client_is_slow(network):
-    it = await logged_in(network)
-    await wait(9)
-    it.broker.handlers[ApiKey.SASL_HANDSHAKE] = lambda request: asyncio.sleep(1, {})
-    it.upstream.pause_reading()
-    it.upstream.pause_writing()
-    it.upstream.reauthenticate()
-    at(9.5, it.upstream.pause_reading)
-    await wait(1)
-    assert (logins(it), it.wire.is_paused, it.upstream.is_congested) == ([1, 1], True, False)
+async def test_renewal_despite_slow_client(network):
+    async with renewable(network) as (sidecar, client):
+        upstream = client.upstream.protocol
+        delay_handshake(sidecar)
+        client.accepted().pause_writing()
+        upstream.pause_writing()
+        upstream.reauthenticate()
+        at(9.5, client.accepted().pause_writing)
+        await wait(1.1)
+        assert (logins(sidecar), client.upstream.is_paused, upstream.is_congested) == ([1, 1], True, False)
 
 
 @pytest.mark.parametrize("succeeds", [True, False])
 @in_simulated_time
-async def test_a_close_during_a_renewal_waits_for_its_end(network, succeeds):
-    it = await logged_in(network, sent_acks_zero=True)
-    await wait(9)
-    it.broker.handlers[ApiKey.SASL_HANDSHAKE] = lambda request: asyncio.sleep(1, {"error_code": 0 if succeeds else 33})
-    it.upstream.reauthenticate()
-    at(9.5, it.upstream.close)
-    it.wire.buffered_bytes = 0 if succeeds else 5
-    await wait(2)
-    assert (it.wire.ended, it.client.updates, it.drops) == (("closed" if succeeds else "aborted", 10), 1, [])
+async def test_close_waits_for_renewal(network, succeeds):
+    async with renewable(network, 0) as (sidecar, client):
+        await client.send(ACKS_ZERO)
+        await sleep_until(9)
+        delay_handshake(sidecar, error_code=0 if succeeds else 33)
+        client.upstream.protocol.reauthenticate()
+        client.upstream.buffered_bytes = 0 if succeeds else 5
+        at(9.5, client.close)
+        await wait(2)
+        assert client.upstream.ended == ("closed" if succeeds else "aborted", about(10))
+        assert sidecar.counters.dropped_bytes == {}
 
 
 @pytest.mark.parametrize(
@@ -707,49 +730,42 @@ async def test_a_close_during_a_renewal_waits_for_its_end(network, succeeds):
     ],
 )
 @in_simulated_time
-async def test_a_renewal_that_fails_ends_the_connection(network, caplog, responds, ends_s, why):
-    it = await logged_in(network)
-    await wait(9)
-    it.sasl.passwords.clear()
-    if not responds:
-        ignore(it.broker, ApiKey.SASL_HANDSHAKE)
-    it.upstream.reauthenticate()
-    await wait(130)
-    assert (it.wire.ended, it.kinds) == (("aborted", ends_s), [UpstreamOpened, UpstreamClosed])
+async def test_failed_renewal_closes(network, caplog, responds, ends_s, why):
+    async with renewable(network) as (sidecar, client):
+        sidecar.cluster.sasl.passwords.clear()
+        if not responds:
+            ignore(sidecar.brokers[1], ApiKey.SASL_HANDSHAKE)
+        assert await client.ask(FETCH) is None
+        assert client.upstream.ended == ("aborted", about(ends_s))
     assert logged(caplog) == [("WARNING", f"client {PEER} closed: cannot authenticate again at broker 1: {why}")]
 
 
 @in_simulated_time
-async def test_a_connection_that_fails_just_after_the_last_response_of_a_renewal_is_not_used_again(network, caplog):
-    it = await logged_in(network)
-    await wait(9)
-    comes = it.wire.comes
+async def test_failure_right_after_renewal(network, caplog):
+    async with renewable(network) as (sidecar, client):
+        comes = client.upstream.comes
 
-    def comes_twice_at_last(data):
-        comes(data)
-        if it.broker.asked[-1].api_key == ApiKey.SASL_AUTHENTICATE:
+        def repeat_last_response(data):
             comes(data)
+            if len(logins(sidecar)) == 2:
+                comes(data)
 
-    it.wire.comes = comes_twice_at_last
-    it.relay.behind.append(REQUEST)
-    it.upstream.reauthenticate()
-    await wait(60)
-    assert (logins(it), it.kinds, it.relay.behind) == ([1, 1], [UpstreamOpened, UpstreamClosed], [REQUEST])
+        client.upstream.comes = repeat_last_response
+        assert await client.ask(FETCH) is None
+        assert FETCH not in client.upstream.written
     why = "the response is not in Kafka's protocol; use the port of a Kafka broker"
     assert logged(caplog) == [("WARNING", f"client {PEER} closed: cannot authenticate again at broker 1: {why}")]
 
 
 @in_simulated_time
-async def test_a_new_principal_gets_a_new_socket_and_the_client_does_not_notice(network):
-    it = await logged_in(network)
-    it.login.current = lambda: BOB
-    for _ in range(2):
-        await wait(9)
-        it.relay.behind.append(REQUEST)
-        it.upstream.reauthenticate()
-        await settle()
-        assert (it.broker.asked[-1].connection, it.broker.asked[-1].principal) == (2, "bob")
-    assert (logins(it), len(it.relay.received), it.kinds) == ([1, 2, 2], 2, [UpstreamOpened])
-    it.upstream.close()
-    await settle()
-    assert (network.open_wires, it.closed) == ([], {"ours": 1})
+async def test_new_principal_gets_new_socket(network):
+    async with renewable(network, 0) as (sidecar, client):
+        use_security(sidecar, plain_login("bob"))
+        for _ in range(2):
+            await wait(9)
+            assert await client.ask(FETCH)
+        assert [fetch.principal for fetch in sidecar.brokers[1].asked_for(ApiKey.FETCH)] == ["bob", "bob"]
+        assert logins(sidecar) == [1, 2, 2]
+        await leave(client)
+        assert all(wire.ended for wire in network.wires[-2:])
+        assert broker_closes(sidecar) == {"ours": 1}
