@@ -1,123 +1,137 @@
 """After we have closed our side, input is forwarded until none can be on its way any more."""
 
-import socket
-from contextlib import ExitStack
-from types import SimpleNamespace
-
 import pytest
 
-from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to, sleep_until
-from tidegate.sidecar.net.clients.half_close import HalfClose
+from tests.support.simulated_time import in_simulated_time, skip_to, sleep_until
+from tests.unit.sidecar.net.brokers.network import amend, ignore, wait
+from tests.unit.sidecar.net.simulated_sidecar import ACKS_ZERO, CREATE, FETCH, METADATA, about, instant, simulated
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.frames import frame
+from tidegate.sidecar.core.exchanges.lifecycle import State
 
 
-class Client:
-    """A client with its transport and its relay.
-
-    Attributes:
-        peer: the other end of its socket.
-        timed_out_s: when it was given up.
-    """
-
-    half_read = has_waiting_input = waits_for_broker = ended = False
-    unsent_bytes = forwarded_bytes = 0
-
-    def __init__(self, stack):
-        self._socket, self.peer = map(stack.enter_context, socket.socketpair())
-        self.peer.setblocking(False)
-        self.transport = self
-        self.relay = SimpleNamespace(from_client=self._forward, broker=self)
-        self.timed_out_s = []
-
-    def half_close(self):
-        return HalfClose(self, lambda: self.timed_out_s.append(elapsed_s()))
-
-    def pass_input_to(self, receive):
-        self.sends = receive
-
-    def get_write_buffer_size(self):
-        return self.unsent_bytes
-
-    def get_extra_info(self, name):
-        return self._socket
-
-    def _forward(self, data):
-        self.forwarded_bytes += len(data)
-
-    async def is_given_up_at(self, time_s):
-        skip_to(time_s - 0.01)
-        await sleep_until(time_s + 0.01)
-        return self.timed_out_s == [pytest.approx(time_s, abs=0.003)]
+async def connect_producer(sidecar, more=b""):
+    """Returns a producer with `acks=0` that does not react to a close."""
+    producer = await sidecar.connect()
+    producer.ignores_close = True
+    await producer.send(ACKS_ZERO + more)
+    return producer
 
 
-@pytest.fixture
-def client():
-    with ExitStack() as stack:
-        yield Client(stack)
+async def half_close(producer):
+    producer.accepted().close("shutdown")
+    await instant()
+
+
+async def assert_given_up_at(producer, time_s):
+    ending = producer.accepted().ending
+    skip_to(time_s - 0.01)
+    await sleep_until(time_s - 0.004)
+    assert ending.state is State.HALF_CLOSED
+    await sleep_until(time_s + 0.004)
+    assert ending.state is not State.HALF_CLOSED
+
+
+@pytest.mark.parametrize(("more", "limit_s"), [(b"", 1), (ACKS_ZERO[:9], 5)], ids=["between requests", "half read"])
+@in_simulated_time
+async def test_silent_client_ends_at_limit(network, more, limit_s):
+    async with simulated(network) as sidecar:
+        producer = await connect_producer(sidecar, more)
+        await sleep_until(0.124)
+        skip_to(0.125)
+        await half_close(producer)
+        await sleep_until(0.122 + limit_s)
+        assert (producer.closed_s, sidecar.close_causes) == (about(0.125, 0), {})
+        skip_to(0.125 + limit_s)
+        await instant()
+        assert sidecar.close_causes == {"shutdown": 1}
 
 
 @in_simulated_time
-async def test_a_client_has_a_second_to_notice_the_close_from_when_its_responses_are_sent(client):
-    client.unsent_bytes = 1
-    client.half_close()
-    skip_to(0.5)
-    await sleep_until(0.51)
-    with pytest.raises(BlockingIOError):
-        client.peer.recv(1)
-    client.unsent_bytes = 0
-    await sleep_until(0.52)
-    assert client.peer.recv(1) == b""
-    assert await client.is_given_up_at(1.511)
+async def test_limit_starts_after_responses(network):
+    async with simulated(network) as sidecar:
+        amend(sidecar.brokers[1], ApiKey.FETCH, responses=[{"partitions": [{"records": bytes(1 << 20)}]}])
+        producer = await connect_producer(sidecar)
+        producer.transport.pause_reading()
+        await producer.send(FETCH)
+        await half_close(producer)
+        await sleep_until(0.5)
+        producer.transport.resume_reading()
+        await sleep_until(0.51)
+        assert (len(producer.responses), producer.closed_s) == (2, about(0.5, 0.002))
+        await assert_given_up_at(producer, 1.5)
 
 
-@pytest.mark.parametrize("where", ["half_read", "has_waiting_input", "socket"])
 @in_simulated_time
-async def test_input_that_is_under_way_is_waited_for_until_five_seconds_after_the_last_data(client, where):
-    if where == "socket":
-        client.peer.send(b"request")
-    else:
-        setattr(client, where, True)
-    client.half_close()
-    await sleep_until(0.01)
-    skip_to(3)
-    client.sends(b"part")
-    assert await client.is_given_up_at(8)
-    assert client.forwarded_bytes == 4
+async def test_input_extends_the_limit(network):
+    async with simulated(network) as sidecar:
+        producer = await connect_producer(sidecar, ACKS_ZERO[:9])
+        await half_close(producer)
+        skip_to(3)
+        await producer.send(ACKS_ZERO[9:] + ACKS_ZERO[:9])
+        await assert_given_up_at(producer, 8)
+        assert sidecar.produced() == 2
+
+
+@in_simulated_time
+async def test_input_in_socket_is_awaited(network):
+    async with simulated(network) as sidecar:
+        producer = await connect_producer(sidecar)
+        await half_close(producer)
+        producer.accepted().transport.pause_reading()
+        await producer.send(ACKS_ZERO)
+        await assert_given_up_at(producer, 5)
+
+
+@in_simulated_time
+async def test_queued_write_is_awaited(network):
+    async with simulated(network) as sidecar:
+        ignore(sidecar.brokers[1], ApiKey.CREATE_TOPICS)
+        producer = await connect_producer(sidecar, CREATE + METADATA + CREATE)
+        await half_close(producer)
+        await assert_given_up_at(producer, 5)
 
 
 @pytest.mark.parametrize(("has_ended", "ends_s"), [(False, 9), (True, 5)])
 @in_simulated_time
-async def test_silence_does_not_count_while_a_slow_broker_is_its_cause(client, has_ended, ends_s):
-    client.half_read, client.waits_for_broker, client.ended = True, True, has_ended
-    client.half_close()
-    skip_to(3.99)
-    await sleep_until(4)
-    client.waits_for_broker = False
-    assert await client.is_given_up_at(ends_s)
+async def test_slow_broker_excuses_silence(network, has_ended, ends_s):
+    async with simulated(network) as sidecar:
+        producer = await connect_producer(sidecar, ACKS_ZERO[:9])
+        upstream = producer.upstream.protocol
+        upstream.pause_writing()
+        await half_close(producer)
+        if has_ended:
+            upstream.close()
+        skip_to(3.99)
+        await sleep_until(4)
+        if not has_ended:
+            upstream.resume_writing()
+        await assert_given_up_at(producer, ends_s)
 
 
 @in_simulated_time
-async def test_a_client_that_sends_more_than_32_mib_is_not_about_to_stop(client):
-    client.half_close()
-    mebibyte = bytes(1_048_576)
-    for _ in range(32):
-        client.sends(mebibyte)
-    at(0.01, client.sends, b"x")
-    await sleep_until(0.02)
-    assert client.timed_out_s == [pytest.approx(0.011, abs=0.002)]
+async def test_input_is_limited_to_32_mib(network):
+    mebibyte = frame(ACKS_ZERO[4:].ljust((1 << 20) - 4, b"\0"))
+    async with simulated(network) as sidecar:
+        producer = await connect_producer(sidecar)
+        # Recording and decoding so much would make the test slow.
+        producer.upstream.write = lambda data: None
+        await half_close(producer)
+        for _ in range(32):
+            await producer.send(mebibyte)
+        await wait(0.01)
+        assert sidecar.close_causes == {}
+        await producer.send(b"\0")
+        await wait(0.003)
+        assert sidecar.close_causes == {"shutdown": 1}
 
 
 @in_simulated_time
-async def test_nothing_is_given_up_once_the_client_has_closed_too(client):
-    at(0.01, client.half_close().cancel)
-    await sleep_until(10)
-    assert client.timed_out_s == []
-
-
-@pytest.mark.parametrize(("is_half_read", "limit_s"), [(False, 1), (True, 5)])
-@in_simulated_time
-async def test_a_client_that_sends_nothing_more_is_given_up_at_its_limit(client, is_half_read, limit_s):
-    client.half_read = is_half_read
-    client.half_close()
-    at(0.01, skip_to, limit_s)
-    await sleep_until(10)
-    assert client.timed_out_s == [limit_s]
+async def test_close_by_client_ends_the_wait(network):
+    async with simulated(network) as sidecar:
+        producer = await connect_producer(sidecar)
+        await half_close(producer)
+        producer.close()
+        await wait(0.01)
+        assert sidecar.close_causes == {"shutdown": 1}
+        assert producer.accepted() is None, "no timer refers to the client"
