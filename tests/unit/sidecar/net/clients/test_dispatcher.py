@@ -2,14 +2,17 @@
 
 import re
 import struct
-from unittest.mock import Mock
 
 import pytest
 
 from tests.support.simulated_time import in_simulated_time, sleep_until
+from tests.unit.sidecar.net.audit.auditing import auditing
+from tests.unit.sidecar.net.brokers.network import ignore
 from tests.unit.sidecar.net.clients.scene import HEARTBEAT, LOGIN, PEER, READ, VERSIONS, WRITE, connected, produce
 from tests.unit.sidecar.net.fakes import CLUSTER
-from tests.unit.sidecar.net.messages import STREAM_BYTES_MIN, raw_login, request, response_to
+from tests.unit.sidecar.net.messages import STREAM_BYTES_MIN, TOKENS, raw_login, request, response_to
+from tests.unit.sidecar.net.simulated_sidecar import PEER as SIMULATED_PEER
+from tests.unit.sidecar.net.simulated_sidecar import instant, simulated, with_logins
 from tests.unit.sidecar.net.test_piecewise_tasks import catch_up
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
@@ -81,15 +84,17 @@ async def test_before_the_login_a_request_is_limited_as_a_broker_limits_it(caplo
     "size", [MEBIBYTE, pytest.param(MEBIBYTE + 1, marks=pytest.mark.logs("its response may be stale"))]
 )
 @in_simulated_time
-async def test_a_gated_request_above_a_mebibyte_is_forwarded_unread_and_a_write_is_audited(caplog, api_key, name, size):
-    with connected() as scene:
-        scene.driver.audit = audit = Mock()
-        sent, is_unread = beginning(size, api_key, 7), size > MEBIBYTE
-        scene.client.data_received(sent)
-        assert scene.forwarded == sent * is_unread
-    why = f"sent a {name} request of 1048577 bytes, more than 1048576: its response may be stale"
-    assert caplog.messages == [f"connection from {PEER} {why}"] * is_unread
-    assert [call.args[1:] for call in audit.request.mock_calls] == [(sent[4:],)] * (is_unread and name != "Metadata")
+async def test_huge_gated_request_is_unread(network, tmp_path, caplog, api_key, name, size):
+    sent = beginning(size, api_key, 7)
+    is_unread = size > MEBIBYTE
+    async with simulated(network) as sidecar, auditing(sidecar.app.driver, tmp_path) as events:
+        client = await sidecar.connect(first=None)
+        await client.send(sent)
+        assert client.upstream.written == sent * is_unread
+        why = f"sent a {name} request of 1048577 bytes, more than 1048576: its response may be stale"
+        assert caplog.messages == [f"connection from {SIMULATED_PEER} {why}"] * is_unread
+    writes = [(event["event"], event["api"], event["correlation_id"]) for event in events]
+    assert writes == [("write", name, 1)] * (is_unread and name != "Metadata")
 
 
 @in_simulated_time
@@ -113,39 +118,46 @@ async def test_a_newer_api_versions_request_is_answered_in_its_turn_without_the_
 
 @pytest.mark.parametrize("is_audited", [False, True])
 @in_simulated_time
-async def test_a_login_at_a_listener_with_the_sidecars_identity_is_refused_with_advice(caplog, is_audited):
-    with connected() as scene:
-        audit = Mock()
-        scene.client.listener.lends_identity, scene.driver.audit = True, audit if is_audited else None
-        await scene.sends(LOGIN)
-        assert (scene.forwarded, scene.responses) == (b"", [LOGIN[8:12]])
-        event = scene.client, LOGIN[4:], scene.transport.written[4:]
-        assert [call.args for call in audit.request.mock_calls] == [event] * is_audited
-        await scene.sends(WRITE)
-        assert scene.forwarded == WRITE
-    assert ["listener default has identity: sidecar" in line for line in caplog.messages] == [True]
+async def test_lent_identity_refuses_login(network, tmp_path, caplog, is_audited):
+    async with (
+        simulated(network, listener={"identity": "sidecar"}, **with_logins()) as sidecar,
+        auditing(sidecar.app.driver, tmp_path, is_on=is_audited) as events,
+    ):
+        client = await sidecar.connect(first=None)
+        own_login = client.upstream.written
+        response = await client.ask(request(ApiKey.SASL_HANDSHAKE, 1, 5, {"mechanism": "PLAIN"}))
+        assert response["error_code"]
+        assert await client.ask(LOGIN)
+        assert [payload[:4] for payload in client.responses] == [LOGIN[8:12]] * 2
+        ignore(sidecar.brokers[1], ApiKey.CREATE_TOPICS)
+        await client.send(WRITE)
+        assert client.upstream.written == own_login + WRITE
+        assert ["listener default has identity: sidecar" in line for line in caplog.messages] == [True]
+    assert [(event["event"], event["error"]) for event in events] == [("login", "ILLEGAL_SASL_STATE")] * 2 * is_audited
 
 
+@pytest.mark.parametrize("is_audited", [False, True])
 @in_simulated_time
-async def test_raw_tokens_of_both_sides_are_audited_and_the_last_one_ends_the_login():
-    first, last = b"n,,n=alice,r=4f2a", b"c=biws,r=4f2a91,p=dHM="
-    with connected(needs_login=True) as scene:
-        scene.driver.audit = audit = Mock()
-        await scene.asks(raw_login(1))
-        for token in (first, last):
-            assert scene.client.connection.awaits_login
-            await scene.sends(frame(token)[:6])
-            await scene.sends(frame(token)[6:])
-            scene.broker_responds(1, cut=3)
-            await scene.settle()
-            await scene.responds(0)
-        assert not scene.client.connection.awaits_login
-    assert [(call.args[1][4:6], call.kwargs["from_broker"]) for call in audit.raw_tokens.mock_calls] == [
-        (b"n,", False),
-        (b"r=", True),
-        (b"c=", False),
-        (b"v=", True),
-    ]
+async def test_raw_login_is_audited(network, tmp_path, is_audited):
+    async with (
+        simulated(network, **with_logins()) as sidecar,
+        auditing(sidecar.app.driver, tmp_path, is_on=is_audited) as events,
+    ):
+        sidecar.brokers[1].handlers[ApiKey.SASL_HANDSHAKE] = lambda handshake: {}
+        client = await sidecar.connect(first=request(ApiKey.SASL_HANDSHAKE, 0, 1, {"mechanism": "SCRAM-SHA-256"}))
+        # The test responds in the broker's place, so that it can split the tokens.
+        client.upstream.peer.pause_reading()
+        for token in (b"n,,n=alice,r=4f2a", b"c=biws,r=4f2a91,p=dHM="):
+            assert client.accepted().connection.awaits_login
+            await client.send(frame(token)[:6])
+            await client.send(frame(token)[6:])
+            client.upstream.comes(frame(TOKENS[token])[:-3])
+            client.upstream.comes(frame(TOKENS[token])[-3:])
+            await instant()
+            assert client.responses[-1] == TOKENS[token]
+        assert not client.accepted().connection.awaits_login
+    logins = [(event["event"], event["principal"], event["error"]) for event in events]
+    assert logins == [("login", "User:alice", "NONE")] * is_audited
 
 
 @in_simulated_time
