@@ -83,9 +83,11 @@ class GivenUpBrokers:
         self._heads.add(offset, keep_ms=self.wait_timeout_ms)
 
     def broker_changed(self, broker: Broker) -> None:
-        """Waits for a broker again if it has caught up far enough."""
-        if broker.node_id in self and broker.up and broker.visible >= self._heads.before(self.wait_timeout_ms / 2):
-            self.node_ids.remove(broker.node_id)
+        """Waits for a broker again once the broker has caught up far enough, or has no position to show that."""
+        if broker.node_id in self and broker.up:
+            due = self._heads.before(self.wait_timeout_ms / 2)
+            if broker.visible >= due or not broker.positions:
+                self.node_ids.remove(broker.node_id)
 
     def forget(self, node_id: NodeId) -> None:
         """Drops a broker that has left, so that a new broker with the same id is waited for."""

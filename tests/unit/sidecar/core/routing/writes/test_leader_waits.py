@@ -344,3 +344,13 @@ def test_commit_awaits_auto_created_topic():
     talk.probed(1, 11)
     assert talk.uses(talk.client(2), ApiKey.OFFSET_COMMIT) == []
     assert talk.shows(2, 11) == ["release OffsetCommit: proven (first use)", "resume"]
+
+
+def test_late_leader_without_position():
+    reader = Reader()
+    talk = reader.talk
+    talk.shows(2, None)
+    reader.reads(topic())
+    assert talk.shows(1, 11) + talk.wait(3000) == released("given_up")
+    talk.shows(2, None)
+    assert not talk.core.gate.given_up.includes(2, ApiKey.CREATE_ACLS), "no position could ever end that"
