@@ -23,17 +23,17 @@ ASLEEP = "nothing_sleeps_that_could_go_on"
 
 @bug("own", "the response to a write waits for one broker only", Kind.LAG, EVERYWHERE)
 def _one(patch: pytest.MonkeyPatch) -> None:
-    behind = HeldWrite._update_behind
+    behind = HeldWrite._update_unproven
     patch.setattr(
         HeldWrite,
-        "_update_behind",
-        lambda self: [] if any(map(self.write.is_proven_at, self._given_up.still_awaited)) else behind(self),
+        "_update_unproven",
+        lambda self: ([], []) if any(map(self.write.is_proven_at, self._given_up.still_awaited)) else behind(self),
     )
 
 
 @bug("own", "the write barrier takes visible for effective", Kind.CALM, EVERYWHERE)
 def _visible(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Write, "is_proven_at", lambda self, broker: self.bound.is_shown_by(broker))
+    patch.setattr(Write, "lacking", lambda self, brokers: [b for b in brokers if not self.bound.is_shown_by(b)])
 
 
 @bug("own", "all responses of a connection wait as long as a held write", Kind.LAG, "held_writes_end_in_time")

@@ -7,7 +7,6 @@ from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
-from tidegate.sidecar.core.sessions.bounds import Bound
 
 USE = "a_first_use_finds_all_writes_in_effect"
 
@@ -19,7 +18,7 @@ def _not_held(patch):
 
 @bug("own", "a first use waits until its broker shows the writes, not for their effect", Kind.CALM, USE)
 def _shown(patch):
-    patch.setattr(Bound, "is_met_by", Bound.is_shown_by)
+    patch.setattr(Write, "lacking", lambda self, brokers: [b for b in brokers if not self.bound.is_shown_by(b)])
 
 
 @bug("own", "pending writes end with the first broker that acts upon them", Kind.LAG, USE)

@@ -142,6 +142,10 @@ class Cluster:
         live, refused = self.roster.live, self.obstacles.refused_logins
         return tuple(node_id for node_id in live if node_id not in refused) if refused else live
 
+    def has_position(self, broker: Broker) -> bool:
+        """Returns whether a broker reports a position that tells what the broker has."""
+        return broker.positions and not self.has_no_offsets
+
     @property
     def with_position(self) -> list[Broker]:
         """The brokers whose positions tell what they have, live or not."""

@@ -74,14 +74,15 @@ class Use:
         since: maps each name in the request to the event of the client's first use of that name.
         unnamed: the request may concern any name of these kinds.
         before: only writes that were acknowledged before this event delay the request.
-        follows_partitions: a write that creates, extends or deletes a topic also delays a repeated use of the topic.
+        is_metadata: the request is Metadata. Any other request also waits when it repeats the use of a topic that
+            has since been created, extended or deleted.
     """
 
     since: Mapping[Name, Seq]
     unnamed: frozenset[Resource] = frozenset()
     before: Seq
-    follows_partitions: bool = False
+    is_metadata: bool = False
 
     def is_first(self, name: Name, written: Seq, *, changes_partitions: bool) -> bool:
         """Returns whether this use of a name counts as the client's first since the write at the event ``written``."""
-        return written < self.since[name] or (changes_partitions and self.follows_partitions)
+        return written < self.since[name] or (changes_partitions and not self.is_metadata)

@@ -75,27 +75,26 @@ class Gate:
         pending = PendingWrites(self.purgatory, self.given_up)
         known = KnownTopics()
         self.uses = Uses(self.purgatory, pending, known)
-        self.requirements = Requirements(settings.level, cluster, sessions, pending, turn)
+        self.requirements = Requirements(self.purgatory, sessions, pending)
         self.leader_waits = LeaderWaits(self.checks, self.given_up, known, self.uses)
         self.barrier = WriteBarrier(self.checks, self.requirements, known, self.uses)
         self.coordinator_waits = CoordinatorWaits(self.checks, self.given_up)
-        self.creation = TopicCreation(self.purgatory, self, known)
+        self.creation = TopicCreation(self, known)
         self.final_wait = FinalWait(self.purgatory, pending)
         self.prevented = PreventedReads(turn)
         self.recent = RecentReads()
         self._cluster = cluster
         self._sessions = sessions
         self._turn = turn
-        self.fallback = Fallback(settings, cluster, self.channels, self.requirements)
+        self.fallback = Fallback(self.purgatory, self.channels, self.requirements)
         self.sender = Sender(self)
         self.timeouts = Timeouts(self)
         self._conditions: tuple[bool, ...] = ()
 
     def reconfigure(self, settings: GateSettings) -> None:
         """Changes the settings. Held reads keep their bound and their deadline."""
-        self.settings = self.fallback.settings = self.purgatory.settings = settings
+        self.settings = self.purgatory.settings = settings
         self.barrier.reconfigure()
-        self.requirements.level = settings.level
         self.stalls.limit(settings.stall_limit_ms)
         self.purgatory.wake_all()
 
@@ -126,7 +125,7 @@ class Gate:
         elif self.creation.hold(exchange, payload, topic_errors):
             self.requirements.record(exchange, self._turn.seq, leader_changed=False)
             self.resume(exchange.connection)
-        elif hold_for_position(self.purgatory, self, exchange, payload) or self._accept(
+        elif hold_for_position(self, exchange, payload) or self._accept(
             exchange, payload, self._turn.seq, leader_changed=leader_changed
         ):
             self.resume(exchange.connection)

@@ -1,8 +1,7 @@
 """Chooses a broker for a read that can wait no longer, although no broker is known to have caught up.
 
 A read stops waiting at its own deadline (``on_timeout``), because it delays produce or fetch, or because the sidecar
-cannot find out how far its broker is. Such responses are counted and logged as unproven. `sidecar.core.routing.gate`
-sends the read.
+cannot find out how far its broker is. Such responses are counted and logged as unproven. `sender` sends the read.
 """
 
 from dataclasses import replace
@@ -11,16 +10,16 @@ from typing import Final
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import is_impaired
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
-from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.core.routing.reads.decide import is_fresh
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
-from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
+from tidegate.sidecar.core.routing.settings import OnTimeout
 from tidegate.sidecar.core.sessions.bounds import Bound, is_visible
 from tidegate.sidecar.core.sessions.levels import Level
 
@@ -29,17 +28,11 @@ PROLONGED_BY_MS: Final = 250
 
 
 class Fallback:
-    """Chooses a broker that may be behind.
+    """Chooses a broker that may be behind."""
 
-    Attributes:
-        settings: the current settings.
-    """
-
-    def __init__(
-        self, settings: GateSettings, cluster: Cluster, channels: Channels, requirements: Requirements
-    ) -> None:
-        self.settings = settings
-        self._cluster = cluster
+    def __init__(self, purgatory: Purgatory, channels: Channels, requirements: Requirements) -> None:
+        self._purgatory = purgatory
+        self._cluster = purgatory.cluster
         self._channels = channels
         self._requirements = requirements
         self._busy_ms = float("-inf")
@@ -67,7 +60,7 @@ class Fallback:
     @property
     def withholds_reads(self) -> bool:
         """Whether reads fail that other levels would serve with less of a guarantee."""
-        return self.settings.level is Level.LINEARIZABLE and is_impaired(self._cluster)
+        return self._purgatory.settings.level is Level.LINEARIZABLE and is_impaired(self._cluster)
 
     def channel_if_offset_unknown(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the client's own connection if waiting would bring no proof for this read, there or elsewhere."""
@@ -108,7 +101,7 @@ class Fallback:
 
     def _own_without_proof(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the client's own connection if level and order allow it, and its broker is live."""
-        if self.settings.level is Level.LINEARIZABLE or bound.unreachable or exchange.rejection:
+        if self._purgatory.settings.level is Level.LINEARIZABLE or bound.unreachable or exchange.rejection:
             return None
         own = self.own(exchange)
         if own is None or follows not in (None, own):
@@ -142,7 +135,7 @@ class Fallback:
 
     def has_produce_or_fetch_in_flight(self, exchange: Exchange) -> bool:
         """Returns whether any response to this read is better than closing, which would lose Produce responses."""
-        return self.settings.stall_limit_ms is not None and exchange.connection.awaits_data
+        return self._purgatory.settings.stall_limit_ms is not None and exchange.connection.awaits_data
 
     def prolongs(self, held: HeldRead, now_ms: float) -> bool:
         """Moves the deadline of a read that is about to fail, if a retry could do no better; returns whether it has.
@@ -152,7 +145,7 @@ class Fallback:
         behind another read, and busy brokers miss a probe now and then. A running client is better off with an error,
         because the client keeps the metadata that it has.
         """
-        exchange, bound, settings = held.exchange, held.bound, self.settings
+        exchange, bound, settings = held.exchange, held.bound, self._purgatory.settings
         if settings.busy_timeout_ms is None or settings.on_timeout not in (OnTimeout.ERROR, OnTimeout.CLOSE):
             return False
         connection, end_ms = exchange.connection, exchange.eligible_ms + settings.busy_timeout_ms
@@ -179,7 +172,7 @@ class Fallback:
 
     def after_timeout(self, held: HeldRead) -> tuple[Channel | None, Outcome]:
         """Returns where to send a read that timed out (None: respond with an error or close), and the outcome."""
-        exchange, on_timeout = held.exchange, self.settings.on_timeout
+        exchange, on_timeout = held.exchange, self._purgatory.settings.on_timeout
         upstream = exchange.connection.upstream
         if held.bound.unreachable and self._requirements.broker_checks_state(exchange) and upstream is not None:
             return upstream, Outcome.ERROR

@@ -115,13 +115,12 @@ class FastPath:
         return exchange
 
     def _find_route(self, connection: ClientConnection, request: Request, now_ms: float) -> Route | None:
-        requirements = self._gate.requirements
-        if request.kind is not Kind.READ or request.state is not None or requirements.level is not Level.SESSION:
+        if request.kind is not Kind.READ or request.state is not None or self._gate.settings.level is not Level.SESSION:
             return None
         route = self._route_on(connection, self._only_choice(connection, request, now_ms))
         if route is None or not may_answer(request, route.session.bound, route.broker, route.channel):
             return None
-        if requirements.pending.required_of_reads(connection, names_them=bool(request.names.prefixes)):
+        if self._gate.uses.pending.required_of_reads(connection, names_them=bool(request.names.prefixes)):
             return None
         if request.api_key == ApiKey.METADATA:
             route.use, _ = self._gate.uses.metadata_use(connection, request)

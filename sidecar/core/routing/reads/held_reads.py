@@ -1,10 +1,10 @@
 """A held read: a gated read that waits for a broker that has caught up with its session.
 
-`sidecar.core.routing.gate` decides which reads are held, and what happens at the deadline. This module says what can
+`sender` decides which reads are held, and `timeouts` what happens at the deadline. This module says what can
 change that decision, so that the purgatory wakes the read for nothing else.
 """
 
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import Broker, Channel, View
@@ -13,15 +13,8 @@ from tidegate.sidecar.core.routing.purgatory import NO_BROKERS, Awaited, Delayed
 from tidegate.sidecar.core.routing.reads.decide import Candidates
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason, position_covers
 
-
-class Router(Protocol):
-    """The part of the gate that a held read calls."""
-
-    def retry_held_read(self, held: "HeldRead", woken_by: View) -> None:
-        """Sends the read if a broker has caught up."""
-
-    def give_up(self, held: "HeldRead") -> None:
-        """Ends the read as ``on_timeout`` says."""
+if TYPE_CHECKING:
+    from tidegate.sidecar.core.routing.gate import Gate
 
 
 class HeldRead(DelayedOperation):
@@ -33,27 +26,28 @@ class HeldRead(DelayedOperation):
         quicker: the brokers that it waits for although an overloaded broker could answer; empty if no broker could.
     """
 
-    __slots__ = ("_router", "bound", "follows", "is_visible", "quicker")
+    __slots__ = ("_gate", "bound", "follows", "is_visible", "quicker")
     exchange: Exchange
     why: WaitReason
 
     def __init__(
-        self, router: Router, exchange: Exchange, bound: Bound, why: WaitReason, since_ms: float, deadline_ms: float
+        self, gate: "Gate", exchange: Exchange, bound: Bound, why: WaitReason, since_ms: float, deadline_ms: float
     ) -> None:
         super().__init__(since_ms, deadline_ms, why, exchange, len(exchange.request.payload))
         self.bound = bound
         self.follows: Channel | None = None
         self.is_visible = False
         self.quicker = NO_BROKERS
-        self._router = router
+        self._gate = gate
 
     def try_complete(self, woken_by: View) -> None:
-        """Has the gate decide again."""
-        self._router.retry_held_read(self, woken_by)
+        """Sends the read, and the requests behind the read, if a broker has caught up."""
+        self.bound.resolve(woken_by)
+        self._gate.sender.advance(self.exchange.connection)
 
     def on_expiration(self) -> None:
-        """Has the gate end it."""
-        self._router.give_up(self)
+        """Ends the read as ``on_timeout`` says."""
+        self._gate.timeouts.give_up(self)
 
     def on_reset(self) -> None:
         """It captures a new bound."""

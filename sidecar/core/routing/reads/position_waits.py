@@ -6,31 +6,24 @@ So there the response is delivered only after the next probe. If the broker dies
 has seen the response.
 """
 
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
 from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
-from tidegate.sidecar.core.routing.purgatory import Awaited, Probes, Purgatory
+from tidegate.sidecar.core.routing.purgatory import Awaited, Probes
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
-
-class Responder(Protocol):
-    """The part of the gate that goes on with a response which it has not accepted yet."""
-
-    def accept_held(self, held: HeldResponse) -> None:
-        """Records the response in its session, and lets it go on."""
-
-    def send_again(self, exchange: Exchange) -> None:
-        """Drops the response, and sends the read again."""
+if TYPE_CHECKING:
+    from tidegate.sidecar.core.routing.gate import Gate
 
 
-def hold_for_position(purgatory: Purgatory, gate: Responder, exchange: Exchange, payload: bytes) -> bool:
+def hold_for_position(gate: "Gate", exchange: Exchange, payload: bytes) -> bool:
     """Holds a response that has just arrived; returns False if it need not or cannot wait."""
-    cluster = purgatory.cluster
+    cluster = gate.purgatory.cluster
     if exchange.kind is not Kind.READ or exchange.channel is None or exchange.token != UNKNOWN_OFFSET:
         return False
     broker = cluster.view.brokers.get(exchange.channel.node_id)
@@ -39,15 +32,15 @@ def hold_for_position(purgatory: Purgatory, gate: Responder, exchange: Exchange,
     if not (broker.up and broker.positions and broker.incarnation == exchange.incarnation):
         return False
     node_ids = frozenset({broker.node_id})
-    wait = PositionWait(purgatory, gate, exchange, payload, broker.node_id)
-    return purgatory.add(wait, Awaited(Probes(brokers=node_ids), next_probe=node_ids))
+    wait = PositionWait(gate, exchange, payload, broker.node_id)
+    return gate.purgatory.add(wait, Awaited(Probes(brokers=node_ids), next_probe=node_ids))
 
 
 class PositionWait(HeldResponse):
     """A response that waits for the next probe of its broker."""
 
-    def __init__(self, purgatory: Purgatory, gate: Responder, exchange: Exchange, payload: bytes, node_id: NodeId):
-        super().__init__(purgatory, WaitReason.BROKER_POSITION, exchange, payload)
+    def __init__(self, gate: "Gate", exchange: Exchange, payload: bytes, node_id: NodeId):
+        super().__init__(gate.purgatory, WaitReason.BROKER_POSITION, exchange, payload)
         self._gate = gate
         self._node_id = node_id
 

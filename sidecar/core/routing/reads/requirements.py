@@ -9,13 +9,12 @@ from copy import copy
 
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Seq
-from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.view import Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
-from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
+from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
@@ -24,18 +23,14 @@ from tidegate.sidecar.core.sessions.session import Session, Sessions
 
 
 class Requirements:
-    """Records responses, and captures the bounds of reads.
+    """Records responses, and captures the bounds of reads."""
 
-    Attributes:
-        level: the current consistency level.
-    """
-
-    def __init__(self, level: Level, cluster: Cluster, sessions: Sessions, pending: PendingWrites, turn: Turn) -> None:
-        self.level = level
-        self._cluster = cluster
-        self._sessions = sessions
+    def __init__(self, purgatory: Purgatory, sessions: Sessions, pending: PendingWrites) -> None:
         self.pending = pending
-        self._turn = turn
+        self._purgatory = purgatory
+        self._cluster = purgatory.cluster
+        self._turn = purgatory.turn
+        self._sessions = sessions
         # The writes that are not recorded yet: the event of each response, and whether it changed something.
         self.unacknowledged: dict[ClientConnection, dict[Exchange, tuple[Seq, bool]]] = {}
 
@@ -55,8 +50,9 @@ class Requirements:
             exchange.eligible_ms = exchange.eligible_ms or self._turn.now_ms
             self.acknowledge_all(exchange.connection)
             session = self.join(exchange.connection)
+            level = self._purgatory.settings.level
             exchange.bound = (
-                Bound() if self._cluster.has_no_offsets else required(self.level, session.bound, exchange.arrived)
+                Bound() if self._cluster.has_no_offsets else required(level, session.bound, exchange.arrived)
             )
             self._add_client_token(exchange, exchange.bound)
             self._add_writes(exchange, exchange.bound)
@@ -68,7 +64,7 @@ class Requirements:
     def _add_writes(self, exchange: Exchange, bound: Bound) -> None:
         """Adds the writes that are not in its session: its own creation of topics, and pending ones of others."""
         exchange.session_bound = None
-        if self.level is Level.EVENTUAL or self._cluster.has_no_offsets:
+        if self._purgatory.settings.level is Level.EVENTUAL or self._cluster.has_no_offsets:
             return
         if (head := self._cluster.view.head) is not None:
             # The log may have been replaced since.

@@ -6,7 +6,7 @@
 
 from typing import TYPE_CHECKING, Final
 
-from tidegate.sidecar.core.cluster.view import Channel, View
+from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.actions import Decided, Outcome, Send, Unanswered
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -46,15 +46,6 @@ class Sender:
                 self.send(exchange, connection.upstream, "write", None)
             elif not self._send_read(exchange, follows):
                 return
-
-    def retry_held_read(self, held: HeldRead, woken_by: View) -> None:
-        """Sends a held read, and the requests behind it, if a broker has caught up."""
-        held.bound.resolve(woken_by)
-        self.advance(held.exchange.connection)
-
-    def give_up(self, held: HeldRead) -> None:
-        """Passes a held read whose deadline has come to `Timeouts`."""
-        self._gate.timeouts.give_up(held)
 
     def _send_read(self, exchange: Exchange, follows: Channel | None) -> bool:
         """Sends a read if a broker satisfies its bound, else holds the read; returns whether the read was sent."""
@@ -183,7 +174,7 @@ class Sender:
         why = reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id))
         # A producer that has one request in flight sends nothing behind its refresh, so no stall would begin.
         deadline_ms = exchange.eligible_ms + self._gate.settings.timeout_ms_of(delays_records=exchange.is_refresh)
-        held = HeldRead(self, exchange, bound, why, turn.now_ms, deadline_ms)
+        held = HeldRead(self._gate, exchange, bound, why, turn.now_ms, deadline_ms)
         self._purgatory.add(held, NOTHING)
         turn.add(Decided(exchange, "hold"))
         return held

@@ -12,7 +12,7 @@ until the topic is unknown, and would never see that.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
@@ -21,11 +21,13 @@ from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
-from tidegate.sidecar.core.routing.purgatory import Awaited, Probes, Purgatory
-from tidegate.sidecar.core.routing.reads.position_waits import Responder
+from tidegate.sidecar.core.routing.purgatory import Awaited, Probes
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 from tidegate.sidecar.core.sessions.levels import Level
+
+if TYPE_CHECKING:
+    from tidegate.sidecar.core.routing.gate import Gate
 
 RETRY_MS: Final = 30_000
 NAMES_MAX: Final = 10_000
@@ -37,9 +39,9 @@ _NOT_THERE_YET: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_
 class TopicCreation:
     """Decides which Metadata requests are repeated; ``errors`` are those of the topics in a response, by name."""
 
-    def __init__(self, purgatory: Purgatory, gate: Responder, known: KnownTopics) -> None:
+    def __init__(self, gate: "Gate", known: KnownTopics) -> None:
         self._known = known
-        self.purgatory = purgatory
+        self.purgatory = gate.purgatory
         self.gate = gate
         self._in_vain_until_ms: dict[str, float] = {}
 

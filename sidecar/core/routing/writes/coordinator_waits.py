@@ -191,7 +191,7 @@ class HeldCoordinators(HeldResponse):
                 continue
             retry_ms = min(retry_ms, check.ask())
             self._topic.was_missing |= check.was_late
-            has_position = node_id not in self._purgatory.cluster.without_position
+            has_position = self._purgatory.cluster.has_position(broker)
             if check.result is CheckResult.UNKNOWN and has_position and bound and not bound.is_met_by(broker):
                 silent.append(broker)
             elif check.result is not None:

@@ -145,7 +145,7 @@ class LeaderWait(DelayedOperation):
             self._end()
             return
         wanted = (self._source,) if self._offset == UNKNOWN_OFFSET else self.leaders
-        node_ids = frozenset(n for n in wanted if n in brokers and self._has_positions(brokers[n]))
+        node_ids = frozenset(n for n in wanted if n in brokers and self._cluster.has_position(brokers[n]))
         if self._offset == UNKNOWN_OFFSET:
             awaited = Awaited(Probes(brokers=node_ids), next_probe=frozenset(brokers))
         else:
@@ -165,12 +165,9 @@ class LeaderWait(DelayedOperation):
             text = f"broker {node_id} was not ready for a topic that it leads within consistency.wait_timeout_ms"
             self._purgatory.turn.add(LogMessage("warning", f"{text}: clients are sent to it all the same"))
 
-    def _has_positions(self, broker: Broker) -> bool:
-        return broker.positions and not self._cluster.has_no_offsets
-
     def _shows(self, broker: Broker) -> bool:
         """Returns whether a broker's position includes the new topics; True if the broker has no position."""
-        if broker.node_id == self._source or not self._has_positions(broker):
+        if broker.node_id == self._source or not self._cluster.has_position(broker):
             return True
         return UNKNOWN_OFFSET < self._offset <= broker.visible
 
@@ -181,7 +178,7 @@ class LeaderWait(DelayedOperation):
         can_be_asked = bool(led.partitions) and result is None
         if not broker.has_logs:
             return self._shows(broker)
-        if not self._has_positions(broker):
+        if not self._cluster.has_position(broker):
             return not can_be_asked
         if can_be_asked or led.appeared:
             return UNKNOWN_OFFSET < self._offset <= broker.effective

@@ -63,7 +63,7 @@ class PendingWrites(DelayedOperation):
         if Resource.TOPIC_PATTERN in use.unnamed:
             # Checks do not reach the group coordinator, which learns of new topics only after their logs are created.
             writes = [write.without_checks() for write in writes]
-        return [write for write in writes if not all(map(write.is_proven_at, brokers))]
+        return [write for write in writes if write.lacking(brokers)]
 
     def required_of_reads(self, connection: ClientConnection, *, names_them: bool) -> Bound | None:
         """Returns the bound of other sessions' pending writes that a read has to show; None if there are none.
@@ -104,8 +104,7 @@ class PendingWrites(DelayedOperation):
 
     def add_expired(self, write: Write) -> None:
         """Merges a write into `expired`, unless the write is proven at all brokers with a position."""
-        brokers = self.cluster.with_position
-        if all(map(write.is_proven_at, brokers)):
+        if not write.lacking(self.cluster.with_position):
             return
         earlier = self.expired or write
         is_shown = all(map(earlier.bound.is_shown_by, self.given_up.still_awaited))
@@ -153,7 +152,7 @@ class PendingWrites(DelayedOperation):
 
     def _drop_proven(self) -> None:
         brokers = self.given_up.still_awaited
-        while self.writes and all(map(self.writes[0].is_proven_at, brokers)):
+        while self.writes and not self.writes[0].lacking(brokers):
             self.add_expired(self.writes.pop(0))
 
 

@@ -144,7 +144,7 @@ class Uses:
             since = dict.fromkeys(since, now)
         elif not connection.closed:
             self.table.record_names(connection, since)
-        use = Use(since=since, unnamed=frozenset(unnamed), before=before, follows_partitions=True)
+        use = Use(since=since, unnamed=frozenset(unnamed), before=before)
         by_client_id = replace(use, since=self._with_earlier_topics(connection, since))
         self._mark_writes_used(by_client_id)
         return by_client_id if api_key in COORDINATED else use
@@ -197,7 +197,7 @@ class Uses:
             since[topic] = asked if asked and unused is None else now
             # A topic that was only extended already has producers, whose refresh must not wait.
             is_refresh &= asked != NEVER and not (unused is not None and unused.creates)
-        return Use(since=since, before=now), is_refresh
+        return Use(since=since, before=now, is_metadata=True), is_refresh
 
     def delays_metadata(self, use: Use) -> bool:
         """Returns whether a pending write delays the use of a Metadata request at any broker."""
@@ -216,7 +216,7 @@ class Uses:
         new = exchange.new_topics
         if use is None and new is not None and exchange.request.names.prefixes and len(new.topics) <= ELEMENTS_MAX:
             topics = [(Resource.TOPIC, topic) for topic in new.topics]
-            use = Use(since=dict.fromkeys(topics, exchange.arrived), before=exchange.arrived)
+            use = Use(since=dict.fromkeys(topics, exchange.arrived), before=exchange.arrived, is_metadata=True)
         if use is None or not self.pending.is_waiting:
             return None
         awaited = AwaitedWrites(self.pending, use, self.table.brokers_with_records())
@@ -249,7 +249,7 @@ class AwaitedWrites:
         while self.writes:
             # The latest write comes first: once that write is proven, positions have proven most earlier writes.
             write = self.writes[-1]
-            behind = [broker for broker in brokers if not write.is_proven_at(broker)]
+            behind = write.lacking(brokers)
             node_ids = frozenset(b.node_id for b in behind if b.responds and b.node_id not in self.pending.given_up)
             if node_ids and self.pending.is_possible:
                 write.prove(node_ids)

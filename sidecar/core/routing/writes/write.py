@@ -3,7 +3,7 @@
 Waiters are not stored here: uses wait in the purgatory, with the `Write` as their key.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final, Self
 
 from tidegate.codec.api_keys import ApiKey
@@ -42,7 +42,7 @@ class Write(DelayedOperation):
         bound: the position that proves the write. A promise until a head or `locate` gives the offset.
         head: the head that gave the offset, if a head did.
         checks: the requests that can prove the write sooner than ``bound``; None if there are none.
-        newly_checked: the brokers that have passed the checks since the caller of `send_checks` last cleared this set.
+        found: the brokers that a `WriteSearch` is done with; False for a broker that could not be checked.
         session: the session to tell of the proofs, because its reads wait for the write's effect.
     """
 
@@ -62,12 +62,12 @@ class Write(DelayedOperation):
         self.bound = Bound()
         self.head: Head | None = None
         self.checks: CheckReader | None = None
-        self.newly_checked: set[NodeId] = set()
+        self.found: dict[NodeId, bool] = {}
         self.session: Session | None = None
         self._writer: ClientConnection | None = None
         self._verifiers: dict[NodeId, BrokerVerifier] = {}
-        # The incarnation of each broker that has passed the checks.
-        self._passed: dict[NodeId, int] = {}
+        # The node id and incarnation of each broker that has passed the checks.
+        self._passed: set[tuple[NodeId, int]] = set()
         self._wanted: set[NodeId] = set()
         self.on_reset()
 
@@ -89,13 +89,26 @@ class Write(DelayedOperation):
             write.checks = CheckReader(request, response)
         return write
 
+    def lacking(self, brokers: Iterable[Broker]) -> list[Broker]:
+        """Returns the brokers at which neither a position nor the checks have proven the write."""
+        # Every broker's probe leads here, so a function call for each broker would be too slow in a large cluster.
+        bound = self.bound
+        if not bound.head_promised:
+            brokers = [each for each in brokers if each.visible < bound.visible or each.effective < bound.effective]
+        return [each for each in brokers if (each.node_id, each.incarnation) not in self._passed]
+
     def is_proven_at(self, broker: Broker) -> bool:
         """Returns whether the present process of a broker is known to have the write."""
-        return self.bound.is_met_by(broker) or self._passed.get(broker.node_id) == broker.incarnation
+        return not self.lacking([broker])
+
+    @property
+    def not_found(self) -> list[NodeId]:
+        """The brokers without a position at which no search has found the written object yet."""
+        return [node_id for node_id in self._purgatory.cluster.without_position if node_id not in self.found]
 
     def delays(self, use: Use) -> bool:
         """Returns whether a use has to wait for this pending write, at brokers where the write is not proven."""
-        if self.acknowledged >= use.before or not (self.delays_metadata or use.follows_partitions):
+        if self.acknowledged >= use.before or (use.is_metadata and not self.delays_metadata):
             return False
         if use.unnamed and self.names.has_kind(use.unnamed):
             return True
@@ -109,6 +122,7 @@ class Write(DelayedOperation):
         self.bound = Bound()
         self.bound.after_head(self._purgatory.turn.seq, WaitReason.OWN_WRITE, effective=self.needs_effect)
         self.head = None
+        self.found.clear()
         self._passed.clear()
         self.stop_checks()
 
@@ -150,14 +164,15 @@ class Write(DelayedOperation):
 
     # Checks
 
-    def send_checks(self, waiter: DelayedOperation, showing: Sequence[Broker]) -> float | None:
-        """Sends the checks that are due to brokers whose image has the write. Their responses wake ``waiter``.
+    def send_checks(self, waiter: DelayedOperation, brokers: Sequence[Broker]) -> float | None:
+        """Sends the due checks to each of these brokers whose image has the write. The responses wake ``waiter``.
 
         Returns:
             When to call again; None if the write is long, and its checks are still being read.
         """
         reader = self.checks
-        if reader is None or not showing:
+        showing = [broker for broker in brokers if broker.visible >= self.bound.visible]
+        if reader is None or self.bound.head_promised or not showing:
             return NEVER_MS
         if not reader.read_on():
             return None
@@ -174,8 +189,7 @@ class Write(DelayedOperation):
     def _checked(self, verifier: BrokerVerifier) -> None:
         # A verifier that `stop_checks` has dropped may still get a response about a former log.
         if verifier.result is CheckResult.SHOWN and self._verifiers.get(verifier.node_id) is verifier:
-            self._passed[verifier.node_id] = verifier.incarnation
-            self.newly_checked.add(verifier.node_id)
+            self._passed.add((verifier.node_id, verifier.incarnation))
 
     def stop_checks(self) -> None:
         """Drops the checks in progress and keeps the proofs. This also breaks the reference cycle with the waiter."""
@@ -202,8 +216,8 @@ class Write(DelayedOperation):
         if self.session is not None and not self.session.can_prove_effect:
             self._wanted.clear()
         wanted = [brokers[node_id] for node_id in self._wanted if node_id in brokers]
-        retry_ms = self.send_checks(self, [b for b in wanted if self.bound.is_shown_by(b) and not self.is_proven_at(b)])
-        behind = [broker for broker in wanted if not self.is_proven_at(broker)]
+        retry_ms = self.send_checks(self, self.lacking(wanted))
+        behind = self.lacking(wanted)
         if not behind:
             self.on_expiration()
             return

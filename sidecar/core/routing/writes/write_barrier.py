@@ -16,6 +16,7 @@ from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.lateness.write_delay import WriteDelay
+from tidegate.sidecar.core.cluster.roster import Roster
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.exchanges.actions import GaveUp, Outcome
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -26,8 +27,8 @@ from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Awaited, Probes, Progress, awaited_at
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import Barrier
-from tidegate.sidecar.core.routing.writes.broker_checks import CheckReader, CheckRequests
-from tidegate.sidecar.core.routing.writes.bulk_jobs import BULK_MS, BulkJobDetector
+from tidegate.sidecar.core.routing.writes.broker_checks import CheckRequests
+from tidegate.sidecar.core.routing.writes.bulk_jobs import BulkJobDetector
 from tidegate.sidecar.core.routing.writes.use_table import LastWrite
 from tidegate.sidecar.core.routing.writes.uses import Uses
 from tidegate.sidecar.core.routing.writes.write import Write
@@ -184,7 +185,8 @@ class WriteBarrier:
         if self._wants_on_use(exchange):
             advice = _NOW_ON_USE if self.pending.is_possible else _FASTER_WITH_HEAD
         writes = f"metadata writes in a row of client {exchange.request.client_id!r}"
-        text = f"bulk job {self.bulk_jobs}: {writes} have waited {BULK_MS // 1000} s for brokers. {advice}"
+        waited_s = max(job.waited_ms, job.countdown.waited_ms) / 1000
+        text = f"bulk job {self.bulk_jobs}: {writes} have waited {waited_s:.0f} s for brokers. {advice}"
         # A sidecar started by a client factory logs nothing below a warning.
         self.purgatory.turn.add(LogMessage("warning", text))
 
@@ -255,14 +257,13 @@ class HeldWrite(HeldResponse):
         self._search: WriteSearch | None = None
         self._waited_for: tuple[NodeId, ...] = ()
         self._delay = WriteDelay(barrier.purgatory.cluster, self.received, self.since_ms)
-        self._behind: dict[NodeId, Broker] = {}
-        self._behind_basis: tuple[object, ...] = ()
-        self._behind_revision = 0
+        self._behind: list[Broker] = []
+        self._roster: Roster | None = None
 
     def on_reset(self) -> None:
         """Forgets the offsets of a former metadata log."""
         self.write.on_reset()
-        self._behind_basis = ()
+        self._roster = None
         self._end_search()
 
     def try_complete(self, woken_by: View) -> None:
@@ -271,13 +272,12 @@ class HeldWrite(HeldResponse):
         connection = self.exchange.connection
         write = self.write
         write.resolve(woken_by.head, purgatory.cluster.view.head)
-        self._update_search()
+        self._start_search()
         self._measure_delay(woken_by)
-        behind = self._update_behind()
-        awaited = [] if write.bound.head_promised else self._given_up.removed_from(behind)
-        showing = [broker for broker in awaited if broker.visible >= write.bound.visible]
-        retry_ms = write.send_checks(self, showing) if showing and self._barrier.may_ask(self) else NEVER_MS
-        missing = chain((broker.node_id for broker in behind if not write.is_proven_at(broker)), self._not_found())
+        behind, not_found = self._update_unproven()
+        awaited = self._given_up.removed_from(behind)
+        retry_ms = write.send_checks(self, awaited) if self._barrier.may_ask(self) else NEVER_MS
+        missing = chain((broker.node_id for broker in write.lacking(awaited)), not_found)
         is_everywhere = all(self._given_up.includes(node_id, self.exchange.request.api_key) for node_id in missing)
         # Released behind a held response, this response would only start the stall timer of the connection.
         if is_everywhere and self._barrier.first_of(connection) is self:
@@ -290,7 +290,7 @@ class HeldWrite(HeldResponse):
             purgatory.pause(self)
         else:
             purgatory.watch(self, self._awaited(behind), min(retry_ms, self.leave_ms))
-            self._waited_for = tuple(broker.node_id for broker in awaited[:NAMED_MAX])
+            self._waited_for = () if write.bound.head_promised else tuple(each.node_id for each in awaited[:NAMED_MAX])
 
     def on_expiration(self) -> None:
         """Releases the response, and gives up the brokers that lack the write."""
@@ -310,42 +310,22 @@ class HeldWrite(HeldResponse):
         awaited = self._given_up.still_awaited
         return Progress(self.write.bound.offset, bool(awaited) and all(map(self.write.bound.is_shown_by, awaited)))
 
-    def _update_behind(self) -> list[Broker]:
-        """Updates and returns the list of brokers that have a position, but no proof of the write.
-
-        Each broker wakes the write, so testing all brokers every time would cost the square of their number. While the
-        `roster` and the bound stay the same, no proof is lost, so only changed or newly checked brokers are tested.
-        """
+    def _update_unproven(self) -> tuple[list[Broker], list[NodeId]]:
+        """Finds the brokers that have no proof of the write: first the brokers with a position, then the others."""
         cluster = self._purgatory.cluster
-        write = self.write
-        behind = self._behind
-        if self._purgatory.settings.write_barrier is Barrier.NONE or cluster.has_no_offsets:
-            return []
-        basis = cluster.roster, write.bound.head_promised, write.bound.visible, write.bound.effective
-        if basis != self._behind_basis:
-            behind = {broker.node_id: broker for broker in cluster.with_position if not write.is_proven_at(broker)}
-        else:
-            for node_id in behind.keys() & {*cluster.changed_since(self._behind_revision), *write.newly_checked}:
-                behind[node_id] = cluster.view.brokers[node_id]
-                if write.is_proven_at(behind[node_id]):
-                    del behind[node_id]
-        write.newly_checked.clear()
-        # Thousands of writes may be held, so only the oldest keep a list of brokers.
-        if self._barrier.may_ask(self):
-            self._behind = behind
-            self._behind_basis = basis
-            self._behind_revision = cluster.revision
-        return list(behind.values())
-
-    def _not_found(self) -> list[NodeId]:
-        """Returns the brokers without a position that have not shown the written object."""
         if self._purgatory.settings.write_barrier is Barrier.NONE:
-            return []
-        return [node_id for node_id in self._purgatory.cluster.without_position if node_id not in self._found]
-
-    @property
-    def _found(self) -> dict[NodeId, bool]:
-        return {} if self._search is None else self._search.found
+            return [], []
+        candidates = cluster.with_position
+        if candidates and cluster.roster is self._roster:
+            # No broker has joined or restarted, so the earlier proofs still hold.
+            brokers = cluster.view.brokers
+            candidates = [brokers[each.node_id] for each in self._behind]
+        behind = self.write.lacking(candidates)
+        # Thousands of writes may be held, so only the oldest keep a list of brokers.
+        if candidates and self._barrier.may_ask(self):
+            self._behind = behind
+            self._roster = cluster.roster
+        return behind, self.write.not_found
 
     def _awaited(self, behind: list[Broker]) -> Awaited:
         cluster = self._purgatory.cluster
@@ -356,21 +336,13 @@ class HeldWrite(HeldResponse):
             return Awaited(Probes(head=True))
         return awaited_at(self.write.bound, behind)
 
-    def _update_search(self) -> None:
-        """Starts a search where head or positions are hidden, and shares the write's offset with the search."""
+    def _start_search(self) -> None:
+        """Starts a `WriteSearch` if the cluster hides its head or a position, and the write has no search yet."""
         cluster = self._purgatory.cluster
-        write = self.write
-        is_needed = (cluster.lacks_head and write.bound.head_promised) or cluster.without_position
+        is_needed = (cluster.lacks_head and self.write.bound.head_promised) or cluster.without_position
         if is_needed and self._search is None and self._barrier.may_ask(self):
-            checks = write.checks or CheckReader(self.exchange.request, self.payload)
-            self._search = WriteSearch(self, checks, self._barrier.requests, self._given_up)
+            self._search = WriteSearch(self, self.write, self._barrier.requests, self._given_up)
             self._purgatory.add(self._search)
-        if self._search is None:
-            return
-        if self._search.offset is None:
-            self._search.offset = write.bound.offset
-        elif write.bound.head_promised:
-            write.locate(self._search.offset)
 
     def _end_search(self) -> None:
         if self._search is not None and self._search.is_waiting:
@@ -389,15 +361,15 @@ class HeldWrite(HeldResponse):
         """
         exchange = self.exchange
         given_up = self._given_up
-        behind = self._update_behind()
-        found = self._found
+        behind, not_found = self._update_unproven()
+        found = self.write.found
         if cause is Cause.OVERDUE:
             given_up.add_lagging(behind, self.write.bound)
             is_unlocated = self._purgatory.cluster.lacks_head and self.write.bound.head_promised
             if not found and (is_unlocated or not behind):
                 cause = Cause.UNPROVEN
         causes = {node_id: Cause.UNPROVEN for node_id, is_proven in found.items() if not is_proven}
-        for node_id in (*(broker.node_id for broker in behind), *self._not_found()):
+        for node_id in (*(broker.node_id for broker in behind), *not_found):
             was_given_up = given_up.includes(node_id, exchange.request.api_key)
             causes[node_id] = Cause.OVERDUE if cause is None or was_given_up else cause
         for why in Cause:
@@ -426,7 +398,7 @@ class HeldWrite(HeldResponse):
             purgatory.settings.write_barrier in (Barrier.ON_USE, Barrier.AUTO)
             and self._barrier.pending.is_possible
             and purgatory.turn.now_ms < self.deadline_ms
-            and not all(map(self.write.is_proven_at, self._given_up.still_awaited))
+            and bool(self.write.lacking(self._given_up.still_awaited))
         )
         self.write.stop_checks()
         self._barrier.acknowledge(self.exchange, self.payload, self.write, self.since_ms, is_pending=is_pending)

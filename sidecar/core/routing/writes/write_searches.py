@@ -18,6 +18,7 @@ from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOp
 from tidegate.sidecar.core.routing.reads.requirements import raises_applied
 from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckReader, CheckRequests
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
+from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AfterBroker
 
@@ -26,25 +27,19 @@ BLIND_WAIT_MS_MAX: Final = 1000
 
 
 class WriteSearch(DelayedOperation):
-    """The search for one write. Each finding wakes the held response to that write.
+    """The search for one write. Each finding is stored in the `Write`, and wakes the held response.
 
     Attributes:
-        offset: a position that includes the write; None until the write is located.
-        found: the brokers that need not be asked any more; False for a broker that cannot be checked.
         late_ms: how long a broker took that responded without the object at first; 0 if none did.
     """
 
-    def __init__(
-        self, held: HeldResponse, checks: CheckReader, requests: CheckRequests, given_up: GivenUpBrokers
-    ) -> None:
+    def __init__(self, held: HeldResponse, write: Write, requests: CheckRequests, given_up: GivenUpBrokers) -> None:
         super().__init__(held.since_ms, held.deadline_ms)
-        self.offset: Offset | None = None
-        self.found: dict[NodeId, bool] = {}
         self.late_ms = 0.0
         self._held = held
-        self._write = held.exchange
-        self._received = held.received
-        self._checks = checks
+        self._write = write
+        self._exchange = held.exchange
+        self._checks = write.checks or CheckReader(held.exchange.request, held.payload)
         self._requests = requests
         self._purgatory = requests.purgatory
         self._cluster = requests.purgatory.cluster
@@ -60,11 +55,11 @@ class WriteSearch(DelayedOperation):
             return
         self._locate()
         head = self._cluster.view.head
-        if self._floor is None and head is not None and head.probe_sent > self._received:
+        if self._floor is None and head is not None and head.probe_sent > self._write.received:
             self._floor = head.offset
-        retry_ms = min((self._ask(node_id) for node_id in self.to_ask()), default=NEVER_MS)
+        retry_ms = min((self._ask(node_id) for node_id in self._to_ask()), default=NEVER_MS)
         # The search goes on if DescribeQuorum is allowed again, because the next request may be refused.
-        if self._missing() or (self.offset is None and not self._cluster.has_no_offsets):
+        if self._write.not_found or (self._write.bound.head_promised and not self._cluster.has_no_offsets):
             self._purgatory.watch(self, Awaited(next_probe=frozenset(self._cluster.view.brokers)), retry_ms)
         else:
             self.end()
@@ -72,36 +67,33 @@ class WriteSearch(DelayedOperation):
     def on_expiration(self) -> None:
         """Gives up the brokers that lack the object. If all lack the object, assumes it was overwritten instead."""
         self.end()
-        for node_id in self._missing() if self.found else ():
-            self._given_up.add_for(node_id, self._write.request.api_key)
+        for node_id in self._write.not_found if self._write.found else ():
+            self._given_up.add_for(node_id, self._exchange.request.api_key)
 
     def end(self) -> None:
         """Ends the search, and breaks the reference cycle with the verifiers so that the write is freed at once."""
         self._purgatory.remove(self)
         self._asking.clear()
 
-    def to_ask(self) -> list[NodeId]:
+    def _to_ask(self) -> list[NodeId]:
         """Returns the brokers to ask now. A broker that is behind may show an older object that matches."""
         cluster = self._cluster
         node_ids = cluster.without_position
-        if self.offset is None and cluster.lacks_head and self._floor is not None:
+        if self._write.bound.head_promised and cluster.lacks_head and self._floor is not None:
             floor = min(self._floor, cluster.highest_position)
             node_ids += [b.node_id for b in self._cluster.with_position if b.up and b.visible >= floor]
-        return [node_id for node_id in node_ids if node_id not in self.found]
-
-    def _missing(self) -> list[NodeId]:
-        return [node_id for node_id in self._cluster.without_position if node_id not in self.found]
+        return [node_id for node_id in node_ids if node_id not in self._write.found]
 
     def _ask(self, node_id: NodeId) -> float:
         """Sends a broker's due checks, or records their result; returns when to call again."""
         broker = self._cluster.view.brokers[node_id]
         turn = self._purgatory.turn
-        has_position = broker.positions and not self._cluster.has_no_offsets
+        has_position = self._cluster.has_position(broker)
         in_effect = self._purgatory.settings.write_barrier.awaits_effect and not has_position
         check = self._asking.get(node_id)
         if check is None or check.incarnation != broker.incarnation:
             check = self._asking[node_id] = BrokerVerifier(
-                self._requests, self, broker, self._checks.checks, self._write.connection, in_effect=in_effect
+                self._requests, self, broker, self._checks.checks, self._exchange.connection, in_effect=in_effect
             )
         retry_ms = check.ask()
         if check.result is None:
@@ -112,30 +104,32 @@ class WriteSearch(DelayedOperation):
         blind_until_ms = self.since_ms + min(BLIND_WAIT_MS_MAX, timeout_ms / 3)
         if not is_proven and turn.now_ms < blind_until_ms:
             return blind_until_ms
-        self.found[node_id] = is_proven
+        self._write.found[node_id] = is_proven
         if check.was_late:
             self.late_ms = turn.now_ms - self.since_ms
         if turn.now_ms <= self.since_ms + timeout_ms / 2:
-            self._given_up.discard_for(node_id, self._write.request.api_key)
+            self._given_up.discard_for(node_id, self._exchange.request.api_key)
         if has_position:
             self._shown_by[node_id] = AfterBroker(broker.incarnation, turn.seq)
         self._purgatory.wake(self._held)
         return NEVER_MS
 
     def _locate(self) -> None:
-        """Sets `offset` once a broker that has shown the object was probed again, in the same incarnation."""
-        for node_id, promise in list(self._shown_by.items()) if self.offset is None else ():
+        """Locates the write once a broker that has shown the object was probed again, in the same incarnation."""
+        for node_id, promise in list(self._shown_by.items()) if self._write.bound.head_promised else ():
             broker = self._cluster.view.brokers.get(node_id)
             if broker is None or broker.incarnation != promise.incarnation:
-                del self._shown_by[node_id], self.found[node_id]
+                del self._shown_by[node_id]
+                self._write.found.pop(node_id, None)
             elif promise.resolved_by(broker):
-                self.offset = self._cluster.highest_position
-                if (session := self._write.connection.session) is not None:
+                offset = self._cluster.highest_position
+                self._write.locate(offset)
+                if (session := self._exchange.connection.session) is not None:
                     # This keeps the session's reads away from the brokers that the barrier gives up.
-                    effective = self._write.request.session_effect is SessionEffect.HEAD_EFFECTIVE
-                    session.bound.at_least(self.offset, effective=effective)
-                    session.bound.written = max(session.bound.written, self.offset)
-                    if raises_applied(self._write.request):
-                        session.bound.at_least_applied(self.offset)
+                    effective = self._exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE
+                    session.bound.at_least(offset, effective=effective)
+                    session.bound.written = max(session.bound.written, offset)
+                    if raises_applied(self._exchange.request):
+                        session.bound.at_least_applied(offset)
                 self._purgatory.wake(self._held)
                 return

@@ -228,7 +228,7 @@ async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, cap
     await at.app.reload()
     core = at.app.driver.core
     assert core.gate.settings.level is Level.EVENTUAL
-    assert core.gate.requirements.level is Level.EVENTUAL
+    assert core.gate.purgatory.settings.level is Level.EVENTUAL
     assert (core.gate.settings.wait_timeout_ms, core.sessions._sessions_max) == (177, 7)
     assert core.gate.settings.held_requests_max == 3
     assert said(caplog)[1].startswith("applied: consistency.level, consistency.wait_timeout_ms, ")

@@ -30,13 +30,11 @@ def test_everything_is_all_kinds_that_an_acl_can_name():
     [
         (4, False, {}, True),
         (5, False, {}, False),
-        (6, True, {}, False),
-        (6, False, {"follows_partitions": True}, False),
-        (6, True, {"follows_partitions": True}, True),
+        (6, True, {"is_metadata": True}, False),
+        (6, False, {}, False),
+        (6, True, {}, True),
     ],
 )
-def test_a_name_that_was_used_before_a_write_is_new_only_to_who_follows_its_partitions(
-    written, changes_partitions, fields, is_first
-):
+def test_first_use_since_a_write(written, changes_partitions, fields, is_first):
     use = Use(since={ORDERS: 5}, before=9, **fields)
     assert use.is_first(ORDERS, written, changes_partitions=changes_partitions) is is_first

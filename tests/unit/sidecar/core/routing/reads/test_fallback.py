@@ -8,7 +8,6 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import LoginRefused
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
-from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.settings import OnTimeout
 from tidegate.sidecar.core.sessions.bounds import Bound
 from tidegate.sidecar.core.sessions.levels import Level
@@ -18,7 +17,7 @@ THROTTLED, MOVED, DOWN = {"throttled": True}, {"resolved_address": "192.0.2.7:90
 
 
 def fallback_of(scene):
-    return Fallback(scene.gate.settings, scene.cluster, scene.gate.channels, scene.gate.requirements)
+    return scene.gate.fallback
 
 
 def node_of(channel):

@@ -68,7 +68,7 @@ def test_a_response_waits_only_if_a_probe_will_soon_tell_more_of_the_process_tha
     read = scene.exchange()
     read.channel, read.token, read.incarnation = scene.client.upstream, token, scene.broker(1).incarnation
     scene.unlist(1) if own is None else scene.broker(1, **own)
-    assert hold_for_position(scene.gate.purgatory, scene.gate, read, b"response") is is_held
+    assert hold_for_position(scene.gate, read, b"response") is is_held
 
 
 def test_a_response_that_an_earlier_read_has_overtaken_meanwhile_is_dropped():

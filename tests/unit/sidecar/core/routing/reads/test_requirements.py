@@ -1,5 +1,7 @@
 """What a response adds to its session, and what a read requires."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.unit.sidecar.core.conversation import CLUSTER, quorum, topics
@@ -224,7 +226,8 @@ def test_what_a_read_requires_without_the_writes_of_others_is_kept_apart_while_t
     assert (bool(read.bound.head_promised), bool(read.session_bound.head_promised)) == (True, False)
     assert requirements.capture(read).to_probe == set()
     assert read.session_bound.to_probe == {1}, "its promise stands until it has taken the position itself"
-    read.bound, requirements.level = None, Level.EVENTUAL
+    read.bound = None
+    talk.core.gate.reconfigure(replace(talk.core.gate.settings, level=Level.EVENTUAL))
     requirements.capture(read)
     assert read.session_bound is None
 

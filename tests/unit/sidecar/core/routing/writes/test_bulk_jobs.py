@@ -123,7 +123,7 @@ class Clients:
     def use(self, names, *, is_first=True):
         self.pause(0)
         since = dict.fromkeys(names.exact, self.turn.seq if is_first else 0)
-        for series in self.table.mark_writes_used(Use(since=since, before=self.turn.seq, follows_partitions=True)):
+        for series in self.table.mark_writes_used(Use(since=since, before=self.turn.seq)):
             series.reset_timer(self.turn.now_ms)
 
     def is_unused(self, topic):

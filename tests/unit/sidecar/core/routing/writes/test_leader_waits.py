@@ -328,7 +328,7 @@ def test_producer_awaits_only_leaders(is_auto_created):
     talk.shows(1, 11)
     assert reader.leader_says(True, 1) == released()
     assert len(talk.core.gate.barrier.pending.writes) == is_auto_created
-    use = Use(since={(Resource.TOPIC, "orders"): talk.core.turn.seq}, before=talk.core.turn.seq)
+    use = Use(since={(Resource.TOPIC, "orders"): talk.core.turn.seq}, before=talk.core.turn.seq, is_metadata=True)
     assert not talk.core.gate.uses.delays_metadata(use)
 
 
