@@ -138,7 +138,7 @@ class Gate:
         self.resume(exchange.connection)
 
     def accept_held(self, held: HeldResponse) -> None:
-        """Records a response that was held before being recorded. The connection resumes at the end of the turn."""
+        """Records a held response in its session. The connection resumes at the end of the turn."""
         if self._accept(held.exchange, held.payload, held.received, leader_changed=False):
             self.purgatory.resume(held.exchange.connection)
         else:
@@ -237,7 +237,7 @@ class Gate:
         self.channel_lost(channel)
 
     def channel_closed(self, event: ChannelClosed) -> None:
-        """Reroutes the reads of a closed channel, or ends the optional waits for a channel that failed to open."""
+        """Reroutes a closed channel's reads. If the channel failed to open, wakes held reads to choose again."""
         had_failed = self.channels.has_failed(event.node_id, event.identity)
         if (closed := self.channels.closed(event)) is not None:
             self.channel_lost(closed)

@@ -204,7 +204,7 @@ class Bound:
     def renew_broker(self, broker: Broker, seq: Seq) -> bool:
         """Moves an unresolved promise on the same incarnation to ``seq``; returns False if there is none.
 
-        This excludes no further broker. After False, the caller has to call `after_broker`, which may exclude some.
+        The same brokers satisfy the bound as before. After False, call `after_broker`, which may rule out brokers.
         """
         former = self.brokers.get(broker.node_id)
         if former is None or former.incarnation != broker.incarnation or former.offset != UNKNOWN_OFFSET:
@@ -403,7 +403,7 @@ class Bound:
 
     @property
     def promises(self) -> list[tuple[NodeId, AfterBroker]]:
-        """The promises on brokers, of both kinds."""
+        """The promises on what brokers had shown (``brokers``) and had applied (``effective_brokers``)."""
         return [*self.brokers.items(), *self.effective_brokers.items()]
 
     @property

@@ -53,7 +53,7 @@ class Sender:
         cluster = self._cluster
         held = self._gate.held.get(exchange)
         if held is not None and held.follows is not follows:
-            # The earlier read has its response, which may have shown more than was required so far.
+            # Capture a new bound: the response to the earlier read may have shown newer metadata.
             exchange.bound = None
         bound = self._gate.requirements.capture(exchange)
         if self._fallback.withholds_reads:
@@ -172,7 +172,7 @@ class Sender:
             self._gate.timeouts.end_without_room(exchange, follows)
             return None
         why = reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id))
-        # A producer that has one request in flight sends nothing behind its refresh, so no stall would begin.
+        # Cap a refresh at the stall limit: a producer with one request in flight waits, but starts no stall timer.
         deadline_ms = exchange.eligible_ms + self._gate.settings.timeout_ms_of(delays_records=exchange.is_refresh)
         held = HeldRead(self._gate, exchange, bound, why, turn.now_ms, deadline_ms)
         self._purgatory.add(held, NOTHING)

@@ -120,7 +120,7 @@ class Timeouts:
             return
         if (held := self._gate.held.get(exchange)) is not None:
             if held.quicker:
-                # The read needs no fallback, because an overloaded broker has caught up.
+                # Stop waiting for a quicker broker, and send the read to the overloaded broker that has caught up.
                 exchange.stalled = True
                 self._gate.sender.advance(connection)
                 return

@@ -56,7 +56,7 @@ class CheckReader:
         self._reading: Pausing[tuple[list[Check], bool]] | None = _read_checks(request, response)
 
     def read_on(self) -> bool:
-        """Reads one more piece; returns whether the checks are complete."""
+        """Decodes one more piece of the request or response; returns whether the checks are complete."""
         if self._reading is not None:
             try:
                 next(self._reading)
@@ -244,7 +244,7 @@ class BrokerVerifier:
             self.retry_ms = now_ms
             self._at_once = IN_FLIGHT_MAX
         else:
-            # The items of a write arrive together, so one check is enough while the broker is behind.
+            # A broker gets all objects of a write together, so retry only the first failed check until it passes.
             pause_ms = min(max(PAUSE_MS_MIN, (now_ms - self._since_ms) / 3), PAUSE_MS_MAX)
             self.retry_ms = now_ms + pause_ms
             self._at_once = 1

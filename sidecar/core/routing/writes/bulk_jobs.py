@@ -90,7 +90,7 @@ class WriteSeries:
 
 
 class BulkJobDetector:
-    """Keeps the series of the clients that wrote last."""
+    """Tracks the series of the `CLIENTS_MAX` most recent writers, and decides which series are bulk jobs."""
 
     def __init__(self, turn: Turn) -> None:
         self._series: dict[str, WriteSeries] = {}
@@ -103,7 +103,7 @@ class BulkJobDetector:
         if series is None:
             series = WriteSeries(since_ms=exchange.arrived_ms, released_ms=since_ms)
         elif not series.is_bulk and since_ms - series.since_ms > 2 * series.waited_ms + BULK_MS:
-            # Otherwise a service that has written now and then for hours could never be found to run a bulk job.
+            # Reset the timer of a mostly idle series, or hours of occasional writes would hide a later bulk job.
             series.reset_timer(exchange.arrived_ms)
             series.countdown = _Countdown()
         waited_ms = now_ms - max(since_ms, series.released_ms)
@@ -119,7 +119,7 @@ class BulkJobDetector:
         return series
 
     def job_of(self, exchange: Exchange) -> WriteSeries | None:
-        """Returns the bulk job that a write continues, if any. A series whose countdown `runs_out` counts too."""
+        """Returns a write's series if the series is a bulk job, or its queued writes risk missing their deadline."""
         series = self._series_of(exchange)
         return series if series is not None and (series.is_bulk or series.countdown.after(exchange).runs_out) else None
 

@@ -56,7 +56,7 @@ _REFUSED: Final = frozenset({ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TRA
 
 @dataclass(slots=True)
 class _InternalTopic:
-    """What is known of the topic of one key type.
+    """What is known of the internal topic of one coordinator type, such as ``__consumer_offsets`` for groups.
 
     Attributes:
         was_missing: a response named no coordinator, or named a coordinator that was not ready.
@@ -149,7 +149,7 @@ class MissingCoordinator(HeldResponse):
         if upstream is None or not exchange.connection.forward_again(exchange, turn.now_ms):
             super().on_expiration()
             return
-        # Only the last response of a request is counted.
+        # Use `remove`, not `complete`, so that only the hold of the request's last response is counted.
         self._purgatory.remove(self)
         exchange.held_or_upstream_ms += turn.now_ms - self.since_ms
         turn.add(Send(exchange, upstream))

@@ -83,7 +83,7 @@ class GivenUpBrokers:
         self._heads.add(offset, keep_ms=self.wait_timeout_ms)
 
     def broker_changed(self, broker: Broker) -> None:
-        """Waits for a broker again once the broker has caught up far enough, or has no position to show that."""
+        """Waits for a live broker again if the broker lags by at most half the timeout, or reports no position."""
         if broker.node_id in self and broker.up:
             due = self._heads.before(self.wait_timeout_ms / 2)
             if broker.visible >= due or not broker.positions:

@@ -61,7 +61,7 @@ class PendingWrites(DelayedOperation):
         """Returns the writes that delay a use at any of these brokers, the oldest first."""
         writes = [write for write in self.writes if write.delays(use)]
         if Resource.TOPIC_PATTERN in use.unnamed:
-            # Checks do not reach the group coordinator, which learns of new topics only after their logs are created.
+            # Ignore checks: the group coordinator matches patterns to new topics only after their logs are created.
             writes = [write.without_checks() for write in writes]
         return [write for write in writes if write.lacking(brokers)]
 

@@ -22,7 +22,8 @@ ASKED_TOPICS_MAX: Final = 100_000
 WRITTEN_NAMES_MAX: Final = 10_000
 WRITTEN_PREFIXES_MAX: Final = 16
 ROUNDS_MIN: Final = 4
-"""A client that writes and uses one name this often is a test suite. A bulk job may set a config and two ACLs."""
+"""From this many rounds of writing and using one name, as in a test suite, a repeated use resets the bulk timer too.
+A bulk job may need three rounds, for a config and two ACLs."""
 _NAME_CHARS_MAX: Final = 255
 
 Client = ClientConnection | str
@@ -106,7 +107,7 @@ class UseTable:
     def record_write(self, names: Names, write: LastWrite) -> None:
         """Makes a write the last write of its names."""
         _remember(self._written_names, names.exact, write, WRITTEN_NAMES_MAX)
-        # Any client uses the empty prefix, so a use of that prefix says nothing about the writer.
+        # Skip the empty name prefix: it matches every name, so unrelated uses would reset the writer's bulk timer.
         prefixes = frozenset(prefix for prefix in names.prefixes if prefix[1])
         _remember(self._written_prefixes, prefixes, write, WRITTEN_PREFIXES_MAX)
 

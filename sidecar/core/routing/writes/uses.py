@@ -98,7 +98,7 @@ class Uses:
     def watches(self, connection: ClientConnection, api_key: int) -> bool:
         """Returns whether the next request of this API has to be passed to `record_use`."""
         if not self._is_watching:
-            # Without this request, a client's usual group or transactional id would later look like a first use.
+            # Record each coordinator API's first request, or the client's group or transactional id looks new later.
             return api_key in COORDINATED and not self.table.first_request(connection, [api_key])
         if api_key in LOGINS:
             # A client that re-authenticates may be producing, so only its first login waits.
@@ -109,7 +109,7 @@ class Uses:
         return self.may_delay_records(connection) or (has_samples and self._is_sampling)
 
     def may_delay_records(self, connection: ClientConnection) -> bool:
-        """Returns whether a pending write is older than the first produce or fetch of a connection."""
+        """Returns whether produce or fetch may have to wait: the connection sent none before a pending write."""
         return self.pending.has_write_before(self.table.first_request(connection, RECORDS) or self._turn.seq)
 
     def record_forwarded(self, connection: ClientConnection, request: Request) -> None:
@@ -126,7 +126,7 @@ class Uses:
         now = self._turn.seq
         names = self.by_name(names)
         since = {name: self.table.first_use(connection, name) or now for name in names.exact}
-        # A running client repeats its requests, so an unreadable request would wait again and again.
+        # Ignore a running client's unreadable names, except in produce and fetch, or every repeat would wait.
         unnamed = {kind for kind, _ in names.prefixes if api_key in RECORDS or not connection.is_running}
         if any(name[0] is Resource.TOPIC_PATTERN and since[name] == now for name in since):
             unnamed |= {Resource.TOPIC, Resource.TOPIC_PATTERN}
@@ -134,7 +134,7 @@ class Uses:
         if api_key in RECORDS:
             first_records = self.table.first_request(connection, RECORDS)
             before = first_records or now
-            # The connection's records cannot bypass the core while an older write is pending.
+            # Prove older writes soon: until then, this connection's produce and fetch cannot bypass the core.
             self.pending.prove_soon(first_records)
             if self._samples_left:
                 self._samples_left -= 1
@@ -193,7 +193,7 @@ class Uses:
             exists = topic[1] in self._known or not tracks_topics
             asked = self.table.first_use(request.client_id, topic) if exists else NEVER
             unused = self.table.unused_partitions(topic, self._turn.now_ms)
-            # Whoever asked for a topic that is still unused was an admin client, perhaps with the producer's client id.
+            # Ignore earlier requests for an unused topic: an admin client sent them, perhaps with the same client id.
             since[topic] = asked if asked and unused is None else now
             # A topic that was only extended already has producers, whose refresh must not wait.
             is_refresh &= asked != NEVER and not (unused is not None and unused.creates)

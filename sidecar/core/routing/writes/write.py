@@ -75,7 +75,7 @@ class Write(DelayedOperation):
     def of(cls, requests: CheckRequests, exchange: Exchange, response: bytes, names: Names) -> Self:
         """Returns the record of a client's write whose response has just arrived."""
         request = exchange.request
-        # A broker refuses records for a deleted topic as soon as its image has the deletion.
+        # A deletion only has to be shown, not applied: from then on, the broker refuses records for the topic.
         deletes = request.api_key == ApiKey.DELETE_TOPICS
         awaits_effect = requests.purgatory.settings.write_barrier.awaits_effect
         write = cls(requests, names, needs_effect=awaits_effect and not deletes)
@@ -91,7 +91,7 @@ class Write(DelayedOperation):
 
     def lacking(self, brokers: Iterable[Broker]) -> list[Broker]:
         """Returns the brokers at which neither a position nor the checks have proven the write."""
-        # Every broker's probe leads here, so a function call for each broker would be too slow in a large cluster.
+        # Inlines `Bound.is_met_by`: this runs after every probe, and a call per broker is slow in a large cluster.
         bound = self.bound
         if not bound.head_promised:
             brokers = [each for each in brokers if each.visible < bound.visible or each.effective < bound.effective]
@@ -168,7 +168,7 @@ class Write(DelayedOperation):
         """Sends the due checks to each of these brokers whose image has the write. The responses wake ``waiter``.
 
         Returns:
-            When to call again; None if the write is long, and its checks are still being read.
+            When to call again; None while a large request or response is still being decoded to build the checks.
         """
         reader = self.checks
         showing = [broker for broker in brokers if broker.visible >= self.bound.visible]
@@ -226,7 +226,7 @@ class Write(DelayedOperation):
             purgatory.wake_key(self)
         awaited = awaited_at(self.bound, behind)
         if not (self.bound.head_promised or any(map(self.bound.is_shown_by, brokers.values()))):
-            # Waiting requests order their own probes. Without a request, a bulk job would probe after every write.
+            # Leave probing to the requests that wait, or a bulk job would cause probes after every write.
             awaited = awaited._replace(probes=Probes())
         if retry_ms is None:
             purgatory.pause(self)

@@ -113,7 +113,7 @@ class WriteBarrier:
                 held.release(Cause.STALLED)
         if not is_held:
             self.recent.add(exchange, purgatory.cluster.view.brokers, purgatory.turn.now_ms)
-        # A response that is not held still waits behind held responses, which must leave before its timeout.
+        # Even if not held, this response queues behind held responses. Release those before this request times out.
         self._watch_timeout(exchange)
         return is_held
 
@@ -279,7 +279,7 @@ class HeldWrite(HeldResponse):
         retry_ms = write.send_checks(self, awaited) if self._barrier.may_ask(self) else NEVER_MS
         missing = chain((broker.node_id for broker in write.lacking(awaited)), not_found)
         is_everywhere = all(self._given_up.includes(node_id, self.exchange.request.api_key) for node_id in missing)
-        # Released behind a held response, this response would only start the stall timer of the connection.
+        # Release in order: behind a held response, this response could not leave and would start the stall timer.
         if is_everywhere and self._barrier.first_of(connection) is self:
             self.release()
         elif self.leave_ms <= purgatory.turn.now_ms < self.deadline_ms:
@@ -311,7 +311,7 @@ class HeldWrite(HeldResponse):
         return Progress(self.write.bound.offset, bool(awaited) and all(map(self.write.bound.is_shown_by, awaited)))
 
     def _update_unproven(self) -> tuple[list[Broker], list[NodeId]]:
-        """Finds the brokers that have no proof of the write: first the brokers with a position, then the others."""
+        """Returns where the write is unproven: the brokers with a position, and the ids of those without."""
         cluster = self._purgatory.cluster
         if self._purgatory.settings.write_barrier is Barrier.NONE:
             return [], []
@@ -332,7 +332,7 @@ class HeldWrite(HeldResponse):
         if cluster.has_no_offsets:
             return NOTHING
         if self.write.bound.head_promised and cluster.head_is_refused:
-            # The search needs these probes, and wakes the write once the offset is found.
+            # `WriteSearch` needs head probes to choose its brokers, and wakes this response once it has the offset.
             return Awaited(Probes(head=True))
         return awaited_at(self.write.bound, behind)
 

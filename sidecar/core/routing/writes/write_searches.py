@@ -76,7 +76,7 @@ class WriteSearch(DelayedOperation):
         self._asking.clear()
 
     def _to_ask(self) -> list[NodeId]:
-        """Returns the brokers to ask now. A broker that is behind may show an older object that matches."""
+        """Returns the brokers to check now. Skips lagging brokers, where an older object could pass the check."""
         cluster = self._cluster
         node_ids = cluster.without_position
         if self._write.bound.head_promised and cluster.lacks_head and self._floor is not None:
