@@ -66,8 +66,8 @@ class Write(DelayedOperation):
         self.session: Session | None = None
         self._writer: ClientConnection | None = None
         self._verifiers: dict[NodeId, BrokerVerifier] = {}
-        # The node id and incarnation of each broker that has passed the checks.
-        self._passed: set[tuple[NodeId, int]] = set()
+        # The incarnation of each broker that has passed the checks.
+        self._passed: dict[NodeId, int] = {}
         self._wanted: set[NodeId] = set()
         self.on_reset()
 
@@ -95,7 +95,7 @@ class Write(DelayedOperation):
         bound = self.bound
         if not bound.head_promised:
             brokers = [each for each in brokers if each.visible < bound.visible or each.effective < bound.effective]
-        return [each for each in brokers if (each.node_id, each.incarnation) not in self._passed]
+        return [each for each in brokers if self._passed.get(each.node_id) != each.incarnation]
 
     def is_proven_at(self, broker: Broker) -> bool:
         """Returns whether the present process of a broker is known to have the write."""
@@ -189,7 +189,7 @@ class Write(DelayedOperation):
     def _checked(self, verifier: BrokerVerifier) -> None:
         # A verifier that `stop_checks` has dropped may still get a response about a former log.
         if verifier.result is CheckResult.SHOWN and self._verifiers.get(verifier.node_id) is verifier:
-            self._passed.add((verifier.node_id, verifier.incarnation))
+            self._passed[verifier.node_id] = verifier.incarnation
 
     def stop_checks(self) -> None:
         """Drops the checks in progress and keeps the proofs. This also breaks the reference cycle with the waiter."""

@@ -277,7 +277,7 @@ class HeldWrite(HeldResponse):
         behind, not_found = self._update_unproven()
         awaited = self._given_up.removed_from(behind)
         retry_ms = write.send_checks(self, awaited) if self._barrier.may_ask(self) else NEVER_MS
-        missing = chain((broker.node_id for broker in write.lacking(awaited)), not_found)
+        missing = chain((broker.node_id for broker in awaited if not write.is_proven_at(broker)), not_found)
         is_everywhere = all(self._given_up.includes(node_id, self.exchange.request.api_key) for node_id in missing)
         # Release in order: behind a held response, this response could not leave and would start the stall timer.
         if is_everywhere and self._barrier.first_of(connection) is self:
