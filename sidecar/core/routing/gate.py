@@ -274,7 +274,8 @@ class Gate:
             purgatory.expire()
         purgatory.run()
         while purgatory.responded:
-            # Delivering a response also delivers later responses, so all holds of this slice are counted first.
+            # Deliver only after the whole batch has run. `Deliver` sends all of a connection's ready responses,
+            # and each response's hold has to be counted in the metrics before the response leaves.
             connections = purgatory.responded
             purgatory.responded = {}
             for connection in connections:

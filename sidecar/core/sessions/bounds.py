@@ -85,10 +85,10 @@ class AfterBroker:
 
 @dataclass(slots=True)
 class AfterEffective(AfterBroker):
-    """A promise on what the broker had applied.
+    """A promise that requires all that one incarnation of a broker had applied at the event ``seq``.
 
-    The promise is kept after it has an offset. The same process satisfies the promise at once, whereas proving that the
-    process has applied the offset would take the next record of the log.
+    The promise is kept even once its offset is known, because the same incarnation satisfies the promise without a
+    proof. With only the offset, reads at that broker would wait for the next record of the metadata log.
     """
 
 
@@ -192,7 +192,11 @@ class Bound:
             self.head_effective = max(self.head_effective, seq)
 
     def after_broker(self, broker: Broker, seq: Seq) -> None:
-        """Requires what ``broker`` had at ``seq``. A held response is recorded late, so a later promise is kept."""
+        """Adds a promise that requires the position that ``broker`` had at the event ``seq``.
+
+        A held response is recorded only on release, so the bound may already have a newer promise on the same
+        incarnation. In that case the newer promise stays.
+        """
         former = self.brokers.get(broker.node_id)
         if former is not None and former.incarnation == broker.incarnation and former.seq > seq:
             return
@@ -202,9 +206,10 @@ class Bound:
             self.after_head(former.seq, WaitReason.LOST_BROKER)
 
     def renew_broker(self, broker: Broker, seq: Seq) -> bool:
-        """Moves an unresolved promise on the same incarnation to ``seq``; returns False if there is none.
+        """Moves the unresolved promise on this incarnation of ``broker`` to ``seq``; returns False if there is none.
 
-        The same brokers satisfy the bound as before. After False, call `after_broker`, which may rule out brokers.
+        Moving a promise does not change which brokers satisfy the bound, so cached routes stay valid. If the result is
+        False, the caller has to add a promise with `after_broker`, which fewer brokers may satisfy.
         """
         former = self.brokers.get(broker.node_id)
         if former is None or former.incarnation != broker.incarnation or former.offset != UNKNOWN_OFFSET:
@@ -233,7 +238,11 @@ class Bound:
         self.applied = max(self.applied, offset)
 
     def include(self, writes: "Bound", *, with_effect: bool = True) -> None:
-        """Adds the bound of writes, which has no promises on brokers. ``with_effect`` adds its ``effective`` too."""
+        """Raises this bound to cover ``writes``, the bound of one or more writes.
+
+        Promises on brokers are not copied, because a write's bound has none. The offset ``effective`` is raised only if
+        ``with_effect`` is set.
+        """
         self.at_least_applied(writes.visible)
         self.after_head(writes.head, WaitReason.OWN_WRITE)
         if with_effect and (writes.head_effective or writes.effective != UNKNOWN_OFFSET):
@@ -332,7 +341,10 @@ class Bound:
             self.unreachable = True
 
     def broker_changed(self, before: Broker, broker: Broker) -> None:
-        """Resolves the promises on a broker with its new position, or gives them up if the broker has restarted."""
+        """Resolves the promises on a broker with the broker's new position.
+
+        If the broker has restarted, the promises on the former incarnation become a promise on the head.
+        """
         self.give_up_broker(broker.node_id, broker.incarnation, before.visible)
         self.resolve_broker(broker)
 

@@ -117,7 +117,8 @@ class Sender:
             self._gate.recent.decided(
                 exchange, bound, self._cluster.view.brokers, turn.now_ms, decision, channel, held_why
             )
-        # A read that delays produce or fetch has no time to check first whether topics are missing.
+        # A Metadata request that allows topic creation is normally sent with creation turned off first.
+        # A read that delays produce or fetch has no time for two round trips, so allow creation at once.
         exchange.creates |= exchange.stalled and not exchange.is_repeated
         exchange.record_process(channel, self._cluster.view.brokers.get(channel.node_id), turn.seq)
         connection.sent(exchange, channel, turn.now_ms)
@@ -172,7 +173,8 @@ class Sender:
             self._gate.timeouts.end_without_room(exchange, follows)
             return None
         why = reason(exchange, bound, self._cluster.view.brokers.get(connection.node_id))
-        # Cap a refresh at the stall limit: a producer with one request in flight waits, but starts no stall timer.
+        # Hold a refresh for at most the stall limit. A producer that allows only one request in flight
+        # sends no produce during the refresh, so the producer is delayed although no stall timer starts.
         deadline_ms = exchange.eligible_ms + self._gate.settings.timeout_ms_of(delays_records=exchange.is_refresh)
         held = HeldRead(self._gate, exchange, bound, why, turn.now_ms, deadline_ms)
         self._purgatory.add(held, NOTHING)
@@ -202,7 +204,8 @@ class Sender:
                 self._purgatory.remove(operation)
                 operation.exchange.bound = None
             elif isinstance(operation, HeldMetadata) and operation.exchange.arrived > exchange.arrived:
-                # `requeue` drops the released response below, and its read is sent again.
+                # End the hold of this later response. The client does not get the response:
+                # `requeue`, below, discards the response and queues the later read again too.
                 operation.on_expiration()
         self.settle(exchange)
         connection.requeue(exchange, self._turn.now_ms)

@@ -239,8 +239,9 @@ class Timeouts:
 
 
 def _may_close_for_read(connection: ClientConnection) -> bool:
-    """Returns False if the read has to get an error response, because the client needs the responses behind it.
+    """Returns whether a failed read may close the client's connection, instead of getting an error response.
 
-    The client of a broker that has closed its connection cannot ask for those responses again.
+    Closing would lose the responses queued behind the read. The client needs these responses if they include
+    acknowledgements, or if the broker has closed the upstream connection and cannot be asked again.
     """
     return not (connection.end_cause or head_of_line.has_delayed_acknowledgements(connection))

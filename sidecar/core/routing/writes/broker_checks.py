@@ -186,7 +186,8 @@ class BrokerVerifier:
         if check is None or who is None or node_id not in self._requests.purgatory.cluster.view.brokers:
             self._take(place, CheckResult.UNKNOWN)
         else:
-            # Only a repeated login waits for the limit on new connections.
+            # A login check opens a connection. The first attempt connects at once;
+            # repeats wait for the limit on new connections.
             is_repeat = isinstance(check, BeginLogin) and check in self._logins
             self._requests.ask(self, place, node_id, check, who, is_repeat=is_repeat)
             if isinstance(check, BeginLogin):

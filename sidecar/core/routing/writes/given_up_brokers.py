@@ -21,7 +21,7 @@ class GivenUpBrokers:
     """The brokers that were given up.
 
     Attributes:
-        node_ids: the brokers that were given up by their positions, and so for all writes; ``in`` tests this set.
+        node_ids: the brokers that were given up for all writes, not just for one API; ``in`` tests this set.
     """
 
     def __init__(self, purgatory: Purgatory) -> None:
@@ -57,7 +57,8 @@ class GivenUpBrokers:
     def add_lagging(self, brokers: Iterable[Broker], bound: Bound) -> None:
         """Gives up the brokers that are down or below the bound, after a wait that took the whole timeout."""
         for broker in brokers:
-            # A live broker is not given up if the head is unknown, or if no later record has proven the effect.
+            # Give up a live broker only if its position is known to be too low. The broker is not at fault
+            # if the head is unknown, or if only the later record that proves the write is missing.
             if not broker.up or (not bound.head_promised and broker.visible < bound.visible):
                 self.add(broker.node_id)
 

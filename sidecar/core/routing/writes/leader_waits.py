@@ -107,7 +107,8 @@ class LeaderWait(DelayedOperation):
         self._waits = waits
         self._new = new
         self._cluster = purgatory.cluster
-        # The broker that has shown the topics first, the event of its response, and a position that includes them.
+        # `_source` is the broker whose response first listed the topics, and `_received` is that response's event.
+        # `_offset` is a position that includes the topics, or `UNKNOWN_OFFSET` until such a position is known.
         self._source = exchange.channel.node_id
         self._received = purgatory.turn.seq
         self._offset = exchange.token
@@ -126,7 +127,8 @@ class LeaderWait(DelayedOperation):
             elif source.probe_sent > self._received:
                 self._offset = source.visible
                 if self._write is not None:
-                    # The head may be later than this position, and would make uses wait for more than the topics.
+                    # Give the write this position as its offset.
+                    # The head may be higher, and would make uses wait for unrelated records too.
                     self._write.locate(self._offset)
         self.leaders = {}
         for node_id, led in list(self._not_ready.items()):

@@ -61,7 +61,8 @@ class PendingWrites(DelayedOperation):
         """Returns the writes that delay a use at any of these brokers, the oldest first."""
         writes = [write for write in self.writes if write.delays(use)]
         if Resource.TOPIC_PATTERN in use.unnamed:
-            # Ignore checks: the group coordinator matches patterns to new topics only after their logs are created.
+            # For a pattern subscription, a check is no proof. A check can pass once a new topic's logs exist,
+            # but the group coordinator matches patterns against the topic only later.
             writes = [write.without_checks() for write in writes]
         return [write for write in writes if write.lacking(brokers)]
 
@@ -69,7 +70,8 @@ class PendingWrites(DelayedOperation):
         """Returns the bound of other sessions' pending writes that a read has to show; None if there are none.
 
         Args:
-            names_them: the read names a pending write, or everything. A running client's other reads do not wait.
+            names_them: the read shares a name with a pending write, or asks for everything, such as all topics. If
+                False, a running client's read does not wait for pending writes.
         """
         if connection.node_id in self.given_up or (connection.is_running and not names_them):
             return None

@@ -43,7 +43,9 @@ class LastWrite:
 
     Attributes:
         series: the writer's series.
-        changes_partitions, creates: the series has changed the partitions of, or created, a topic unused since.
+        changes_partitions: the write created, extended or deleted the topic. Carried over to the series' next write of
+            the topic, unless a first use comes in between.
+        creates: the write created the topic. Carried over like ``changes_partitions``.
         rounds: how many times the series has written the name; writes with no use in between count as one.
         had_first_use: a client has used the name for the first time since the write.
         had_any_use: a client has used the name since the write, for the first time or not.
@@ -82,7 +84,10 @@ class UseTable:
         return {each.node_id for each, row in self._rows.items() if each and not RECORDS.isdisjoint(row.apis)}
 
     def unused_partitions(self, topic: Name, now_ms: float) -> LastWrite | None:
-        """Returns a topic's last write, if an ongoing series changed the partitions and no first use has followed."""
+        """Returns the last write of a topic whose partitions have just changed and are still unused; else None.
+
+        The change counts until a client's first use of the topic, or until the writer's series ends.
+        """
         write = self._written_names.get(topic)
         if write is None or write.had_first_use or not write.changes_partitions:
             return None

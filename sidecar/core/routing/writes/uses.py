@@ -109,7 +109,10 @@ class Uses:
         return self.may_delay_records(connection) or (has_samples and self._is_sampling)
 
     def may_delay_records(self, connection: ClientConnection) -> bool:
-        """Returns whether produce or fetch may have to wait: the connection sent none before a pending write."""
+        """Returns whether a connection's produce and fetch requests may have to wait for a pending write.
+
+        Only a write that became pending before the connection's first produce or fetch can delay these requests.
+        """
         return self.pending.has_write_before(self.table.first_request(connection, RECORDS) or self._turn.seq)
 
     def record_forwarded(self, connection: ClientConnection, request: Request) -> None:
@@ -126,7 +129,8 @@ class Uses:
         now = self._turn.seq
         names = self.by_name(names)
         since = {name: self.table.first_use(connection, name) or now for name in names.exact}
-        # Ignore a running client's unreadable names, except in produce and fetch, or every repeat would wait.
+        # A name that could not be read matches every write of its kind, and always counts as a first use.
+        # A running client would wait on every request, so ignore its unreadable names, except in produce and fetch.
         unnamed = {kind for kind, _ in names.prefixes if api_key in RECORDS or not connection.is_running}
         if any(name[0] is Resource.TOPIC_PATTERN and since[name] == now for name in since):
             unnamed |= {Resource.TOPIC, Resource.TOPIC_PATTERN}
@@ -134,7 +138,8 @@ class Uses:
         if api_key in RECORDS:
             first_records = self.table.first_request(connection, RECORDS)
             before = first_records or now
-            # Prove older writes soon: until then, this connection's produce and fetch cannot bypass the core.
+            # This connection's produce and fetch requests take the slow path through the core while any write
+            # from before the first such request is pending, so have these writes proven soon.
             self.pending.prove_soon(first_records)
             if self._samples_left:
                 self._samples_left -= 1
@@ -150,7 +155,11 @@ class Uses:
         return by_client_id if api_key in COORDINATED else use
 
     def _with_earlier_topics(self, connection: ClientConnection, since: Mapping[Name, Seq]) -> Mapping[Name, Seq]:
-        """Backdates each topic's first use to the client id's Metadata request, if that came before watching began."""
+        """Returns ``since``, with each topic's first use moved back to the client id's Metadata request for the topic.
+
+        Only Metadata requests from before the core began to watch uses count. Most uses were not recorded then, so a
+        topic that the client has long been using would otherwise look new.
+        """
         earlier = dict(since)
         for name in since if connection.client_id is not None else ():
             if NEVER < (asked := self.table.first_use(connection.client_id or "", name)) < self._watching_since:
@@ -193,7 +202,8 @@ class Uses:
             exists = topic[1] in self._known or not tracks_topics
             asked = self.table.first_use(request.client_id, topic) if exists else NEVER
             unused = self.table.unused_partitions(topic, self._turn.now_ms)
-            # Ignore earlier requests for an unused topic: an admin client sent them, perhaps with the same client id.
+            # If the topic's partitions have changed and are still unused, count this request as a first use.
+            # An earlier request may have come from an admin client with the same client id.
             since[topic] = asked if asked and unused is None else now
             # A topic that was only extended already has producers, whose refresh must not wait.
             is_refresh &= asked != NEVER and not (unused is not None and unused.creates)
@@ -207,11 +217,16 @@ class Uses:
         """Records the `metadata_use` of a request."""
         self.table.record_names(request.client_id, use.since)
         if connection.is_running:
-            # On any other connection, an admin client may just be reading back what it has written.
+            # Only a running client's request marks writes as used. An admin client may just be reading back
+            # its own writes, which must not end its bulk job.
             self._mark_writes_used(use)
 
     def awaited_by_metadata(self, exchange: Exchange) -> "AwaitedWrites | None":
-        """Returns the writes that a Metadata response waits for, because the client's next produce would not wait."""
+        """Returns the pending writes that a Metadata response has to wait for; None if there are none.
+
+        A produce on a connection that already carries records is not held. The Metadata response waits instead, until
+        the writes are proven at all brokers with such connections.
+        """
         use = exchange.use
         new = exchange.new_topics
         if use is None and new is not None and exchange.request.names.prefixes and len(new.topics) <= ELEMENTS_MAX:
@@ -259,7 +274,10 @@ class AwaitedWrites:
         return None
 
     def reset(self) -> None:
-        """Forgets the offsets of a former metadata log. The list of pending writes may have dropped these writes."""
+        """Forgets the awaited writes' offsets, because the metadata log was replaced.
+
+        `PendingWrites.on_reset` is not enough, because a use may wait for a write that is no longer in that list.
+        """
         for write in self.writes:
             write.on_reset()
 

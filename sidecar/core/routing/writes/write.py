@@ -127,14 +127,17 @@ class Write(DelayedOperation):
         self.stop_checks()
 
     def resolve(self, *heads: Head | None) -> None:
-        """Takes the offset from the first of these heads that includes the write. A later head would require more."""
+        """Sets the write's offset, if still unknown, from the first of these heads that includes the write.
+
+        Pass the oldest head first: a later head would make clients wait for unrelated records too.
+        """
         for head in heads:
             if self.bound.head_promised:
                 self.bound.resolve_confirmed_head(head)
                 self.head = None if self.bound.head_promised else head
 
     def locate(self, offset: Offset) -> None:
-        """Takes the offset from the position of a broker that has shown the written object."""
+        """Sets the write's offset to a broker position that includes the write."""
         self.bound = Bound()
         self.bound.at_least(offset, effective=self.needs_effect)
         self._purgatory.wake(self)

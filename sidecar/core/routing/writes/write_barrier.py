@@ -135,7 +135,8 @@ class WriteBarrier:
         else:
             self.pending.add_expired(write)
         if write.is_access:
-            # The session's next read waits for this write. Checks end that wait before the next record does.
+            # The session's next read waits until its broker has applied this write.
+            # Checks can prove the write without waiting for the next record of the metadata log.
             write.session = exchange.connection.session
             if is_pending and sum(each.is_access for each in self.purgatory.of_kind(Write)) < ACCESS_WRITES_MAX:
                 write.prove([broker.node_id for broker in self.given_up.still_awaited])
@@ -378,7 +379,7 @@ class HeldWrite(HeldResponse):
         self._purgatory.complete(self, Outcome.GIVEN_UP if causes else Outcome.PROVEN)
 
     def on_complete(self, outcome: Outcome) -> None:
-        """Acknowledges the write. If the response leaves early, the write becomes pending."""
+        """Acknowledges the write. With `auto` or `on_use`, a write whose response leaves early may become pending."""
         purgatory = self._purgatory
         self._barrier.recent.add(
             self.exchange,
@@ -390,7 +391,8 @@ class HeldWrite(HeldResponse):
             waited_for=self._waited_for,
         )
         if outcome is not Outcome.PROVEN:
-            # Otherwise clients that never wait for the whole timeout would wait for a dead broker every time.
+            # Give up the brokers that are a whole timeout behind, even if this hold was shorter.
+            # Otherwise a dead broker would delay every write of a client whose holds always end early.
             self._given_up.add_overdue(
                 b for b in self._given_up.still_awaited if not b.up or b.probe_sent > self.received
             )

@@ -58,7 +58,8 @@ class WriteSearch(DelayedOperation):
         if self._floor is None and head is not None and head.probe_sent > self._write.received:
             self._floor = head.offset
         retry_ms = min((self._ask(node_id) for node_id in self._to_ask()), default=NEVER_MS)
-        # The search goes on if DescribeQuorum is allowed again, because the next request may be refused.
+        # Keep searching while the write has no offset, even if the cluster reveals its head again:
+        # the next probe for the head (DescribeQuorum) may be refused.
         if self._write.not_found or (self._write.bound.head_promised and not self._cluster.has_no_offsets):
             self._purgatory.watch(self, Awaited(next_probe=frozenset(self._cluster.view.brokers)), retry_ms)
         else:
@@ -125,7 +126,8 @@ class WriteSearch(DelayedOperation):
                 offset = self._cluster.highest_position
                 self._write.locate(offset)
                 if (session := self._exchange.connection.session) is not None:
-                    # This keeps the session's reads away from the brokers that the barrier gives up.
+                    # Raise the session's bound to the write's offset, so that the session's reads avoid
+                    # a broker that lacks the write, even after the barrier has given up that broker.
                     effective = self._exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE
                     session.bound.at_least(offset, effective=effective)
                     session.bound.written = max(session.bound.written, offset)
