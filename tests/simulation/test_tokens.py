@@ -80,6 +80,12 @@ def test_tokens_include_what_was_seen_and_bind_later_reads() -> None:
     assert counts["token UNCONFIRMED"] > 5
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("seed", [3000036, 3000247], ids=["controllers return", "reset after a close"])
+def test_rare_orders(seed):
+    AskingWorld(seed).run()
+
+
 def without_promises(bound: Bound) -> Bound:
     copy = Bound()
     copy.visible, copy.effective = bound.visible, bound.effective

@@ -11,7 +11,7 @@ from tidegate.sidecar.core.cluster.view import View
 from tidegate.sidecar.core.exchanges.actions import Outcome, TokenAnswered, TokenRefusal
 from tidegate.sidecar.core.exchanges.events import TokenRequested
 from tidegate.sidecar.core.routing.purgatory import NEXT_HEAD, DelayedOperation, Purgatory
-from tidegate.sidecar.core.sessions.bounds import WaitReason
+from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 from tidegate.sidecar.core.sessions.session import Sessions
 
 
@@ -26,7 +26,7 @@ class TokenRequest(DelayedOperation):
         self._cluster = purgatory.cluster
         self._sessions = sessions
         self._answered: Offset | TokenRefusal = TokenRefusal.UNCONFIRMED
-        self.on_reset()
+        self._require(sessions.of(request.session_name, purgatory.turn.seq, now_ms).bound.capture())
 
     def begin(self) -> None:
         """Responds at once if that is possible, or if no more may wait."""
@@ -36,13 +36,18 @@ class TokenRequest(DelayedOperation):
             self.on_expiration()
 
     def on_reset(self) -> None:
-        """Takes what the session requires now, without promises on brokers: a later head includes what they had."""
-        turn, request = self._purgatory.turn, self.request
-        bound = self._bound = self._sessions.of(request.session_name, turn.seq, turn.now_ms).bound.capture()
+        """Requires the head of the new log. The session is not looked up again, because it may have ended."""
+        bound = Bound()
+        bound.after_head(self._purgatory.turn.seq, WaitReason.NEW_SESSION)
+        self._require(bound)
+
+    def _require(self, bound: Bound) -> None:
+        """Sets the bound. Promises on brokers become promises on a later head, which includes what the brokers had."""
+        self._bound = bound
         for promise in (*bound.brokers.values(), *bound.effective_brokers.values()):
             bound.after_head(promise.seq, WaitReason.EARLIER_READ)
-        if request.merged != UNKNOWN_OFFSET:
-            bound.require_client_token(request.merged, turn.seq, self._cluster.view.head)
+        if self.request.merged != UNKNOWN_OFFSET:
+            bound.require_client_token(self.request.merged, self._purgatory.turn.seq, self._cluster.view.head)
 
     def try_complete(self, woken_by: View) -> None:
         """Responds once the head has resolved all promises."""
@@ -56,7 +61,8 @@ class TokenRequest(DelayedOperation):
             return max(bound.visible, merged, Offset(0))
         if cluster.view.head is not None:
             bound.resolve_head(cluster.view.head)
-        if cluster.head_tracker.unavailable:
+        # Positions may lack what the session has seen, so a request that needs a head anyway does not use them.
+        if cluster.head_tracker.unavailable and not (bound.head or bound.head_effective or bound.client_token_since):
             bound.fall_back_to_highest_offset(cluster.highest_position)
         if bound.unreachable:
             return TokenRefusal.UNREACHED
