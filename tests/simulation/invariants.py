@@ -199,7 +199,9 @@ def no_read_waits_for_a_token_above_the_head(driver: "Driver", _event: Event) ->
         bound = held.bound
         beyond = NEVER < bound.client_token_since < head.probe_sent and head.offset < bound.client_token
         refusable = exchange.connection.upstream is not None
-        if beyond and refusable and held.deadline_ms > driver.clock.now_ms:
+        # A turn tries only a slice of the woken operations. The others follow without any time passing.
+        is_woken = held._group.woken_by is not None
+        if beyond and refusable and not is_woken and held.deadline_ms > driver.clock.now_ms:
             raise Violation(
                 "no_read_waits_for_a_token_above_the_head", f"{note_of(exchange)} waits for {bound.client_token}"
             )

@@ -81,7 +81,9 @@ def test_tokens_include_what_was_seen_and_bind_later_reads() -> None:
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("seed", [3000036, 3000247], ids=["controllers return", "reset after a close"])
+@pytest.mark.parametrize(
+    "seed", [3000036, 3000247, 3000995], ids=["controllers return", "reset after close", "backlog"]
+)
 def test_rare_orders(seed):
     AskingWorld(seed).run()
 
