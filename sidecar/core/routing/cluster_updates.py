@@ -59,7 +59,8 @@ class ClusterUpdates:
     def reset_bounds(self) -> None:
         """Discards all offsets in sessions and delayed operations, because the metadata log was replaced."""
         for connection in list(self._gate.requirements.unacknowledged):
-            # Record held writes before the reset, or their old offsets would be taken for offsets of the new log.
+            # Add held writes to their sessions now, so that the reset below discards their offsets.
+            # Added on release, an offset of the former log would enter a bound of the new log.
             self._gate.requirements.acknowledge_all(connection)
         self._sessions.reset(self._purgatory.turn.seq)
         self._gate.given_up.reset()

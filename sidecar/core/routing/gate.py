@@ -112,13 +112,14 @@ class Gate:
                 exchange.is_refresh = is_refresh
         self.sender.advance(connection)
         if exchange.kind is Kind.WRITE and exchange.channel is None:
-            # Until the write has been sent, no more requests are read from the client.
+            # The write is queued behind a read, and no request may overtake a write, so the client is not read further.
+            # A produce may be waiting unread, so start the stall timer.
             self.timeouts.response_blocked(connection)
 
     def response(
         self, exchange: Exchange, payload: bytes, topic_errors: Mapping[str, int], *, leader_changed: bool
     ) -> None:
-        """Takes the response of a broker, and records it before any client of its session reads again."""
+        """Takes the response of a broker. What the response shows enters the session's bound before it is delivered."""
         if exchange.overtaken:
             self.requirements.record(exchange, self._turn.seq, leader_changed=False)
             self.send_again(exchange)
@@ -138,7 +139,7 @@ class Gate:
         self.resume(exchange.connection)
 
     def accept_held(self, held: HeldResponse) -> None:
-        """Records a held response in its session. The connection resumes at the end of the turn."""
+        """Handles a response whose hold has ended as if the response had just arrived; it may be held again."""
         if self._accept(held.exchange, held.payload, held.received, leader_changed=False):
             self.purgatory.resume(held.exchange.connection)
         else:
@@ -154,7 +155,8 @@ class Gate:
         if exchange.kind is Kind.WRITE and exchange.request.session_effect is not SessionEffect.NONE:
             return self.barrier.hold(exchange, payload, write_outcome(exchange.request, payload))
         self.requirements.record(exchange, received, leader_changed=leader_changed)
-        # If the response has waited, a probe may already resolve the promise that `record` has just added.
+        # The promise that `record` has added dates from ``received``. If the response was held since then,
+        # its broker may have been probed in the meantime, which resolves the promise at once.
         channel = exchange.channel if received < self._turn.seq else None
         if channel is not None and (broker := self._cluster.view.brokers.get(channel.node_id)) is not None:
             self._sessions.broker_changed(broker, broker)
@@ -232,7 +234,7 @@ class Gate:
         self.purgatory.wake_all()
 
     def drop_channel(self, channel: Channel) -> None:
-        """Closes a channel that is muted or hangs."""
+        """Closes a channel that hangs, or that its broker throttles, and reroutes the reads that wait there."""
         self.channels.close(channel)
         self.channel_lost(channel)
 
@@ -290,7 +292,8 @@ class Gate:
 
     def release_responses(self, connection: ClientConnection) -> None:
         """Delivers the held responses of a connection that is about to be closed, and the responses queued behind."""
-        # A response that is recorded only now may be held once more, for another reason.
+        # Repeat, because the end of one hold can begin another. For example, a Metadata response
+        # that has waited for a probe of its broker may then be held for the leaders of its new topics.
         while held := held_responses(self.purgatory, connection):
             for response in held:
                 response.on_stall()

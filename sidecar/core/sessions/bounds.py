@@ -1,8 +1,8 @@
 """Bounds: what a session requires of a broker that responds to its reads (ARCHITECTURE.md, "Promises").
 
-A bound is an offset, or a *promise* that a later probe turns into an offset: "at least the head as of any probe sent
-after event s", "at least what broker b had at event s". A promise costs no probe of its own: the first probe that is
-sent after event s resolves the promise for all waiting reads.
+A bound is an offset, or a *promise* that a later probe turns into an offset. A promise *on the head* is "at least the
+head as of any probe sent after event s"; a promise *on a broker* is "at least what that broker had at event s". A
+promise costs no probe of its own: the first probe that is sent after event s resolves the promise for all reads.
 
 Pure values; knows nothing of when probes are sent. `routing.writes` defines head, position, incarnation and event.
 """
@@ -47,10 +47,10 @@ class AcknowledgedWrite:
 
 
 _BEST_EFFORT: Final = frozenset({WaitReason.NEW_SESSION, WaitReason.LOST_BROKER, WaitReason.EARLIER_READ})
-"""Reasons that only require what earlier responses have shown, not an acknowledged write."""
+"""Reasons for a promise on the head that involve no write, so that `fall_back_to_highest_offset` may resolve it."""
 
 _ONLY_SHOWN: Final = frozenset({WaitReason.LOST_BROKER, WaitReason.EARLIER_READ})
-"""Reasons that require nothing to be in effect."""
+"""If a promise on the head has one of these reasons, a broker need not apply the head's records, only show them."""
 
 NO_PROCESSES: Final[Mapping[NodeId, int]] = {}
 
@@ -106,6 +106,8 @@ class Bound:
     4. Only a probe that was sent after a promise was made resolves that promise.
     5. A promise on a broker refers to one incarnation, and becomes a promise on the head when the incarnation ends.
 
+    ``effective``, ``applied`` and ``written`` are all offsets that a broker must have applied, but for different reads.
+
     Attributes:
         visible: the offset that the broker's image must have, for every read.
         effective: the offset that the broker must have applied, for every read. Only writes that any response may
@@ -119,7 +121,8 @@ class Bound:
         head: the event of the latest unresolved promise on the head; `NEVER` if there is none.
         head_best_effort: like ``head``, for promises that the highest position may resolve while controllers are down.
         head_effective, head_applied: like ``head``, for promises that also raise ``effective`` or ``applied``.
-        lost: the last known position of a lost broker, whose promise has become ``head_best_effort``.
+        lost: the last known position of a broker that has restarted or left while a promise was on it. That promise
+            has become ``head_best_effort``, and never resolves to less than this position.
         brokers: the latest promise on each broker, for what its image had.
         effective_brokers: the latest promise on each broker, for what the broker had applied.
 
@@ -129,7 +132,7 @@ class Bound:
 
         why, head_why: for reports: what last raised ``visible``, and what made the latest promise on the head.
         write: for reports: the latest acknowledged write.
-        change: for `prevented_reads`: the first head after the latest write that changed something.
+        change: for the metric of prevented stale reads: the first head after the latest write that changed something.
         change_since: the event of such a write whose head is not known yet; otherwise `NEVER`.
     """
 
@@ -179,7 +182,12 @@ class Bound:
     # Raising a bound
 
     def after_head(self, seq: Seq, why: WaitReason, *, effective: bool = False, applied: bool = True) -> None:
-        """Requires the head as of a probe sent after ``seq``. The flags say which other offsets that head raises."""
+        """Adds a promise on the head: the first head that is probed after the event ``seq`` will raise ``visible``.
+
+        Args:
+            effective: every read also waits until its broker has applied that head, as after a change of ACLs.
+            applied: reads of applied state, such as DescribeAcls, wait until their broker has applied that head.
+        """
         if seq > max(self.head, self.head_best_effort):
             self.head_why = why
         if why in _BEST_EFFORT:
@@ -233,7 +241,7 @@ class Bound:
             self.effective = max(self.effective, offset)
 
     def at_least_applied(self, offset: Offset) -> None:
-        """Requires the offset of a write or a token, which reads of applied state have to show too."""
+        """Requires brokers to show an offset for all reads, and to have applied it for reads such as DescribeAcls."""
         self.at_least(offset)
         self.applied = max(self.applied, offset)
 
@@ -311,7 +319,7 @@ class Bound:
             self.resolve_head(view.head)
 
     def _limit_to_head(self, node_id: NodeId, head: Head) -> None:
-        """Lets any broker that has this head satisfy the earlier promises on a broker whose probes are slow.
+        """Lets any broker that has this head satisfy the promises on a slow broker from before the head's probe.
 
         The promises stay, because the slow broker still satisfies them, and its probe may yield a lower offset.
         """
@@ -321,7 +329,11 @@ class Bound:
             self.effective_brokers[node_id] = effective.limited_to(head)
 
     def fall_back_to_highest_offset(self, offset: Offset) -> None:
-        """Resolves best-effort promises with the highest broker position, because the head is unavailable."""
+        """Takes the highest position of any broker in place of the head, because the controllers are down.
+
+        Only the promises that stem from reads or a session's start are resolved. The promise of an acknowledged write
+        keeps waiting for a real head, because no broker may show that write yet.
+        """
         if self.head_best_effort:
             self.at_least(max(offset, self.lost))
             if self.head_applied > self.head:
@@ -349,7 +361,7 @@ class Bound:
         self.resolve_broker(broker)
 
     def resolve_broker(self, broker: Broker) -> None:
-        """Resolves the earlier promises on this incarnation of ``broker`` with its position."""
+        """Resolves the promises on ``broker`` with its position, if the same incarnation was probed after them."""
         promise = self.brokers.get(broker.node_id)
         if promise is not None and promise.resolved_by(broker):
             self.at_least(broker.visible if promise.offset == UNKNOWN_OFFSET else min(broker.visible, promise.offset))
@@ -430,7 +442,7 @@ def position_covers(broker: Broker, channel: Channel) -> bool:
 
 
 def is_visible(bound: Bound, broker: Broker, channel: Channel) -> bool:
-    """Returns whether a response on ``channel`` is certain to show all that ``bound`` requires, effective or not.
+    """Returns whether the image behind ``channel`` is certain to have all of ``bound``; it may not be applied yet.
 
     The same incarnation of a broker satisfies a promise on itself: its image never goes back.
     """
@@ -467,10 +479,11 @@ def satisfies(bound: Bound, broker: Broker, channel: Channel, *, effective: bool
 
 
 def shown_elsewhere(promises: Iterable[tuple[NodeId, AfterBroker]], broker: Broker, *, covered: bool) -> Offset | None:
-    """Returns the offset that ``broker`` needs for the promises on other processes; None while that is unknown.
+    """Returns the offset with which ``broker`` satisfies these promises on brokers; None while that is unknown.
 
     Args:
-        covered: the connection leads to the process that was probed, see `position_covers`.
+        covered: the connection leads to the incarnation that was probed (`position_covers`). The promises on that
+            incarnation then need no offset, because a broker's image never goes back.
     """
     highest = UNKNOWN_OFFSET
     for node_id, promise in promises:

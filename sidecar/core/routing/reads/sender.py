@@ -204,8 +204,8 @@ class Sender:
                 self._purgatory.remove(operation)
                 operation.exchange.bound = None
             elif isinstance(operation, HeldMetadata) and operation.exchange.arrived > exchange.arrived:
-                # End the hold of this later response. The client does not get the response:
-                # `requeue`, below, discards the response and queues the later read again too.
+                # The read that is put back may get newer metadata than a held response behind it has,
+                # so `requeue` discards that response and repeats its read too. End the response's hold.
                 operation.on_expiration()
         self.settle(exchange)
         connection.requeue(exchange, self._turn.now_ms)

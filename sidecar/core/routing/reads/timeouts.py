@@ -90,8 +90,8 @@ class Timeouts:
         """Returns whether a read waits for something that is not worth any delay of produce or fetch.
 
         That applies to the effect of a change, which may take until the next record; auto-created topics, for which a
-        producer asks again anyway; and pending writes, which would delay every refresh during a bulk job. The first
-        use of a pending write does wait.
+        producer asks again anyway; and pending writes, which would delay every refresh during a bulk job. The exception
+        is a client's first Metadata request for a topic with a pending write, which may use the whole stall limit.
         """
         bound = held.bound
         connection = held.exchange.connection
@@ -107,7 +107,8 @@ class Timeouts:
     def _end_stall(self, connection: ClientConnection) -> None:
         """Ends what delays produce or fetch: a held response leaves, a read goes to a broker that may be behind.
 
-        A read is rerouted to another broker after half of the stall limit, leaving the other half for the response.
+        If that broker is not the client's own, the read is sent after half of the stall limit, which leaves the other
+        half for the response.
         """
         is_over = self._stalls.is_over(connection, self._turn.now_ms)
         for operation in self.responses_in_the_way(connection) if is_over else ():
@@ -141,7 +142,8 @@ class Timeouts:
             return
         upstream = self._fallback.own(exchange)
         if self._channels.is_routed(exchange) and upstream is not None:
-            # Another broker has not responded. Recall later routed reads too, which might return older metadata.
+            # The read was routed to a broker that has not responded, so send the read to the client's own broker.
+            # Do the same with the routed reads behind it, which could otherwise show less than this read.
             for routed in filter(self._channels.is_routed, connection.exchanges):
                 self._gate.sender.recall(routed)
                 routed.pinned = True
@@ -153,9 +155,10 @@ class Timeouts:
         return exchange.eligible_ms + self._gate.settings.wait_timeout_ms
 
     def expire_early(self, held: HeldRead) -> None:
-        """Ends a hold at once if the only allowed broker is gone, or the client's token is above the head.
+        """Moves a read's deadline to now if waiting cannot help.
 
-        The client's own broker refuses such a token, if that broker implements KIP-1243 and the upstream is open.
+        That is so if only the client's own broker may answer and has closed the connection, or if the client's token
+        is above the head. In the second case, a read that will be sent to its own broker first waits for its upstream.
         """
         exchange = held.exchange
         connection = held.exchange.connection

@@ -1,7 +1,8 @@
 """When a metadata write returns, the change can be used.
 
 The controller commits a write, and each broker applies the write later. One client has to wait for that: normally the
-writer, and during a bulk job the first client that uses the change. Two records decide who waits:
+writer, and during a bulk job the first client that uses the change. That is ``write_barrier: auto``, the default; with
+``on_use``, the writer never waits. Two records decide who waits:
 
     `Write`       what one write names, and at which brokers the write is proven
     `UseTable`    when each client first used a topic, group, transactional id or user
@@ -14,8 +15,11 @@ Terms, also used in the rest of `routing` and in `sessions.bounds`:
     probe            the sidecar's own request for the head or for a position; a *view* has the latest results
     incarnation      a number that changes whenever a broker may have restarted
     event            one input to the core, handled in one *turn*; "the event of X" is its sequence number (`Seq`)
+    session          the clients that see each other's writes and reads; by default all clients of the sidecar
+    token            an offset that a client passes in, in a request header (KIP-1243's ConsistencyState) or by HTTP
     bound            the offsets that a broker must have reached to answer a read, or to prove a write
-    promise          a part of a bound whose offset is still unknown; a later probe *resolves* the promise to an offset
+    promise          a part of a bound whose offset is still unknown, until a later probe *resolves* the promise: a
+                     probe of the head for a promise *on the head*, of one broker for a promise *on that broker*
     reset            the metadata log was replaced, so all known offsets are invalid
     exchange         a client's request and its response
     channel          a connection to a broker; a client's *upstream* is the channel to the client's own broker

@@ -34,7 +34,8 @@ IN_FLIGHT_MAX: Final = 20
 CHECKS_MAX: Final = 200
 _REQUEST_BYTES_MAX: Final = 131_072
 _RESPONSE_BYTES_MAX: Final = 2_097_152
-"""Larger writes get no checks. The response limit is higher because CreateTopics returns all configs of each topic."""
+"""A write with a larger request or response gets no checks. Responses may be much larger than requests, because
+CreateTopics returns all configs of each topic."""
 _WITHOUT_ANSWER: Final = {
     NoAnswer.UNREACHABLE: CheckResult.NOT_YET,
     NoAnswer.LOGIN_REFUSED: CheckResult.REFUSED,

@@ -19,7 +19,8 @@ FALLS_MIN: Final = 3
 """How many timeouts in a row must have fallen by the elapsed time to count as a countdown. kafka-go mixes fixed
 timeouts of 5000 and 2500 ms, so a single fall may be chance."""
 _JITTER_MS: Final = 100
-"""The least tolerance when a timeout's decrease is compared with the elapsed time; calls are not queued at once."""
+"""The smallest tolerance for deciding that two writes share a deadline (`_Countdown`). A program queues its calls one
+after the other, so each call's deadline is slightly later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +57,7 @@ class _Countdown:
 
     @property
     def runs_out(self) -> bool:
-        """Whether the writes share a deadline, and have already waited for longer than the time that is left."""
+        """Whether the client's queued calls share a deadline, and holds have taken longer than is left until then."""
         return self.falls >= FALLS_MIN and self.timeout_ms <= self.waited_ms
 
 

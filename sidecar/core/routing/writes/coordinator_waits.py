@@ -91,7 +91,7 @@ class CoordinatorWaits:
             return False
         try:
             asked = request_body(request)
-            # Every other key type is that of the share coordinator, which only brokers look for.
+            # Treat all key types but groups and transactions as one: the share coordinator's, which has no check.
             key_type = asked.get("key_type", 0) if asked.get("key_type", 0) in _DESCRIBED_BY else -1
             topic = self._topics.setdefault(key_type, _InternalTopic())
             if topic.new_until_ms <= purgatory.turn.now_ms:

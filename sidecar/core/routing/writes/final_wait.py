@@ -14,7 +14,8 @@ from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites, l
 
 WAIT_MS_MAX: Final = 30_000
 STANDSTILL_MS: Final = 10_000
-"""A broker shows no new position while it creates the logs of one batch of topics, which can take seconds."""
+"""The wait gives up a broker whose position has not advanced for this long. A healthy broker can stand still for
+seconds, while it creates the logs of one batch of topics."""
 SILENT_MS: Final = 2000
 
 

@@ -63,14 +63,14 @@ class GivenUpBrokers:
                 self.add(broker.node_id)
 
     def add_overdue(self, brokers: Iterable[Broker]) -> None:
-        """Gives up the brokers that are more than a whole timeout behind the head, after a shorter wait."""
+        """Gives up the brokers that lack the head of ``wait_timeout_ms`` ago. Called when a hold has ended early."""
         due = self._heads.before(self.wait_timeout_ms)
         for broker in brokers:
             if broker.visible < due:
                 self.add(broker.node_id)
 
     def add_for(self, node_id: NodeId, api_key: int) -> None:
-        """Gives up a broker without a position for the writes of one API."""
+        """Stops the writes of one API from waiting for a broker that reports no position."""
         if (node_id, api_key) not in self._by_api:
             self._by_api.add((node_id, api_key))
             self._purgatory.wake_all()

@@ -79,7 +79,7 @@ class LeaderWaits:
         return self._purgatory.add(held, None if wait is None else Awaited(key=wait))
 
     def _track(self, exchange: Exchange, new: NewTopics) -> Write | None:
-        """Adds a pending write for the topics that have appeared without a write, if there are any."""
+        """Adds a pending `Write` that stands for the creation of topics for which the sidecar saw no CreateTopics."""
         if not (new.untracked and self._uses.pending.is_possible):
             return None
         write = Write(self.requests, Names(frozenset((Resource.TOPIC, topic) for topic in new.untracked)))

@@ -22,8 +22,9 @@ ASKED_TOPICS_MAX: Final = 100_000
 WRITTEN_NAMES_MAX: Final = 10_000
 WRITTEN_PREFIXES_MAX: Final = 16
 ROUNDS_MIN: Final = 4
-"""From this many rounds of writing and using one name, as in a test suite, a repeated use resets the bulk timer too.
-A bulk job may need three rounds, for a config and two ACLs."""
+"""Normally only a first use of a written name resets the writer's bulk timer. After this many rounds of writing and
+using the same name, as in a test suite, every use does. Three rounds can be a bulk job that gives a topic a config and
+two ACLs while a producer sends to the topic."""
 _NAME_CHARS_MAX: Final = 255
 
 Client = ClientConnection | str
@@ -112,7 +113,7 @@ class UseTable:
     def record_write(self, names: Names, write: LastWrite) -> None:
         """Makes a write the last write of its names."""
         _remember(self._written_names, names.exact, write, WRITTEN_NAMES_MAX)
-        # Skip the empty name prefix: it matches every name, so unrelated uses would reset the writer's bulk timer.
+        # Skip the empty prefix, which a wildcard ACL has. Any unrelated use would reset the writer's bulk timer.
         prefixes = frozenset(prefix for prefix in names.prefixes if prefix[1])
         _remember(self._written_prefixes, prefixes, write, WRITTEN_PREFIXES_MAX)
 
@@ -140,7 +141,7 @@ def _remember(last_writes: dict[Name, LastWrite], names: frozenset[Name], write:
         if before is not None and before.series is write.series:
             last.rounds = before.rounds + before.had_any_use
             if not before.had_first_use:
-                # A new topic stays new when it gets an ACL.
+                # A topic that is created and then gets an ACL still counts as newly created until its first use.
                 last.changes_partitions |= before.changes_partitions
                 last.creates |= before.creates
         if len(last_writes) > limit:

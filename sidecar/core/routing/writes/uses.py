@@ -70,7 +70,10 @@ class Uses:
     # Which requests are inspected
 
     def watch_after_write(self, series: WriteSeries | None = None) -> None:
-        """Has the relay pass requests to the core, if a write is pending or ``series`` may become a bulk job."""
+        """Has the relay pass all uses to the core while a write is pending, so that the uses can be held.
+
+        Uses are also needed once ``series`` has waited a while, because a use of its writes makes it no bulk job.
+        """
         turn = self._turn
         is_auto = self._purgatory.settings.write_barrier is Barrier.AUTO
         if is_auto and series is not None and series.waited_ms >= SAMPLING_AFTER_MS:
@@ -125,12 +128,16 @@ class Uses:
     # Plain requests
 
     def record_use(self, connection: ClientConnection, api_key: int, names: Names) -> Use:
-        """Records what a watched request names, and returns its use for `must_wait`."""
+        """Enters the names of a request into the use table, and returns the `Use` that `must_wait` judges.
+
+        The driver calls this only for the requests that `watches` asks for.
+        """
         now = self._turn.seq
         names = self.by_name(names)
         since = {name: self.table.first_use(connection, name) or now for name in names.exact}
-        # A name that could not be read matches every write of its kind, and always counts as a first use.
-        # A running client would wait on every request, so ignore its unreadable names, except in produce and fetch.
+        # A name that could not be read, as in a very large request, matches every write of its kind as a first use.
+        # Ignore such names of a running client, which would otherwise wait on every request. In produce and fetch
+        # they are harmless, because those wait only for writes from before the connection's first records.
         unnamed = {kind for kind, _ in names.prefixes if api_key in RECORDS or not connection.is_running}
         if any(name[0] is Resource.TOPIC_PATTERN and since[name] == now for name in since):
             unnamed |= {Resource.TOPIC, Resource.TOPIC_PATTERN}
@@ -145,7 +152,7 @@ class Uses:
                 self._samples_left -= 1
                 self._samples[connection.connection_id] += 1
         if not (connection.is_running or api_key in RECORDS or api_key in COORDINATED):
-            # Every request of an admin client is a first use.
+            # An admin client carries no records that a wait could delay, so each of its requests waits as a first use.
             since = dict.fromkeys(since, now)
         elif not connection.closed:
             self.table.record_names(connection, since)
@@ -202,8 +209,8 @@ class Uses:
             exists = topic[1] in self._known or not tracks_topics
             asked = self.table.first_use(request.client_id, topic) if exists else NEVER
             unused = self.table.unused_partitions(topic, self._turn.now_ms)
-            # If the topic's partitions have changed and are still unused, count this request as a first use.
-            # An earlier request may have come from an admin client with the same client id.
+            # If the topic's partitions have changed and are still unused, count this request as a first use,
+            # even if the client id has asked for the topic before. An admin client may share that client id.
             since[topic] = asked if asked and unused is None else now
             # A topic that was only extended already has producers, whose refresh must not wait.
             is_refresh &= asked != NEVER and not (unused is not None and unused.creates)

@@ -27,7 +27,7 @@ _CHECKED_REQUEST_BYTES_MAX: Final = 8192
 
 
 class Write(DelayedOperation):
-    """One write, or several that were merged. The record is in the purgatory only between `prove` and the proof.
+    """One write, or several that were merged. It is in the purgatory only from a call of `prove` until the proof.
 
     Attributes:
         names: the topics, groups, transactional ids and users that the write concerns.
@@ -42,7 +42,7 @@ class Write(DelayedOperation):
         bound: the position that proves the write. A promise until a head or `locate` gives the offset.
         head: the head that gave the offset, if a head did.
         checks: the requests that can prove the write sooner than ``bound``; None if there are none.
-        found: the brokers that a `WriteSearch` is done with; False for a broker that could not be checked.
+        found: for each broker that a `WriteSearch` is done with, whether a check has proven the write there.
         session: the session to tell of the proofs, because its reads wait for the write's effect.
     """
 
@@ -190,7 +190,7 @@ class Write(DelayedOperation):
         return retry_ms
 
     def _checked(self, verifier: BrokerVerifier) -> None:
-        # A verifier that `stop_checks` has dropped may still get a response about a former log.
+        # Ignore a verifier that `stop_checks` has dropped: its response may be about a metadata log that was replaced.
         if verifier.result is CheckResult.SHOWN and self._verifiers.get(verifier.node_id) is verifier:
             self._passed[verifier.node_id] = verifier.incarnation
 
@@ -245,7 +245,7 @@ class Write(DelayedOperation):
         self.tell_session()
 
     def tell_session(self) -> None:
-        """Tells the writer's session which brokers have applied the write, so that its reads need no later record."""
+        """Tells the writer's session at which brokers the write is proven, so that reads there stop waiting."""
         if self.session is not None:
             brokers = self._purgatory.cluster.with_position if self.needs_effect else []
             if self.session.effect_proven(self.received, filter(self.is_proven_at, brokers)):

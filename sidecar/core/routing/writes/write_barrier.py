@@ -38,7 +38,8 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 ASKING_MAX: Final = 16
 """Only this many held writes, the oldest, send checks. When many more are held, the next record soon proves them."""
 ACCESS_WRITES_MAX: Final = 8
-"""How many pending `is_access` writes are checked at once. A writer with more is unlikely to read in between."""
+"""How many pending writes of ACLs or credentials are checked before anything waits for them. These checks only speed
+up the writer's next read, and a writer with more unproven writes is probably not reading."""
 PENDING_BYTES_MAX: Final = 32_768
 """Checks keep a write's request and response in memory, so a pending write above this size gets no checks."""
 _TIMEOUT_MARGIN: Final = 0.1
@@ -280,7 +281,8 @@ class HeldWrite(HeldResponse):
         retry_ms = write.send_checks(self, awaited) if self._barrier.may_ask(self) else NEVER_MS
         missing = chain((broker.node_id for broker in awaited if not write.is_proven_at(broker)), not_found)
         is_everywhere = all(self._given_up.includes(node_id, self.exchange.request.api_key) for node_id in missing)
-        # Release in order: behind a held response, this response could not leave and would start the stall timer.
+        # Wait until the connection's earlier writes are released. Responses leave in order,
+        # so this response would only queue behind theirs, and that would count as a stall.
         if is_everywhere and self._barrier.first_of(connection) is self:
             self.release()
         elif self.leave_ms <= purgatory.turn.now_ms < self.deadline_ms:
@@ -322,7 +324,7 @@ class HeldWrite(HeldResponse):
             brokers = cluster.view.brokers
             candidates = [brokers[each.node_id] for each in self._behind]
         behind = self.write.lacking(candidates)
-        # Thousands of writes may be held, so only the oldest keep a list of brokers.
+        # Cache the unproven brokers only for the oldest writes. Thousands of such lists would take too much memory.
         if candidates and self._barrier.may_ask(self):
             self._behind = behind
             self._roster = cluster.roster
@@ -333,7 +335,8 @@ class HeldWrite(HeldResponse):
         if cluster.has_no_offsets:
             return NOTHING
         if self.write.bound.head_promised and cluster.head_is_refused:
-            # `WriteSearch` needs head probes to choose its brokers, and wakes this response once it has the offset.
+            # No head will give the write its offset, so `WriteSearch` finds the offset and then wakes this response.
+            # Keep asking for the head: its substitute, the highest position, tells the search which brokers to check.
             return Awaited(Probes(head=True))
         return awaited_at(self.write.bound, behind)
 

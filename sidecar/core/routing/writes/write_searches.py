@@ -101,7 +101,8 @@ class WriteSearch(DelayedOperation):
             return retry_ms
         is_proven = check.result is CheckResult.SHOWN and (self._checks.shows_effect or not in_effect)
         timeout_ms = self.deadline_ms - self.since_ms
-        # Without a proof, wait a fixed time instead, and leave most of the timeout for late brokers.
+        # If no check can prove this write, assume that the broker has the write after a fixed time.
+        # That time is at most a third of the timeout, because other brokers may have to catch up afterwards.
         blind_until_ms = self.since_ms + min(BLIND_WAIT_MS_MAX, timeout_ms / 3)
         if not is_proven and turn.now_ms < blind_until_ms:
             return blind_until_ms
@@ -116,7 +117,10 @@ class WriteSearch(DelayedOperation):
         return NEVER_MS
 
     def _locate(self) -> None:
-        """Locates the write once a broker that has shown the object was probed again, in the same incarnation."""
+        """Gives the write an offset once the incarnation that showed the object was probed again.
+
+        That probe's position includes the write, and so does the highest position of all brokers.
+        """
         for node_id, promise in list(self._shown_by.items()) if self._write.bound.head_promised else ():
             broker = self._cluster.view.brokers.get(node_id)
             if broker is None or broker.incarnation != promise.incarnation:
