@@ -133,8 +133,8 @@ groups:
         annotations:
           summary: "Metadata writes did not wait for broker {{ $labels.node_id }}."
           description: >-
-            Clients that do not use a sidecar may miss the change there. Check why the broker lags by more than
-            consistency.wait_timeout_ms.
+            Clients that do not use a sidecar may miss the change there. The sidecar's log names the cause, most often
+            that the broker lags by more than consistency.wait_timeout_ms.
 
       - alert: TidegateBrokerWithoutPort
         expr: tidegate_brokers_without_port > 0

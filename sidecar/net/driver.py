@@ -99,7 +99,8 @@ _LOOK_POLL_S: Final = 0.005
 _WHY_GIVEN_UP: Final = {
     "late": "not caught up within consistency.wait_timeout_ms",
     "unproven": (
-        "no proof without the metadata log: the change is secret, overwritten or in effect only later, "
+        "no proof, because the controllers were too busy or down to report the head of the metadata log. "
+        "If the cluster hides the head: the change is secret, overwritten or in effect only later, "
         "or the sidecar's principal may not describe it (docs/guarantee.md)"
     ),
     "stalled": "not caught up yet, but the response could wait no longer (consistency.stall_limit_ms)",

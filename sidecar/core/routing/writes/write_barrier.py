@@ -70,7 +70,7 @@ class Cause(Enum):
     TIMEOUT = "timeout"
     """The timeout of this write, or of a later write of the connection, was about to expire."""
     UNPROVEN = "unproven"
-    """The cluster hides its head or positions, and no check has found the written object."""
+    """The head did not arrive in time; or the cluster hides its head or positions, and no check found the object."""
 
 
 class WriteBarrier:
@@ -369,8 +369,8 @@ class HeldWrite(HeldResponse):
         found = self.write.found
         if cause is Cause.OVERDUE:
             given_up.add_lagging(behind, self.write.bound)
-            is_unlocated = self._purgatory.cluster.lacks_head and self.write.bound.head_promised
-            if not found and (is_unlocated or not behind):
+            # A broker cannot be called late for a write whose offset is unknown.
+            if not found and (self.write.bound.head_promised or not behind):
                 cause = Cause.UNPROVEN
         causes = {node_id: Cause.UNPROVEN for node_id, is_proven in found.items() if not is_proven}
         for node_id in (*(broker.node_id for broker in behind), *not_found):

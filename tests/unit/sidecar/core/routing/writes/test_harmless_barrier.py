@@ -189,6 +189,7 @@ def test_a_timeout_of_one_millisecond_is_one():
 def test_a_timeout_that_ends_with_the_wait_gives_up_the_late_brokers():
     talk = conversation()
     creates(talk, talk.client(1), timeout_ms=3000)
+    talk.head(quorum(11))
     assert talk.wait(3000) == ["CreateTopics gives up 1, 2: late", *GIVEN_UP]
 
 

@@ -207,9 +207,16 @@ def test_unknown_head_makes_no_broker_late() -> None:
     talk = conversation()
     client = talk.client(1)
     writes(talk, client)
-    assert talk.wait(3000) == ["CreateTopics gives up 1, 2: late", *GIVEN_UP]
+    assert talk.wait(3000) == ["CreateTopics gives up 1, 2: unproven", *GIVEN_UP]
     writes(talk, client)
     assert talk.wait(100) == []
+
+
+def test_dead_broker_is_late_without_a_head() -> None:
+    talk = conversation()
+    talk.down(2)
+    writes(talk, talk.client(1))
+    assert talk.wait(3000) == ["CreateTopics gives up 2: late", "CreateTopics gives up 1: unproven", *GIVEN_UP]
 
 
 def test_unreachable_brokers_delay_a_single_write() -> None:
