@@ -24,7 +24,7 @@ from tests.benchmarks.bulk_jobs import (
     remove_all,
 )
 from tests.benchmarks.bulk_loops import LOOPS, prepare
-from tests.benchmarks.routes import BASELINE
+from tests.benchmarks.routes import BASELINE, environment_of
 from tests.benchmarks.write_barrier import say
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin
@@ -115,7 +115,7 @@ def measure(version, args):
             for size in sizes_of(job, args):
                 direct_s = None
                 for mode in modes_of(job, args):
-                    checkout = {"PYTHONPATH": str(args.baseline.resolve())} if mode == BASELINE else {}
+                    checkout = environment_of(args.baseline) if mode == BASELINE else {}
                     with patch.dict(os.environ, checkout):
                         seconds, errors, not_made = run(cluster, job, size, mode)
                     compared = f"{seconds - direct_s:+.1f} | {seconds / direct_s:.2f}" if direct_s else " | "

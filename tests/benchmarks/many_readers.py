@@ -18,7 +18,7 @@ from tests.benchmarks import peers, routes
 from tests.benchmarks.processes import cpu_s
 from tests.benchmarks.report import Target, table
 from tests.benchmarks.rounds import Figures, together
-from tests.benchmarks.routes import BASELINE, HAPROXY, SIDECAR, Route
+from tests.benchmarks.routes import BASELINE, HAPROXY, SIDECAR, Route, environment_of
 from tests.support import raw_topics
 from tests.support.address import Address
 from tests.support.backend_processes import BackendProcesses
@@ -72,7 +72,7 @@ def proxies(brokers: Mapping[int, Address], baseline: Path | None) -> Iterator[d
             SIDECAR: sidecar(),
         }
         if baseline is not None:
-            with patch.dict(os.environ, PYTHONPATH=str(baseline.resolve())):
+            with patch.dict(os.environ, environment_of(baseline)):
                 found[BASELINE] = sidecar()
         yield found
 

@@ -40,6 +40,14 @@ def missing() -> str | None:
     return None if shutil.which("haproxy") else "haproxy is not installed: its columns and all ratios are omitted"
 
 
+def environment_of(checkout: Path) -> dict[str, str]:
+    """Returns the variables with which a new sidecar process runs the code of another checkout."""
+    if not (checkout / "tidegate" / "__main__.py").is_file():
+        raise SystemExit(f"{checkout} is no checkout of Tidegate")
+    # Without PYTHONSAFEPATH, `python -m tidegate` finds the package in the working directory first.
+    return {"PYTHONPATH": str(checkout.resolve()), "PYTHONSAFEPATH": "1"}
+
+
 @contextmanager
 def routes(broker_port: int, baseline: Path | None, haproxy_threads: int = 2) -> Iterator[Mapping[str, Route]]:
     """Runs all proxies for one broker, each in its own process; ``baseline`` is the checkout of another version."""
@@ -55,7 +63,7 @@ def routes(broker_port: int, baseline: Path | None, haproxy_threads: int = 2) ->
         with patch.dict(os.environ, {builds.INTERPRETED: "1"}):
             found[INTERPRETED] = stack.enter_context(sidecar(broker_port))
         if baseline is not None:
-            with patch.dict(os.environ, PYTHONPATH=str(baseline.resolve())):
+            with patch.dict(os.environ, environment_of(baseline)):
                 found[BASELINE] = stack.enter_context(sidecar(broker_port))
         yield found
 
