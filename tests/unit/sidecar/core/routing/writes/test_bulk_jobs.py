@@ -1,11 +1,12 @@
 """Which writes in a row are a bulk job, and which of their timeouts are taken for a countdown to one deadline."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from tests.unit.sidecar.core.conversation import topics
+from tests.unit.sidecar.core.routing.reads.scene import request_of
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource, Use
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.writes import use_table
@@ -17,14 +18,19 @@ NOTHING_NAMED = Names()
 ORDERS = topics("orders")
 
 
+def arriving(turn, client_id="job", api_key=CONFIGS, timeout_ms=0):
+    request = request_of(api_key, client_id=client_id, timeout_ms=timeout_ms)
+    return Exchange(ClientConnection(1, 1), request, 0, turn.seq, turn.now_ms)
+
+
 def let_go(writes):
     """Returns the timeouts of the writes that are not held; each write is its timeout, and the ms until the next."""
-    turn = SimpleNamespace(now_ms=0.0, add=lambda action: None)
+    turn = Turn()
+    turn.begin(0.0)
     series, found = BulkJobDetector(turn), []
     # The first one has waited for longer than any timeout here.
     for timeout_ms, waited_ms in [(0, 30_000), *writes]:
-        request = SimpleNamespace(client_id="job", timeout_ms=timeout_ms)
-        exchange = SimpleNamespace(request=request, arrived_ms=turn.now_ms)
+        exchange = arriving(turn, timeout_ms=timeout_ms)
         if series.runs_out_of_time(exchange):
             found.append(timeout_ms)
         turn.now_ms += waited_ms
@@ -66,9 +72,9 @@ def test_countdown_outlasts_the_jitter_of_writes_that_are_no_longer_held():
 
 @pytest.mark.parametrize(("waited_ms", "is_bulk"), [(9999, False), (10_000, True)])
 def test_ten_seconds_of_waiting_make_a_bulk_job(waited_ms, is_bulk):
-    series = BulkJobDetector(SimpleNamespace(now_ms=waited_ms, add=lambda action: None))
-    series.record_wait(SimpleNamespace(request=SimpleNamespace(client_id="job", timeout_ms=0), arrived_ms=0), 0)
-    assert series._series["job"].is_bulk is is_bulk
+    clients = Clients()
+    clients.write(waits_ms=waited_ms)
+    assert clients.is_bulk() is is_bulk
 
 
 @pytest.mark.parametrize(
@@ -104,8 +110,7 @@ class Clients:
         self.turn.begin(self.turn.now_ms + ms)
 
     def request(self, client_id="job", api_key=CONFIGS, timeout_ms=0):
-        request = SimpleNamespace(client_id=client_id, api_key=api_key, timeout_ms=timeout_ms)
-        return SimpleNamespace(request=request, arrived_ms=self.turn.now_ms)
+        return arriving(self.turn, client_id, api_key, timeout_ms)
 
     def write(self, names=NOTHING_NAMED, *, waits_ms=0, **request):
         write = self.request(**request)
