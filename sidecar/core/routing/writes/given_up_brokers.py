@@ -54,13 +54,21 @@ class GivenUpBrokers:
             self.node_ids.add(node_id)
             self._purgatory.wake_all()
 
-    def add_lagging(self, brokers: Iterable[Broker], bound: Bound) -> None:
+    def add_lagging(self, brokers: Iterable[Broker], bound: Bound, since_ms: float) -> None:
         """Gives up the brokers that are down or below the bound, after a wait that took the whole timeout."""
+        is_due = self.is_due(bound, since_ms)
         for broker in brokers:
-            # Give up a live broker only if its position is known to be too low. The broker is not at fault
-            # if the head is unknown, or if only the later record that proves the write is missing.
-            if not broker.up or (not bound.head_promised and broker.visible < bound.visible):
+            # A live broker that shows the write is not at fault, even if no later record has proven the write.
+            if not broker.up or (is_due and broker.visible < bound.visible):
                 self.add(broker.node_id)
+
+    def is_due(self, bound: Bound, since_ms: float) -> bool:
+        """Returns whether a bound's offset was known for half of a wait, so that brokers had time to reach it.
+
+        Behind hundreds of queued writes, the head arrives just before the deadline, or not at all.
+        """
+        waited_ms = self._purgatory.turn.now_ms - since_ms
+        return not bound.head_promised and bound.visible <= self._heads.before(waited_ms / 2)
 
     def add_overdue(self, brokers: Iterable[Broker]) -> None:
         """Gives up the brokers that lack the head of ``wait_timeout_ms`` ago. Called when a hold has ended early."""

@@ -144,7 +144,7 @@ class PendingWrites(DelayedOperation):
         behind = lacking(self.writes, self.given_up.still_awaited)
         self._purgatory.remove(self)
         for write in self.writes:
-            self.given_up.add_lagging(behind, write.bound)
+            self.given_up.add_lagging(behind, write.bound, self.since_ms)
             self.add_expired(write)
         self.writes.clear()
         if not self.is_silent:

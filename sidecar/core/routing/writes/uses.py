@@ -313,7 +313,7 @@ class HeldUse(DelayedOperation):
         awaited = self._awaited
         self._purgatory.complete(self, Outcome.STALLED if self._has_stall_limit else Outcome.GIVEN_UP)
         if awaited.writes and not self._has_stall_limit:
-            awaited.pending.given_up.add_lagging(awaited.brokers, awaited.writes[-1].bound)
+            awaited.pending.given_up.add_lagging(awaited.brokers, awaited.writes[-1].bound, self.since_ms)
 
     def on_complete(self, outcome: Outcome) -> None:
         """Has the request forwarded, unless the client has left."""

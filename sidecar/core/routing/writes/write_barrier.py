@@ -368,9 +368,8 @@ class HeldWrite(HeldResponse):
         behind, not_found = self._update_unproven()
         found = self.write.found
         if cause is Cause.OVERDUE:
-            given_up.add_lagging(behind, self.write.bound)
-            # A broker cannot be called late for a write whose offset is unknown.
-            if not found and (self.write.bound.head_promised or not behind):
+            given_up.add_lagging(behind, self.write.bound, self.since_ms)
+            if not found and not (behind and given_up.is_due(self.write.bound, self.since_ms)):
                 cause = Cause.UNPROVEN
         causes = {node_id: Cause.UNPROVEN for node_id, is_proven in found.items() if not is_proven}
         for node_id in (*(broker.node_id for broker in behind), *not_found):

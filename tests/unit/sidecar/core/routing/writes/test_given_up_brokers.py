@@ -24,9 +24,8 @@ class Waiter(DelayedOperation):
         raise AssertionError("it has no deadline")
 
 
-def after_heads():
+def after_heads(talk):
     """The head was 10 three seconds ago, 20 half as long ago, and 21 just after."""
-    talk = patient()
     given_up = talk.core.gate.given_up
     for pause_ms, head in ((0, 10), (1500, 20), (1, 21), (1499, 30)):
         talk.wait(pause_ms)
@@ -48,20 +47,21 @@ def broker(node_id, visible, *, up=True):
 
 @pytest.mark.parametrize(("bound", "node_ids"), [(Bound(visible=20), {1, 3}), (Bound(visible=20, head=5), {3})])
 def test_timeout_gives_up_dead_and_late(bound, node_ids):
-    given_up = after_heads()
-    given_up.add_lagging([broker(1, 19), broker(2, 20), broker(3, 20, up=False)], bound)
+    talk = patient()
+    given_up = after_heads(talk)
+    given_up.add_lagging([broker(1, 19), broker(2, 20), broker(3, 20, up=False)], bound, talk.now_ms - 3000)
     assert given_up.node_ids == node_ids
 
 
 def test_short_wait_gives_up_overdue():
-    given_up = after_heads()
+    given_up = after_heads(patient())
     given_up.add_overdue([broker(1, 9), broker(2, 10)])
     assert given_up.node_ids == {1}
 
 
 @pytest.mark.parametrize(("visible", "up", "is_awaited"), [(20, True, True), (19, True, False), (30, False, False)])
 def test_awaited_again_at_half_timeout(visible, up, is_awaited):
-    given_up = after_heads()
+    given_up = after_heads(patient())
     given_up.add(1)
     given_up.broker_changed(broker(1, visible, up=up))
     assert (1 not in given_up) is is_awaited
@@ -100,7 +100,7 @@ def test_reused_id_is_awaited():
 
 
 def test_reset_forgets_heads():
-    given_up = after_heads()
+    given_up = after_heads(patient())
     given_up.add(1)
     given_up.reset()
     given_up.add_overdue([broker(2, 5)])
@@ -108,6 +108,6 @@ def test_reset_forgets_heads():
 
 
 def test_others_are_still_awaited():
-    given_up = after_heads()
+    given_up = after_heads(patient())
     given_up.add(1)
     assert [each.node_id for each in given_up.still_awaited] == [2]

@@ -212,6 +212,16 @@ def test_unknown_head_makes_no_broker_late() -> None:
     assert talk.wait(100) == []
 
 
+@pytest.mark.parametrize(("head_ms", "cause", "given_up"), [(1490, "late", {1, 2}), (1510, "unproven", set())])
+def test_late_head_makes_no_broker_late(head_ms, cause, given_up):
+    talk = patient()
+    writes(talk, talk.client(1))
+    talk.wait(head_ms)
+    talk.head(quorum(11))
+    assert talk.wait(3000 - head_ms) == [f"CreateTopics gives up 1, 2: {cause}", *GIVEN_UP]
+    assert talk.core.gate.given_up.node_ids == given_up
+
+
 def test_dead_broker_is_late_without_a_head() -> None:
     talk = conversation()
     talk.down(2)
