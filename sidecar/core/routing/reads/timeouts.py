@@ -176,8 +176,9 @@ class Timeouts:
         connection = held.exchange.connection
         if exchange.is_refresh and self._turn.now_ms < self.deadline_ms(exchange) and self._end_refresh(held):
             return
-        if exchange.session_bound is not None and exchange.bound is not None:
+        if exchange.session_bound is not None and exchange.bound is not None and not held.bound.unreachable:
             # Retry with the session's own bound: the writes of other sessions must not make a read fail.
+            # A read with an invalid token has not waited for those writes, and fails because of its token.
             exchange.bound = exchange.session_bound
             exchange.session_bound = None
             self._gate.sender.advance(connection)
