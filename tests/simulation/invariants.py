@@ -162,6 +162,10 @@ def nothing_sleeps_that_could_go_on(driver: "Driver", _event: Event) -> None:
         channel = decision.channel if isinstance(decision, Forward) else None
         if channel is not None and gate.slow_brokers.worth_waiting_for(exchange, bound, channel):
             continue
+        # A connection's first produce or fetch is no event, so it cannot shorten a wait for quicker brokers at once.
+        # `produce_and_fetch_wait_briefly` judges that wait.
+        if held.quicker and exchange.connection.is_running and not note_of(exchange).was_running:
+            continue
         if channel is not None and is_fresh(
             exchange.request, bound, cluster.view.brokers[channel.node_id], replace(channel, position=-1)
         ):

@@ -108,6 +108,7 @@ class Note:
     Attributes:
         number: its place among the requests of its connection.
         arrived_ms: when it arrived; ``behind_write``: behind a write without a response.
+        was_running: its connection had already sent a request of a producer or consumer.
         committed: the committed offset when it arrived, in the log ``generation``.
         acknowledged, deleted: the last write, and the last deletion, that any client had been told of by then.
         created: the offset of the topics that it has created, once that is committed.
@@ -145,6 +146,7 @@ class Note:
         "sent_again_ms",
         "state",
         "token",
+        "was_running",
         "without_head",
     )
 
@@ -154,6 +156,7 @@ class Note:
         self.planned = planned
         self.number = number
         self.arrived_ms = client.driver.clock.now_ms
+        self.was_running = client.connection.is_running
         self.behind_write = any(n.writes and n.state != "answered" for n in client.expected)
         self.committed = committed
         self.generation = generation

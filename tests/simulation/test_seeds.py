@@ -88,6 +88,13 @@ def test_no_seed_breaks_an_invariant(chunk: int) -> None:
         assert {name.removeprefix(verb) for name in counts if name.startswith(verb)} <= labels, "metrics say 'other'"
 
 
+@pytest.mark.parametrize(
+    "seed", [70003629, 70008491, 70005121], ids=["first produce blocked", "first produce in flight", "foreign token"]
+)
+def test_rare_orders(seed):
+    World(seed).run()
+
+
 def test_the_same_seed_gives_the_same_trace() -> None:
     first, second = World(4711), World(4711)
     first.run()
