@@ -115,7 +115,8 @@ def no_response_is_lost_with_its_broker(connection: ClientConnection) -> None:
 def only_sessions_that_have_written_wait_for_the_head(driver: "Driver", _event: Event) -> None:
     """While controllers are down, only reads that must show an acknowledged write wait for them.
 
-    A DescribeQuorum request that was in flight before the read may succeed; the next one has the full timeout again.
+    Each broker may have a DescribeQuorum request in flight from before the read. If such a request succeeds, the
+    controllers are not down, and the next request has the full timeout again.
     """
     pace_ms, now_ms = driver.world.scenario.probe_timeout_ms, driver.clock.now_ms
     before, now = driver.before.best_effort, driver.before.best_effort = driver.before.best_effort, {}
@@ -127,9 +128,10 @@ def only_sessions_that_have_written_wait_for_the_head(driver: "Driver", _event: 
         if bound.head_best_effort == NEVER or requires_head or not driver.core.cluster.live:
             continue
         # A replaced log renews the bound, and DescribeQuorum needs a live broker.
-        now[bound] = before.get(bound, now_ms)
-        waits_ms = now_ms - now[bound]
-        if waits_ms > 2 * pace_ms + RETRY_DELAY_MS:
+        since_ms, heads = now[bound] = before.get(bound, (now_ms, set()))
+        heads.add(driver.core.cluster.head_ms)
+        waits_ms = now_ms - since_ms
+        if waits_ms > max(2, len(heads)) * pace_ms + RETRY_DELAY_MS:
             raise Violation(
                 "only_sessions_that_have_written_wait_for_the_head", f"{note_of(exchange)} has waited {waits_ms:.0f} ms"
             )

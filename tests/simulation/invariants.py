@@ -50,7 +50,7 @@ class Before:
     has_no_offsets: bool = False
     bounds: dict[Exchange, tuple[Bound, int, Channel | None]] = field(default_factory=dict)
     waiting: dict[ClientConnection, Stalled] = field(default_factory=dict)
-    best_effort: dict[Bound, float] = field(default_factory=dict)
+    best_effort: dict[Bound, tuple[float, set[float | None]]] = field(default_factory=dict)
     behind_write: dict[Exchange, float] = field(default_factory=dict)
 
 
