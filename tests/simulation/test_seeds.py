@@ -90,8 +90,8 @@ def test_no_seed_breaks_an_invariant(chunk: int) -> None:
 
 @pytest.mark.parametrize(
     "seed",
-    [70003629, 70008491, 70005121, 90000683],
-    ids=["first produce blocked", "first produce in flight", "foreign token", "two old heads"],
+    [70003629, 70008491, 70005121, 90000683, 80012273],
+    ids=["first produce blocked", "first produce in flight", "foreign token", "two old heads", "own broker given up"],
 )
 def test_rare_orders(seed):
     World(seed).run()

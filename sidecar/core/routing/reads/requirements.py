@@ -70,10 +70,18 @@ class Requirements:
             # The log may have been replaced since.
             bound.at_least(min(exchange.created_by, head.offset))
         names_them = exchange.use is not None or bool(exchange.request.names.prefixes)
-        if (writes := self.pending.required_of_reads(exchange.connection, names_them=names_them)) is not None:
-            exchange.session_bound = copy(bound)
-            bound.brokers, bound.effective_brokers = dict(bound.brokers), dict(bound.effective_brokers)
-            bound.include(writes)
+        writes = self.pending.required_of_reads(exchange.connection, names_them=names_them)
+        if writes is None:
+            return
+        if exchange.is_pinned and exchange.connection.node_id in self.pending.given_up:
+            # Pending writes are not awaited at a broker that was given up. Keep the read at that broker
+            # even if the client's login becomes repeatable, because any other broker would need the writes.
+            exchange.pinned = True
+            return
+        exchange.session_bound = copy(bound)
+        bound.brokers = dict(bound.brokers)
+        bound.effective_brokers = dict(bound.effective_brokers)
+        bound.include(writes)
 
     def _add_client_token(self, exchange: Exchange, bound: Bound) -> None:
         """Adds the client's own ConsistencyState to the bound of one read, not to its session."""

@@ -73,7 +73,7 @@ class PendingWrites(DelayedOperation):
             names_them: the read shares a name with a pending write, or asks for everything, such as all topics. If
                 False, a running client's read does not wait for pending writes.
         """
-        if connection.node_id in self.given_up or (connection.is_running and not names_them):
+        if not self.writes or (connection.is_running and not names_them) or not self.given_up.still_awaited:
             return None
         bound = None
         for write in self.writes:

@@ -178,6 +178,21 @@ def test_a_running_client_waits_for_the_pending_writes_of_others_only_if_it_may_
 
 
 @pytest.mark.parametrize(
+    ("identity", "given_up", "waits"),
+    [(0, [1], True), (None, [1], False), (0, [1, 2], False)],
+    ids=["routable", "pinned", "no broker left"],
+)
+def test_read_at_given_up_broker(identity, given_up, waits):
+    talk = conversation(Barrier.ON_USE)
+    reader = talk.client(1, identity=identity)
+    talk.shows(1, 10)
+    writes(talk, talk.client(2, session="writer"))
+    for node_id in given_up:
+        talk.core.gate.given_up.add(node_id)
+    assert ("send Metadata upstream" not in talk.request(reader, ApiKey.METADATA)) is waits
+
+
+@pytest.mark.parametrize(
     ("state", "carries_state", "token", "unreachable"),
     [
         (ConsistencyState(cluster_id=CLUSTER, consistency_token=0), True, 0, False),
