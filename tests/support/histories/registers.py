@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, wait
 from typing import Any, ClassVar, Final, TypeVar
 
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclBindingFilter,
@@ -24,6 +24,7 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from tests.support.histories.commits import commit
 from tests.support.histories.judge import ABSENT
 
 TIMEOUT_S: Final = 10.0
@@ -82,12 +83,13 @@ class Topic(Register):
 
     def use(self, settings: Mapping[str, Any], value: int) -> bool:
         """Commits an offset of the newest partition, and lists its offsets at its leader."""
-        admin, newest = AdminClient(dict(settings)), TopicPartition(self.name, max(value - 1, 0), 0)
+        newest = TopicPartition(self.name, max(value - 1, 0), 0)
         if value == ABSENT:
-            return _commit_is_refused(admin, newest, KafkaError.UNKNOWN_TOPIC_OR_PART, otherwise=None)
+            return _commit_is_refused(settings, newest, KafkaError.UNKNOWN_TOPIC_OR_PART, otherwise=None)
+        admin = AdminClient(dict(settings))
         # Side by side: the first one must not give the other time.
         listed = admin.list_offsets({newest: OffsetSpec.latest()})
-        if _commit_is_refused(admin, newest, KafkaError.UNKNOWN_TOPIC_OR_PART, otherwise=None):
+        if _commit_is_refused(settings, newest, KafkaError.UNKNOWN_TOPIC_OR_PART, otherwise=None):
             return False
         try:
             only(listed)
@@ -161,7 +163,7 @@ class Acl(Register):
 
     def use(self, settings: Mapping[str, Any], value: int) -> bool:
         """Commits an offset as bob. A topic without an ACL is open to him, so he learns that it does not exist."""
-        bob = AdminClient({**settings, **login("bob")})
+        bob = {**settings, **login("bob")}
         denied, unknown = KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.UNKNOWN_TOPIC_OR_PART
         return _commit_is_refused(bob, TopicPartition(self.name, 0, 0), denied, otherwise=unknown) == bool(value)
 
@@ -196,17 +198,15 @@ def only(futures: dict[Any, "Future[T]"]) -> T:
     return future.result(TIMEOUT_S)
 
 
-def _commit_is_refused(admin: AdminClient, partition: TopicPartition, code: int, *, otherwise: int | None) -> bool:
+def _commit_is_refused(
+    settings: Mapping[str, Any], partition: TopicPartition, code: int, *, otherwise: int | None
+) -> bool:
     """Returns whether a commit ends with the first error code or the second, None for success; raises any other."""
-    # A group for each topic, so that every broker is the coordinator of some.
-    offsets = ConsumerGroupTopicPartitions(partition.topic, [partition])
-    try:
-        error = only(admin.alter_consumer_group_offsets([offsets])).topic_partitions[0].error
-    except KafkaException as raised:
-        error = raised.args[0]
-    found = None if error is None else error.code()
+    servers = settings["bootstrap.servers"]
+    error = commit(servers, settings["sasl.username"], partition.topic, partition.partition, timeout_s=TIMEOUT_S)
+    found = error.value or None
     if found not in (code, otherwise):
-        raise KafkaException(error)
+        raise KafkaException(KafkaError(error.value))
     return found == code
 
 
