@@ -235,8 +235,6 @@ class ClientConnection:
         exchange.sent_ms = now_ms
         channel.load.in_flight += 1
         if exchange.kind is Kind.READ:
-            for read in self._reads_sent:
-                read.overtaken |= read.arrived > exchange.arrived
             self._reads_sent.append(exchange)
             channel.load.reads += 1
         else:
@@ -389,8 +387,11 @@ class ClientConnection:
         """Puts a settled exchange back into the queue, in its order: its channel broke, or its response was rejected.
 
         It gets a new deadline and captures a new bound, because responses ahead of it may have shown more since. Later
-        reads whose responses wait for it are put back too, because its new response may show more than theirs.
+        reads whose responses wait for it are put back too, because its new response may show more than theirs. Later
+        reads that are still in flight are marked `overtaken`, and are put back when their responses arrive.
         """
+        for read in self._reads_sent:
+            read.overtaken |= read.arrived > exchange.arrived
         for read in self.exchanges[self.exchanges.index(exchange) :]:
             if read is exchange or (read.kind is Kind.READ and read.state is READY and read.sent != NEVER):
                 read.enter(QUEUED)
@@ -455,4 +456,4 @@ class ClientConnection:
 
 def _all_on(channel: Channel | None, reads: list[Exchange]) -> bool:
     """Returns whether a request sent on ``channel`` now is certain to stay behind these reads in flight."""
-    return all(read.channel is channel and not read.may_be_resent for read in reads)
+    return all(read.channel is channel and not (read.may_be_resent or read.overtaken) for read in reads)

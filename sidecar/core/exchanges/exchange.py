@@ -126,7 +126,7 @@ class Exchange:
         rejection: why an earlier response of a broker was not delivered.
         stalled: it has delayed produce or fetch responses up to the limit: it is not held again.
         pinned: another broker did not respond in time: from now on only the client's own may.
-        overtaken: an earlier read was sent again after this one, and may show more: so this one is sent again too.
+        overtaken: an earlier read was put back into the queue, and may show more: so this one is sent again too.
         recent: what `/recent` shows of it; None while it has nothing to show, and on the fast path.
     """
 

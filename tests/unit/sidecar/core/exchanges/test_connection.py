@@ -497,6 +497,20 @@ def test_a_read_that_is_sent_again_overtakes_later_ones_and_waits_for_no_later_w
     assert (reads[2].overtaken, reads[2].eligible_ms) == (False, 4.0)
 
 
+def test_requeue_overtakes_reads_in_flight():
+    line = Line()
+    first = line.queue(Kind.READ)
+    second = line.queue(Kind.READ)
+    for read in (first, second):
+        line.goes(read, line.upstream)
+    line.connection.settle(first)
+    line.connection.requeue(first, 3.0)
+    assert second.overtaken, "its response may arrive while the first read is held"
+    line.goes(first, line.upstream)
+    line.queue(Kind.READ)
+    assert line.connection.eligible() is None, "a read behind the second would be overtaken in turn"
+
+
 def test_a_read_that_is_sent_again_does_not_wait_for_an_earlier_write_that_has_its_response():
     line = Line()
     first, read, second = line.queue(Kind.WRITE), line.queue(Kind.READ), line.queue(Kind.WRITE)
