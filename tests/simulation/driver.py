@@ -149,6 +149,8 @@ class Driver:
         actions = core.handle(event, now_ms)
         if isinstance(event, ResponseReceived) and note_of(event.exchange).writes and not had_head:
             barrier_invariants.writes_are_held_without_a_head(self, event.exchange, actions)
+        # `Deliver` sends all that is ready at the end of the turn, also a response that a later action gives up.
+        self.acknowledged.given_up.update(*(action.node_ids for action in actions if isinstance(action, GaveUp)))
         for action in actions:
             if not isinstance(action, (Decided, Deliver)):
                 world.trace.add(now_ms, seq, "action", action)
@@ -233,7 +235,6 @@ class Driver:
             case GaveUp(exchange, node_ids, cause):
                 self.world.counts[f"gave up {cause}"] += 1
                 self.given_up.setdefault(exchange, set()).update(node_ids)
-                self.acknowledged.given_up.update(node_ids)
             case Released(exchange, why, outcome):
                 self.world.counts[f"released {outcome}"] += 1
                 self.world.counts[f"held for {why}"] += 1

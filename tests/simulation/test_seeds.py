@@ -88,11 +88,18 @@ def test_no_seed_breaks_an_invariant(chunk: int) -> None:
         assert {name.removeprefix(verb) for name in counts if name.startswith(verb)} <= labels, "metrics say 'other'"
 
 
-@pytest.mark.parametrize(
-    "seed",
-    [70003629, 70008491, 70005121, 90000683, 80012273],
-    ids=["first produce blocked", "first produce in flight", "foreign token", "two old heads", "own broker given up"],
-)
+RARE_ORDERS = {
+    "first produce blocked": 70003629,
+    "first produce in flight": 70008491,
+    "foreign token": 70005121,
+    "two old heads": 90000683,
+    "own broker given up": 80012273,
+    "read behind an overtaken read": 110003300,
+    "given up after the order to deliver": 110005205,
+}
+
+
+@pytest.mark.parametrize("seed", RARE_ORDERS.values(), ids=RARE_ORDERS)
 def test_rare_orders(seed):
     World(seed).run()
 
