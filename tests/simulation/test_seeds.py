@@ -96,6 +96,7 @@ RARE_ORDERS = {
     "own broker given up": 80012273,
     "read behind an overtaken read": 110003300,
     "given up after the order to deliver": 110005205,
+    "write held behind a timed-out read": 120004255,
 }
 
 

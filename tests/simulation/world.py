@@ -149,9 +149,11 @@ class World:
         idle_ms = scenario.idle_interval_ms or (1.5 * IDLE_HEAD_MS if self.log_replaced else 0)
         longest_ms = max(scenario.probe_timeout_ms, scenario.wait_timeout_ms, idle_ms + 2 * LEASE_MS)
         clock.run(clock.now_ms + longest_ms + SETTLE_MS)
-        if (pending := self.driver.core.gate.barrier.pending).is_waiting:
-            # A write behind a held read begins its own wait only after that hold.
-            clock.run(max(clock.now_ms, pending.since_ms + scenario.wait_timeout_ms + SETTLE_MS))
+        # A write behind a held read begins its own wait only after that hold, whether the write is held or pending.
+        barrier = self.driver.core.gate.barrier
+        for write in [*barrier.writes.values(), barrier.pending]:
+            if write.is_waiting:
+                clock.run(max(clock.now_ms, write.since_ms + scenario.wait_timeout_ms + SETTLE_MS))
         invariants.every_request_has_a_response(self)
         if not scenario.fresh or scenario.level.name == "EVENTUAL":
             return
