@@ -23,7 +23,7 @@ All rules are in one file, because each depends on the others. It knows nothing 
 """
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
@@ -439,9 +439,9 @@ class ClientConnection:
         return self._queue[0] if self._queue else None
 
     @property
-    def queued(self) -> int:
-        """The number of gated reads and writes that have not been sent."""
-        return len(self._queue)
+    def queued(self) -> Sequence[Exchange]:
+        """The gated reads and writes that have not been sent."""
+        return self._queue
 
     @property
     def awaits_data(self) -> bool:

@@ -31,8 +31,12 @@ if TYPE_CHECKING:
 
 RETRY_MS: Final = 30_000
 NAMES_MAX: Final = 10_000
-QUEUED_MAX: Final = 1
-"""Requests behind a held one would each wait in turn. One may, because librdkafka asks for a new topic twice."""
+OTHERS_QUEUED_MAX: Final = 1
+"""How many requests for other names may be queued behind a held response, because each could then wait in turn.
+
+Requests for the same topics do not count: they need no wait of their own. librdkafka sends one after the other for as
+long as it has no response.
+"""
 _NOT_THERE_YET: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
 
 
@@ -63,7 +67,8 @@ class TopicCreation:
         codes = {errors[name] for name in missing if name in errors}
         # Any other error says why a topic was not created, which a read with creation off would not.
         is_on_its_way = exchange.creates and codes and codes.issubset(_NOT_THERE_YET)
-        may_wait = not (exchange.stalled or connection.awaits_data or connection.queued > QUEUED_MAX)
+        others = sum(later.request.names != exchange.request.names for later in connection.queued)
+        may_wait = not (exchange.stalled or connection.awaits_data or others > OTHERS_QUEUED_MAX)
         if is_on_its_way and may_wait and self.purgatory.add(HeldCreation(self, exchange, payload, channel.node_id)):
             return True
         if not exchange.creates:

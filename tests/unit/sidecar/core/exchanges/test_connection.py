@@ -329,7 +329,12 @@ def ids(exchanges):
 
 def test_a_new_connection_has_nothing_in_flight_and_is_no_producer():
     connection = Line().connection
-    assert (connection.in_flight, connection.queued, connection.front, connection.next_upstream()) == (0, 0, None, None)
+    assert (connection.in_flight, connection.queued, connection.front, connection.next_upstream()) == (
+        0,
+        [],
+        None,
+        None,
+    )
     assert (connection.waiting_bytes, connection.waiting_request_bytes) == (0, 0)
     assert not any((connection.carries_data, connection.is_running, connection.awaits_login))
 
@@ -388,7 +393,7 @@ def test_reading_stops_above_four_megabytes_of_requests_that_may_have_to_be_sent
     line.answered(first)
     assert connection.waiting_request_bytes == 1
     connection.drop_front(second)
-    assert (connection.waiting_request_bytes, connection.queued, second.state) == (0, 0, State.SETTLED)
+    assert (connection.waiting_request_bytes, connection.queued, second.state) == (0, [], State.SETTLED)
 
 
 def test_a_plain_request_that_is_sent_again_keeps_its_place_for_the_client():
@@ -538,7 +543,7 @@ def test_only_the_responses_of_brokers_to_later_reads_are_dropped_with_a_lost_on
     connection.settle(lost)
     connection.requeue(lost, 3.0)
     assert connection.unanswered == [lost, answered, waiting]
-    assert (connection.queued, connection.waiting_bytes, line.other.load.in_flight) == (3, 5, 0)
+    assert (len(connection.queued), connection.waiting_bytes, line.other.load.in_flight) == (3, 5, 0)
     for read in (lost, answered, waiting):
         line.goes(read, line.upstream)
 

@@ -227,7 +227,9 @@ def creating(cluster, error_code=None):
             return cluster.metadata()
         asked.append(creates := request.body.get("allow_auto_topic_creation", True))
         forwarding.update([node_id] * creates)
-        missing = {**MISSING, "error_code": error_code} if creates and error_code else MISSING
+        missing = {**MISSING, "name": request.body["topics"][0]["name"]}
+        if creates and error_code:
+            missing["error_code"] = error_code
         return {**cluster.metadata(), "topics": [topic() if exists else missing]}
 
     def quorum(node_id, request):
@@ -255,17 +257,34 @@ async def test_a_request_that_creates_its_topic_returns_it(cluster, version):
         assert cluster.brokers[2].asked_for(ApiKey.LIST_OFFSETS), "its leader serves it"
 
 
+async def ask_at_once(client, names):
+    """Pipelines a Metadata request that may create its topic for each name; returns the topics' errors."""
+    bodies = [{"topics": [{"name": name}], "allow_auto_topic_creation": True} for name in names]
+    await asyncio.gather(*(client.send(ApiKey.METADATA, 12, body) for body in bodies))
+    return [(await client.receive()).body["topics"][0]["error_code"] for _ in names]
+
+
 @pytest.mark.parametrize("count", [2, 5])
-async def test_of_pipelined_requests_that_create_topics_only_the_last_two_may_wait(cluster, count):
+async def test_repeats_of_a_creating_request_all_return_the_topic(cluster, count):
+    asked = creating(cluster)
+    async with clients_of(cluster, 1) as (_, client):
+        assert await ask_at_once(client, ["orders"] * count) == [0] * count
+        assert asked.count(True) == 1
+
+
+async def test_repeats_do_not_wait_in_turn(cluster):
     asked = creating(cluster, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     async with clients_of(cluster, 1) as (_, client):
-        await asyncio.gather(
-            *(client.send(ApiKey.METADATA, 12, {**ORDERS, "allow_auto_topic_creation": True}) for _ in range(count))
-        )
-        for _ in range(count):
-            await client.receive()
-        # The last one need not, because the wait of the one before was in vain.
-        assert asked == [False, True] * (count - 2) + [False, True, False] + [False, True]
+        await ask_at_once(client, ["orders"] * 5)
+        assert asked == [False, True, False] + [False, True] * 4
+
+
+@pytest.mark.parametrize("count", [2, 5])
+async def test_of_requests_for_different_topics_only_the_last_two_wait(cluster, count):
+    asked = creating(cluster, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    async with clients_of(cluster, 1) as (_, client):
+        await ask_at_once(client, [f"orders-{number}" for number in range(count)])
+        assert asked == [False, True] * (count - 2) + [False, True, False] * 2
 
 
 async def test_where_brokers_create_none_a_missing_topic_costs_one_more_read_now_and_then(cluster):

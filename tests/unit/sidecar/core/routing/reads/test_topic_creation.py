@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, quorum
+from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, quorum, topics
 from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
 from tests.unit.sidecar.core.routing.writes.test_leader_waits import find_new, topic
@@ -159,11 +159,11 @@ def test_the_wait_ends_if_its_broker_goes_down():
 
 
 @pytest.mark.parametrize(("behind", "waits"), [(1, True), (2, False)])
-def test_only_one_read_may_be_queued_behind_such_a_wait(behind, waits):
+def test_only_one_read_of_other_topics_may_be_queued_behind(behind, waits):
     creator = Creator()
     creator.misses()
     for _ in range(behind):
-        assert creator.talk.request(creator.client, METADATA) == []
+        assert creator.talk.request(creator.client, METADATA, names=topics("payments")) == []
     assert ("deliver" not in creator.responds(UNKNOWN)) is waits
 
 
