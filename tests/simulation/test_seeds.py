@@ -97,6 +97,7 @@ RARE_ORDERS = {
     "read behind an overtaken read": 110003300,
     "given up after the order to deliver": 110005205,
     "write held behind a timed-out read": 120004255,
+    "probe answered from the former log": 140010582,
 }
 
 

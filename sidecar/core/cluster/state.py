@@ -98,6 +98,8 @@ class Cluster:
         self._highest_offsets: dict[NodeId, Offset] = {}
         # When a broker came back with less than it had before, and the highest position of any broker until then.
         self._fall: tuple[Seq, Offset] | None = None
+        # When a head last showed that the log was recreated. An earlier probe may have been answered from the old log.
+        self._recreation_seen: Seq = NEVER
 
     def handle(self, event: ClusterEvent) -> Change:
         """Takes an event of the sidecar's own connections. One about a broker that is gone changes nothing."""
@@ -342,7 +344,7 @@ class Cluster:
         A restarted broker serves no client before it has read its own registration, whose offset is higher than any
         position that it had before. Where there is a head, the next head decides instead, see `doubts_log`.
         """
-        if (broker := self._brokers.get(event.node_id)) is None:
+        if (broker := self._brokers.get(event.node_id)) is None or event.sent < self._recreation_seen:
             return False
         offset = UNKNOWN_OFFSET if event.offset is None else event.offset
         highest = self._highest_offsets.get(event.node_id, UNKNOWN_OFFSET)
@@ -365,6 +367,10 @@ class Cluster:
         self.response_times.probe_answered(node_id, self._turn.now_ms)
         if (interval_ms := self.response_times.second_probe_ms(node_id, self._turn.now_ms)) is not None:
             self.position_probes.measure(node_id, interval_ms)
+        if event.sent < self._recreation_seen:
+            # A position in the old log may be above the new head, and its broker would seem to report false ones.
+            self.position_probes.request(node_id)
+            return Change()
         obstacles.refused_logins.pop(node_id, None)
         if not event.is_misdirected:
             obstacles.misdirected.discard(node_id)
@@ -452,6 +458,7 @@ class Cluster:
         if verdict is Verdict.TENTATIVE:
             self._prove_tentative_head()
         if is_another_log:
+            self._recreation_seen = self._turn.seq
             self._forget_log()
             self._log_recreation()
         return Change(brokers=former + above, voids_offsets=is_another_log or bool(above), has_head=True)

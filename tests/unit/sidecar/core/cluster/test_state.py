@@ -65,6 +65,19 @@ def test_a_position_of_the_former_log_does_not_count_as_a_false_one():
     assert not script.cluster.has_no_offsets
 
 
+def test_late_probe_of_the_former_log_is_repeated():
+    script = level_with_head(1)
+    probes = script.cluster.position_probes
+    probes.opened(1)
+    probes.due(script.now_ms, sent := script.turn.next_seq())
+    script.head(3, epoch=6)
+    script(PositionReceived(1, sent, 10))
+    script.head(4, epoch=6)
+    assert script.broker(1).visible == -1
+    assert not script.cluster.has_no_offsets
+    assert probes.due(script.now_ms + ACTIVE_MS, script.turn.next_seq()) == [1]
+
+
 def test_once_all_brokers_refuse_the_head_their_highest_position_replaces_it():
     talk = Conversation()
     talk.up(1, 2, at=10)
