@@ -98,6 +98,7 @@ RARE_ORDERS = {
     "given up after the order to deliver": 110005205,
     "write held behind a timed-out read": 120004255,
     "probe answered from the former log": 140010582,
+    "write queued at a fenced broker": 170006374,
 }
 
 

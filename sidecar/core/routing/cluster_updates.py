@@ -42,6 +42,9 @@ class ClusterUpdates:
         for connection in dict.fromkeys(exchange.connection for exchange in self._gate.barrier.writes):
             if connection.node_id == node_id:
                 self._gate.release_responses(connection)
+                if not connection.end_cause:
+                    # The connection stays open if the broker is only fenced, so its queued requests have to be sent.
+                    self._purgatory.resume(connection)
         self._purgatory.wake_all()
 
     def _give_up_promises(self, node_id: NodeId, incarnation: int, position: Offset) -> None:

@@ -9,8 +9,9 @@ from tests.unit.sidecar.core.conversation import PROBE_SETTINGS, Conversation, q
 from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
 from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
-from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseBlocked, UpstreamClosed
+from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseBlocked, ResponseReceived, UpstreamClosed
 from tidegate.sidecar.core.routing.purgatory import Progress
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 
@@ -308,6 +309,22 @@ def test_response_leaves_when_its_broker_does() -> None:
     talk.down(1)
     assert talk.described(2) == ["unwatch 1", "CreateTopics gives up 2: stalled", *GIVEN_UP]
     assert talk.delivered(client) == ["CreateTopics"]
+
+
+def test_queued_write_is_sent_when_its_broker_is_fenced():
+    talk = conversation(brokers=3)
+    client = written(talk)
+    talk.shows(2, 11)
+    talk.request(client, METADATA, may_create=True)
+    read = talk.last[-1]
+    talk.request(client, CREATE)
+    talk.channel(2, position=11)
+    missing = {"payments": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
+    talk(ResponseReceived(read, b"", creates=True, topic_errors=missing))
+    assert talk.shows(2, 11)[-1] == "send Metadata to broker 2"
+    assert talk(ResponseReceived(read, b"response", topic_errors=missing)) == []
+    assert talk.down(1) == []
+    assert "send CreateTopics upstream" in talk.described(2, 3)
 
 
 def test_client_that_leaves_takes_its_write_along() -> None:
