@@ -90,7 +90,9 @@ async def test_broker_that_is_given_up_is_logged_and_counted(
         gate = sidecar.app.driver.core.gate
         patient = gate.settings
         await sends_write(sidecar, client)
-        await until(lambda: gate.wanted_probes() == ({2}, False))
+        (held,) = gate.barrier.writes.values()
+        # A broker is only blamed if the head was known for half of the wait.
+        await until(lambda: gate.given_up.is_due(held.write.bound, held.since_ms))
         gate.reconfigure(replace(patient, wait_timeout_ms=1))
         assert (await client.receive(CreateTopicsResponse)).topics
         gate.reconfigure(patient)
