@@ -368,7 +368,8 @@ class Cluster:
         if (interval_ms := self.response_times.second_probe_ms(node_id, self._turn.now_ms)) is not None:
             self.position_probes.measure(node_id, interval_ms)
         if event.sent < self._recreation_seen:
-            # A position in the old log may be above the new head, and its broker would seem to report false ones.
+            # The probe may carry an offset of the old metadata log, which can be above the head of the new log.
+            # The validator would then distrust all of this broker's positions, so ignore the probe and send another.
             self.position_probes.request(node_id)
             return Change()
         obstacles.refused_logins.pop(node_id, None)

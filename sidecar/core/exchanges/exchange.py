@@ -125,7 +125,8 @@ class Exchange:
         is_refresh: a Metadata request of a running client that names only topics which it knows.
         rejection: why an earlier response of a broker was not delivered.
         stalled: it has delayed produce or fetch responses up to the limit: it is not held again.
-        pinned: another broker did not respond in time: from now on only the client's own may.
+        pinned: only the client's own broker may respond, because another broker did not respond in time, or because
+            the read's bound leaves out pending writes.
         overtaken: an earlier read was put back into the queue, and may show more: so this one is sent again too.
         recent: what `/recent` shows of it; None while it has nothing to show, and on the fast path.
     """

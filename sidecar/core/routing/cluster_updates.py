@@ -43,7 +43,8 @@ class ClusterUpdates:
             if connection.node_id == node_id:
                 self._gate.release_responses(connection)
                 if not connection.end_cause:
-                    # The connection stays open if the broker is only fenced, so its queued requests have to be sent.
+                    # The client stays connected if its broker is only fenced. `release_responses` sends none of
+                    # the client's queued requests, because it expects the connection to close.
                     self._purgatory.resume(connection)
         self._purgatory.wake_all()
 

@@ -34,8 +34,8 @@ NAMES_MAX: Final = 10_000
 OTHERS_QUEUED_MAX: Final = 1
 """How many requests for other names may be queued behind a held response, because each could then wait in turn.
 
-Requests for the same topics do not count: they need no wait of their own. librdkafka sends one after the other for as
-long as it has no response.
+Requests for the same topics do not count, because they need no wait of their own. librdkafka keeps repeating a Metadata
+request until the first response arrives.
 """
 _NOT_THERE_YET: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
 
