@@ -157,9 +157,9 @@ class Cluster:
         live, refused = self.roster.live, self.obstacles.refused_logins
         return tuple(node_id for node_id in live if node_id not in refused) if refused else live
 
-    def is_joining(self, broker: Broker) -> bool:
-        """Returns whether a broker was listed a moment ago. Such a broker is not `up` yet, but probably live."""
-        return broker.node_id in self._joining
+    def may_be_up(self, broker: Broker) -> bool:
+        """Returns whether a broker is `up`, or was listed a moment ago and its first probe has not ended yet."""
+        return broker.up or broker.node_id in self._joining
 
     def is_silent(self, node_id: NodeId) -> bool:
         """Returns whether a broker is down, or has an overdue probe."""
@@ -299,7 +299,7 @@ class Cluster:
         if not self.lists.is_outdated(position, self.view):
             self.members.described(found)
             missing = map(self._brokers.__getitem__, self.members.missing_from(found.brokers))
-            gone = self._remove([each.node_id for each in missing if not (each.up or self.is_joining(each))])
+            gone = self._remove([each.node_id for each in missing if not self.may_be_up(each)])
         return self._add_new(found.brokers)._replace(gone=gone)
 
     def _add_new(self, addresses: tuple[Address, ...]) -> Change:

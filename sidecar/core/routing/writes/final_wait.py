@@ -88,7 +88,7 @@ class FinalWait(DelayedOperation):
     def _behind(self) -> list[Broker]:
         cluster = self._pending.cluster
         brokers = cluster.with_position if self._pending.is_possible else []
-        return lacking(self._pending.with_expired, (each for each in brokers if each.up or cluster.is_joining(each)))
+        return lacking(self._pending.with_expired, filter(cluster.may_be_up, brokers))
 
     def _warn(self, text: str, node_ids: list[NodeId]) -> None:
         # A sidecar that wraps a command logs nothing below a warning.

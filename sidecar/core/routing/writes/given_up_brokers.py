@@ -41,7 +41,7 @@ class GivenUpBrokers:
 
     def is_worth_waiting_for(self, broker: Broker) -> bool:
         """Returns whether a use may wait for a broker: the broker responds or has just joined, and is not given up."""
-        return (broker.responds or self._cluster.is_joining(broker)) and not self.includes(broker.node_id)
+        return self._cluster.may_be_up(broker) and not broker.throttled and not self.includes(broker.node_id)
 
     @property
     def still_awaited(self) -> list[Broker]:

@@ -11,7 +11,7 @@ from tidegate.sidecar.core.cluster.ids import NEVER, UNLISTED, Seq, broker_names
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.names import Names, Resource, Use
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation, Purgatory, awaited_at
+from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory, awaited_at
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions.bounds import Bound
@@ -161,7 +161,10 @@ class PendingWrites(DelayedOperation):
 
     def _drop_proven(self) -> None:
         brokers = self.given_up.still_awaited
-        while self.writes and not self.writes[0].lacking(brokers) and self.writes[0].request_list() == NEVER_MS:
+        while self.writes and not self.writes[0].lacking(brokers):
+            if self.writes[0].lacks_list:
+                self.writes[0].request_list()
+                return
             self.add_expired(self.writes.pop(0))
 
 

@@ -283,16 +283,17 @@ class HeldWrite(HeldResponse):
         retry_ms = write.send_checks(self, awaited) if self._barrier.may_ask(self) else NEVER_MS
         missing = chain((broker.node_id for broker in awaited if not write.is_proven_at(broker)), not_found)
         is_everywhere = all(self._given_up.includes(node_id, self.exchange.request.api_key) for node_id in missing)
-        list_ms = write.request_list() if self._lacks_list else NEVER_MS
+        lacks_list = self._lacks_list
+        list_ms = write.request_list() if lacks_list else NEVER_MS
         # Wait until the connection's earlier writes are released. Responses leave in order,
         # so this response would only queue behind theirs, and that would count as a stall.
-        if is_everywhere and not self._lacks_list and self._barrier.first_of(connection) is self:
+        if is_everywhere and not lacks_list and self._barrier.first_of(connection) is self:
             self.release()
         elif self.leave_ms <= purgatory.turn.now_ms < self.deadline_ms:
             for held in self._barrier.of(connection):
                 if held.exchange.arrived <= self.exchange.arrived:
                     held.release(Cause.TIMEOUT)
-        elif is_everywhere and list_ms != NEVER_MS:
+        elif is_everywhere and lacks_list:
             purgatory.watch(self, Awaited(key=purgatory.cluster.lists), min(list_ms, self.leave_ms))
         elif retry_ms is None:
             purgatory.pause(self)
@@ -415,7 +416,7 @@ class HeldWrite(HeldResponse):
             self._given_up.add_overdue(
                 broker
                 for broker in self._given_up.still_awaited
-                if broker.probe_sent > self.received or not (broker.up or purgatory.cluster.is_joining(broker))
+                if broker.probe_sent > self.received or not purgatory.cluster.may_be_up(broker)
             )
         is_pending = (
             purgatory.settings.write_barrier in (Barrier.ON_USE, Barrier.AUTO)
