@@ -118,6 +118,8 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "answered read behind a rejected read": 750005749,
     "wait for another busy channel": 750007230,
     "refusal of a former process": 750010919,
+    "use at a broker that is not listed yet": 760004734,
+    "broker given up as a writer leaves": 760018126,
 }
 
 

@@ -74,12 +74,13 @@ class GivenUpBrokers:
         waited_ms = self._purgatory.turn.now_ms - since_ms
         return not bound.head_promised and bound.visible <= self._heads.before(waited_ms / 2)
 
-    def add_overdue(self, brokers: Iterable[Broker]) -> None:
-        """Gives up the brokers that lack the head of ``wait_timeout_ms`` ago. Called when a hold has ended early."""
+    def add_overdue(self, brokers: Iterable[Broker]) -> tuple[NodeId, ...]:
+        """Gives up the brokers that lack the head of ``wait_timeout_ms`` ago, and returns their ids."""
         due = self._heads.before(self.wait_timeout_ms)
-        for broker in brokers:
-            if broker.visible < due:
-                self.add(broker.node_id)
+        node_ids = tuple(sorted(broker.node_id for broker in brokers if broker.visible < due))
+        for node_id in node_ids:
+            self.add(node_id)
+        return node_ids
 
     def add_for(self, node_id: NodeId, api_key: int) -> None:
         """Stops the writes of one API from waiting for a broker that reports no position."""

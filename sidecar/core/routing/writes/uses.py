@@ -32,7 +32,7 @@ from tidegate.sidecar.core.routing.writes.bulk_jobs import GAP_MS, WriteSeries
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.routing.writes.use_table import UseTable
 from tidegate.sidecar.core.sessions.apis import COORDINATED, LOGINS, RECORDS, is_use
-from tidegate.sidecar.core.sessions.bounds import WaitReason
+from tidegate.sidecar.core.sessions.bounds import GONE, WaitReason
 
 SAMPLING_AFTER_MS: Final = 1000
 """Produce and fetch are sampled only once a series has waited this long, so that a few writes do not slow them."""
@@ -182,8 +182,7 @@ class Uses:
 
         If so, the caller has to send the event `UseRequested` to the core.
         """
-        broker = self._purgatory.cluster.view.brokers.get(connection.node_id)
-        return broker is not None and bool(self.pending.awaited_by(use, [broker]))
+        return bool(AwaitedWrites(self.pending, use, [connection.node_id]).writes)
 
     def hold(self, connection: ClientConnection, api_key: int, use: Use) -> None:
         """Holds a use, and all later requests of its connection, until `ResumeClient`."""
@@ -261,13 +260,13 @@ class AwaitedWrites:
 
     @property
     def brokers(self) -> list[Broker]:
-        """The awaited brokers that are still in the cluster."""
-        return [broker for broker in map(self.pending.cluster.view.brokers.get, self._node_ids) if broker is not None]
+        """The awaited brokers. A broker that is no longer listed counts as down, because it may have clients yet."""
+        listed = self.pending.cluster.view.brokers
+        return [listed.get(node_id) or Broker(node_id=node_id, incarnation=GONE) for node_id in self._node_ids]
 
     def prove_next(self) -> Awaited | None:
         """Starts proving the next unproven write, and returns what to wait for; None if no write is left."""
         brokers = self.brokers
-        self.is_proven &= len(brokers) == len(self._node_ids)
         while self.writes:
             # The latest write comes first: once that write is proven, positions have proven most earlier writes.
             write = self.writes[-1]

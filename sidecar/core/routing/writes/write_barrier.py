@@ -413,11 +413,14 @@ class HeldWrite(HeldResponse):
         if outcome is not Outcome.PROVEN:
             # Give up the brokers that are a whole timeout behind, even if this hold was shorter.
             # Otherwise a dead broker would delay every write of a client whose holds always end early.
-            self._given_up.add_overdue(
+            overdue = self._given_up.add_overdue(
                 broker
                 for broker in self._given_up.still_awaited
                 if broker.probe_sent > self.received or not purgatory.cluster.may_be_up(broker)
             )
+            if overdue and outcome is Outcome.CLIENT_LEFT:
+                # `release` has not named these brokers, and pending writes skip them from now on without a count.
+                purgatory.turn.add(GaveUp(self.exchange, overdue, Cause.OVERDUE.value))
         is_pending = (
             purgatory.settings.write_barrier in (Barrier.ON_USE, Barrier.AUTO)
             and self._barrier.pending.is_possible

@@ -96,6 +96,14 @@ def test_a_use_does_not_wait_for_a_broker_that_is_down_nor_beyond_the_limit():
     assert talk.down(1) == resumed("given_up")
 
 
+def test_use_at_unlisted_broker_is_counted():
+    talk = pending()
+    client = talk.client(2)
+    talk.down(2)
+    talk.described(1)
+    assert talk.uses(client, PRODUCE) == resumed("given_up")
+
+
 def test_what_is_no_first_use():
     talk = pending()
     running, logged_in, new = talk.client(1), talk.client(1), talk.client(1)

@@ -333,6 +333,16 @@ def test_client_that_leaves_takes_its_write_along() -> None:
     assert not talk.core.gate.barrier.writes
 
 
+def test_broker_given_up_as_client_leaves_is_counted():
+    talk = patient(Barrier.VISIBLE)
+    talk.close(written(talk))
+    talk.shows(1, 11)
+    talk.wait(3000)
+    client = written(talk, at=12)
+    talk.shows(2, 10)
+    assert talk.close(client) == ["release CreateTopics: client_left (write barrier)", "CreateTopics gives up 2: late"]
+
+
 def test_full_barrier_holds_no_more() -> None:
     talk = conversation(held_requests=1)
     written(talk)
