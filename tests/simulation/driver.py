@@ -356,6 +356,9 @@ class Driver:
         self.world.counts["without head"] += note.without_head
         if exchange.kind is Kind.READ and not note.captured:
             note.captured = True
+            for earlier in note.client.expected:
+                if earlier.answered and earlier.session is None:
+                    earlier.session = exchange.connection.session
             self.world.forget_effects()
             note.seen = self.world.seen(exchange.connection.session_name)
             freshness_invariants.a_captured_bound_covers_what_was_seen(self, exchange, note, seq)

@@ -147,6 +147,7 @@ class Note:
         may_be_resent: its response may be discarded: it was sent read-only, or with a ConsistencyState.
         may_skip_probe: when it was sent, only its own broker could answer it, and that had been slow.
         behind_rejected: it is a read behind one whose response listed no broker, so its own response is discarded.
+        session: the session in which a read behind this write first had to show the write, before its response left.
         refused_by: the broker that refused it last, with its incarnation in the core.
     """
 
@@ -187,6 +188,7 @@ class Note:
             )
         self.response: BrokerResponse | None = None
         self.behind_rejected = False
+        self.session = None
 
     def sent_again(self) -> None:
         """Its response was discarded, or did not arrive: it is sent again."""

@@ -128,6 +128,10 @@ def test_rare_orders_with_defaults(seed):
     World(seed).run()
 
 
+def test_session_evicted_while_its_write_is_held():
+    World(762002269, **OUTAGE).run()
+
+
 @pytest.mark.no_cover
 @pytest.mark.slow
 @pytest.mark.ci

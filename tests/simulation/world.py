@@ -212,6 +212,10 @@ class World:
 
     def see(self, session_name: str, note: Note, seen: Seen) -> None:
         """Records what a response has shown to a session."""
+        is_gone = note.session is not None and not self.driver.core.sessions.is_current(note.session)
+        if is_gone and self._may_be_evicted(session_name):
+            # The effect of this write was required by a session that has been evicted, as in `forget_effects`.
+            seen = Seen(seen.visible, applied=seen.visible)
         if note.generation == self.generation:
             self._seen[session_name] = self.seen(session_name).merged(seen)
 
