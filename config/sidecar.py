@@ -360,6 +360,8 @@ class Logging(Section):
 class SidecarLogging(Logging):
     """Log lines on standard error, and the audit log."""
 
+    level: Literal["debug", "info", "warning", "error"] = "info"
+    """Minimum severity; `debug` adds a line for each held or routed request."""
     audit_file: File | None = None
     """File for the audit log, which has logins, metadata writes and refused reads; null for none."""
 
