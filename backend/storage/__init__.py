@@ -2,4 +2,7 @@
 
 Plain blocking calls, one thread at a time; nothing here knows a clock, a loop or a socket, and nothing decides. Carries
 out what the quorum orders; what it has synced is there after a crash, and what is damaged is named, never served.
+
+Kafka ignores our four additions: `recovery-point` and `high-watermark`, which say how far the log was synced and
+committed, a checksum in `quorum-state`, and a tagged field in the header of a snapshot.
 """

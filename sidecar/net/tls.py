@@ -7,6 +7,9 @@ largest read and write, and never shrink. Here those two hold one record at a ti
 delivered at once, and whatever is written is encrypted at once. So the flow control is that of the plain transport,
 and no complete record waits here that the end of the connection could discard.
 
+uvloop's TLS keeps 600 kB for a connection that was once busy, and aiofastnet depends on CPython's memory layout, so
+neither replaces this module.
+
 It knows nothing of Kafka.
 """
 

@@ -1,4 +1,8 @@
-"""Long work on the event loop that the quorum shares: a few milliseconds of it in each turn."""
+"""Long work on the event loop that the quorum shares: a few milliseconds of it in each turn.
+
+A broker sorts, builds and encodes a large read in such turns, from the one image that the read began with. Its long
+reads take turns with each other, so heartbeats and small reads wait no longer for fifty than for one.
+"""
 
 import asyncio
 import contextlib

@@ -2,7 +2,22 @@
 
 `RULES` decides every ending; `sidecar.net.clients.ending` reports the events, and executes the actions. The first rule
 that matches applies, and an event without a rule changes nothing. Each state but `OPEN` and `CLOSED` has a time limit,
-whose end is the event `TIMEOUT`. ARCHITECTURE.md shows the states.
+whose end is the event `TIMEOUT`.
+
+Each of the first seven states can also lead straight to the last three, or to `CLOSED`:
+
+| State         | Its time limit                                 | Next                                                |
+|---------------|------------------------------------------------|-----------------------------------------------------|
+| `OPEN`        | none                                           | FAILING DRAINING CLIENT_DONE HALF_CLOSED FORWARDING |
+| `FAILING`     | 0.4 s                                          | HALF_CLOSED FORWARDING                              |
+| `DRAINING`    | 60 s                                           | DRAINED FAILING CLIENT_DONE HALF_CLOSED FORWARDING  |
+| `DRAINED`     | 0.1 s                                          | DRAINING FAILING CLIENT_DONE HALF_CLOSED FORWARDING |
+| `CLIENT_DONE` | 60 s, more while input waits for a slow broker | FAILING HALF_CLOSED FORWARDING                      |
+| `HALF_CLOSED` | 1 s between requests, else 5 s of silence      | FORWARDING                                          |
+| `FORWARDING`  | as `CLIENT_DONE`                               |                                                     |
+| `BACKING_OFF` | 1 s                                            | CLOSING CLOSED                                      |
+| `FLUSHING`    | 120 s without progress                         | CLOSING CLOSED                                      |
+| `CLOSING`     | 5 s                                            | CLOSED                                              |
 
 It knows nothing of sockets, timers and the contents of messages: it asks `Facts`.
 """

@@ -1,13 +1,13 @@
 """The table of a connection's life keeps its invariants in every life, and each invariant can fail."""
 
 import re
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from tests.unit.sidecar.core.exchanges.lives import Violation, explore
 from tidegate.codec.software import Software
+from tidegate.sidecar.core.exchanges import lifecycle
 from tidegate.sidecar.core.exchanges.lifecycle import (
     RELAYING,
     RULES,
@@ -80,10 +80,9 @@ def test_a_mutation_trips_its_invariant(invariant, rules):
     assert found.value.args[0] == invariant
 
 
-def test_the_architecture_shows_every_state_with_its_successors():
-    page = (Path(__file__).parents[5] / "ARCHITECTURE.md").read_text()
-    rows = re.findall(r"^\| `([A-Z_]+)` \|.*\|([^|]*)\|$", page, re.MULTILINE)
-    shown = {State[name]: {State[each] for each in re.findall("`(.+?)`", following)} for name, following in rows}
+def test_docstring_shows_every_state_with_its_successors():
+    rows = re.findall(r"^\| `([A-Z_]+)` +\|.*\|([^|]*)\|$", lifecycle.__doc__, re.MULTILINE)
+    shown = {State[name]: {State[each] for each in following.split()} for name, following in rows}
     ends = {State.BACKING_OFF, State.FLUSHING, State.CLOSING, State.CLOSED}
     assert shown == {
         state: {rule.to for rule in RULES if state in rule.states}

@@ -1,4 +1,4 @@
-"""How and when a client's connection ends, and what is counted: the states and limits of ARCHITECTURE.md."""
+"""How and when a client's connection ends, and what is counted: the states and limits of `exchanges.lifecycle`."""
 
 import pytest
 
