@@ -1,8 +1,7 @@
 """Latency of a gated read that need not wait, directly and through the sidecar, alternating in one run.
 
 `python -m tests.benchmarks.gated_read` starts Kafka with three controllers and three brokers, and a sidecar. After one
-write of each kind that all brokers have applied, it reads on alternating routes, one read at a time. The results are in
-docs/measurements.md.
+write of each kind that all brokers have applied, it reads on alternating routes, one read at a time.
 """
 
 import argparse

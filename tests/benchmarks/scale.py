@@ -4,6 +4,14 @@
 
 Each cluster has three controllers and three brokers, and topics of 10 partitions with 3 replicas. Kafka's replicas are
 on three more brokers that are only registered, so that it, too, handles metadata alone.
+
+Topics are created 500 at a time, and Kafka has a heap of 1 GB. A restart follows a clean stop, and lasts until every
+broker shows the last topic. CPU seconds are those of all processes, and memory is that of the largest. The list is a
+Metadata request for all topics, and the small read is the slowest request for one topic beside it. Both are medians of
+three lists right after the restart, when Kafka's JVM is still cold.
+
+The backend's processes are stopped together. With `--brokers-first` its controllers outlive all brokers, so every
+partition loses its replicas one by one, and gets them back at the start.
 """
 
 import argparse

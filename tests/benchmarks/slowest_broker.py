@@ -2,7 +2,6 @@
 
 `python -m tests.benchmarks.slowest_broker` creates topics one at a time, alternately through a sidecar without a
 barrier and through one with `visible`. Meanwhile it asks every broker directly for the topic, every few milliseconds.
-The results are in docs/measurements.md.
 """
 
 import argparse
