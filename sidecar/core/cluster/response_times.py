@@ -78,8 +78,7 @@ class ResponseTimes:
         self._on_time.pop(node_id, None)
         if (sent_ms := self._sent_ms.pop(node_id, None)) is None:
             return
-        self._latest_ms[node_id] = now_ms - sent_ms
-        self._update_limit()
+        self._record(node_id, now_ms - sent_ms)
         history = self._histories[node_id]
         if now_ms - sent_ms <= self.limit_ms:
             history.slow_probes = 0
@@ -141,6 +140,13 @@ class ResponseTimes:
         references = nsmallest(REFERENCES, others, key=self._latest_ms.__getitem__)
         # A probe that is in flight already serves as well.
         return [each for each in (node_id, *references) if each not in self._sent_ms]
+
+    def _record(self, node_id: NodeId, took_ms: float) -> None:
+        former_ms = self._latest_ms.get(node_id, -inf)
+        self._latest_ms[node_id] = took_ms
+        # Only the quickest broker's time sets the limit. A search after every probe is slow in a large cluster.
+        if 2 * min(former_ms, took_ms) + SLACK_MS <= self.limit_ms:
+            self._update_limit()
 
     def _update_limit(self) -> None:
         self.limit_ms = 2 * min(self._latest_ms.values()) + SLACK_MS if len(self._latest_ms) > 1 else inf
