@@ -182,14 +182,18 @@ class Sidecar:
         if is_quiet and gate.wanted_probes() == self._wanted_probes:
             turn.next_seq()
             return turn.actions
-        self._check_overdue_probes()
+        is_response = isinstance(event, (PositionReceived, BrokerAnswered))
+        is_batched = is_response and len(self._wanted_probes[0]) >= BATCH_BROKERS_MIN
+        # Within a batch, the response to a probe that looks overdue may be the next event.
+        if now_ms >= turn.wakeup_ms and not is_batched:
+            self._check_overdue_probes()
         if cluster.has_no_offsets != self._promised_nothing:
             # Positions have ended or returned, and without them nothing is recorded: all sessions start again.
             self._promised_nothing = cluster.has_no_offsets
             self.updates.reset_bounds()
         if cluster.head_tracker.became_unavailable():
             gate.purgatory.wake_all()
-        if len(self._wanted_probes[0]) >= BATCH_BROKERS_MIN and isinstance(event, (PositionReceived, BrokerAnswered)):
+        if is_batched:
             # The tick comes after all responses that have arrived by now.
             turn.wake_by(now_ms)
             turn.next_seq()
