@@ -20,10 +20,10 @@ class ReadinessLog:
 
     Args:
         on_ready: called once, when the sidecar is ready for the first time.
-        throttle: summarises a guarantee that keeps changing back and forth; without it, every change is written.
+        throttle: summarises a guarantee that keeps changing back and forth.
     """
 
-    def __init__(self, on_ready: Callable[[], None], throttle: LogThrottle | None = None) -> None:
+    def __init__(self, on_ready: Callable[[], None], throttle: LogThrottle) -> None:
         self._on_ready = on_ready
         self._throttle = throttle
         self._last: Readiness | None = None
@@ -57,7 +57,4 @@ class ReadinessLog:
     def _log_guarantee(self, now: Readiness) -> None:
         level = logging.INFO if now.guarantee == "full" else logging.WARNING
         state = f"{now.guarantee}: {'; '.join(now.reasons)}" if now.reasons else now.guarantee
-        if self._throttle is None:
-            log.log(level, "%s %s", _SUBJECT, state)
-        else:
-            self._throttle.log_state(log, level, _SUBJECT, state)
+        self._throttle.log_state(log, level, _SUBJECT, state)
