@@ -34,7 +34,7 @@ ROUNDING_MS = 1e-6
 def is_without_head(driver: "Driver") -> bool:
     """Returns whether the sidecar does without the head, and has really asked in vain for a probe timeout."""
     is_missing = driver.observer.head_missing_ms >= driver.world.scenario.probe_timeout_ms - ROUNDING_MS
-    return is_missing and driver.core.cluster.head_tracker.unavailable
+    return (is_missing or driver.observer.doubts_leader) and driver.core.cluster.head_tracker.unavailable
 
 
 def note_missing_head(driver: "Driver", note: Note) -> None:

@@ -21,6 +21,10 @@ from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 _NOT_IN_EFFECT = re.compile(r"acknowledged writes were not known to be in effect on (.*)")
+_SILENCE_MS = 1400
+"""A leader that is silent for this long may have been suspended, and replaced (ARCHITECTURE.md, "The lease check")."""
+_FETCHED_MS = 600
+"""Within this time, a leader that has resumed gets a new fetch from each voter."""
 
 
 class Observer:
@@ -36,6 +40,7 @@ class Observer:
         positions: the last position on each open probe connection.
         listing_nobody: the brokers whose Metadata listed no broker, until a probe finds that they have moved on.
         watched: the brokers that the sidecar probes, as of the last action; the driver learns that afterwards.
+        doubts_leader: the leader has responded after a silence, and too recently for all voters to have fetched since.
         has_lost_broker: a broker was reported as down, has closed a probe connection, or has refused a read.
     """
 
@@ -50,7 +55,9 @@ class Observer:
         self.listing_nobody = {}
         self.watched = {}
         self.has_lost_broker = False
+        self.doubts_leader = False
         self._world = world
+        self._silence_ended_ms = -inf
         self._head_missing_since_ms = None
         self._closed_at = {}
         self._probe_sent_ms = {}
@@ -175,6 +182,9 @@ class Observer:
         is_deposed = world.log.deposed is not None and world.log.deposed.epoch == response.leader_epoch
         if not is_of_leader or is_deposed or world.log_replaced or event.sent < self._closed_at.get(event.via, -1):
             return
+        if self.head_missing_ms > _SILENCE_MS:
+            self._silence_ended_ms = self.head_ms
+        self.doubts_leader = self.head_ms < self._silence_ended_ms + _FETCHED_MS
         self._head_missing_since_ms = None
         for note in self.writes:
             note.has_head |= note.answered <= event.sent

@@ -120,6 +120,7 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "refusal of a former process": 750010919,
     "use at a broker that is not listed yet": 760004734,
     "broker given up as a writer leaves": 760018126,
+    "first response of a leader after a silence": 771013683,
 }
 
 
