@@ -5,6 +5,9 @@
     at least its timeout   `DOWN`     only if another broker has answered a later probe in a third of the time
     ``overdue_limit_ms``   `RESET`    the connection is replaced, and the broker is down in any case
 
+The timeout is ``cluster.probe.timeout_ms``, or `SLOWER_BY` times the broker's last response time if that is longer.
+The new connection of `CHECK` has no login. It replaces the old connection if it fails or responds first.
+
 A response ends this at any step, and counts. `position_probes` hands a probe over halfway, so that quick probes cost
 nothing here.
 """
