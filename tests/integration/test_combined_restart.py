@@ -146,7 +146,7 @@ def test_job_fails_no_more_than_directly_and_fires_no_alert(tmp_path, record_pro
         failed_reads = sum(SidecarAdmin(sidecar.admin).holds(outcome=outcome) for outcome in ("error", "close"))
         log = "\n".join(sidecar.log)
 
-    record_property("calls", {"direct": direct.outcomes, "sidecar": through.outcomes})
+    record_property("calls", {"direct": dict(direct.outcomes), "sidecar": dict(through.outcomes)})
     assert [(report["errors"], report["lost"]) for report in records] == [([], 0), ([], 0)]
     assert through.outcomes["ok"] > 0
     assert (through.outcomes[STALE], failed_reads) == (0, 0), log
