@@ -51,10 +51,13 @@ class Faults:
         name = fault.__name__.lstrip("_")
         self._trace(name)
         if fault not in (self._cut, self._resign, self._hang, self._go_away):
-            self._world.disturbed_ms = self._clock.now_ms + NOTICED_MS
+            self._disturb(0)
         self._world.counts[f"fault {name}"] += 1
         fault()
         self._world.register_brokers()
+
+    def _disturb(self, lasts_ms: float) -> None:
+        self._world.disturbed_ms = max(self._world.disturbed_ms, self._clock.now_ms + lasts_ms + NOTICED_MS)
 
     def _trace(self, what: str) -> None:
         self._world.trace.add(self._clock.now_ms, 0, "fault", what)
@@ -121,7 +124,9 @@ class Faults:
         node.pause(hang_ms)
         for share in (0.02, 0.1, 0.5):
             self._clock.after(share * hang_ms, self._describe_without, node)
-        self._clock.after(hang_ms + self._random.uniform(0, 300), self._unfence)
+        fenced_ms = hang_ms + self._random.uniform(0, 300)
+        self._clock.after(fenced_ms, self._unfence)
+        self._disturb(fenced_ms)
 
     def _describe_without(self, node: Node) -> None:
         driver = self._world.driver

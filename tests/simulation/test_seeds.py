@@ -129,8 +129,15 @@ def test_rare_orders_with_defaults(seed):
     World(seed).run()
 
 
-def test_session_evicted_while_its_write_is_held():
-    World(762002269, **OUTAGE).run()
+RARE_ORDERS_IN_OUTAGES = {
+    "session evicted while its write is held": 762002269,
+    "own broker hangs until it is fenced": 772000902,
+}
+
+
+@pytest.mark.parametrize("seed", RARE_ORDERS_IN_OUTAGES.values(), ids=RARE_ORDERS_IN_OUTAGES)
+def test_rare_orders_in_outages(seed):
+    World(seed, **OUTAGE).run()
 
 
 @pytest.mark.no_cover
