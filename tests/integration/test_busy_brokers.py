@@ -48,6 +48,7 @@ OLD_TOPIC = "old"
 SCRAM_USER = "dora"
 WAIT_TIMEOUT_MS = 3000
 """The default."""
+EXTENDED_MS = 20_000
 NOT_EXTENDED_MS = 15_000
 """A wait that was not extended to 20 s ends before this, also if the machine pauses."""
 STEP_S = 3
@@ -177,12 +178,13 @@ def failed_after_ms(sidecar):
 
 @pytest.mark.parametrize("level", ["linearizable", "session"])
 def test_read_fails_in_time_while_the_controllers_are_down(cluster, topic_name, level):
-    """No broker can catch up then, however long a read waits."""
+    """No broker can catch up then. Only the first read waits longer, since the controllers may be electing."""
     with SidecarProcess(cluster.bootstrap, settings={"consistency": {"level": level}}) as sidecar:
         stop_all_feeds(cluster, sidecar)
         raw_topics.create(sidecar.nodes[1], topic_name, [1])
         for controller_id in cluster.controllers:
             cluster.stop(controller_id)
+        assert EXTENDED_MS / 2 <= failed_after_ms(sidecar) < EXTENDED_MS + NOT_EXTENDED_MS, sidecar.log_tail()
         assert WAIT_TIMEOUT_MS <= failed_after_ms(sidecar) < NOT_EXTENDED_MS, sidecar.log_tail()
 
 
