@@ -23,6 +23,8 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 _NOT_IN_EFFECT = re.compile(r"acknowledged writes were not known to be in effect on (.*)")
 _SILENCE_MS = 1400
 """A leader that is silent for this long may have been suspended, and replaced (ARCHITECTURE.md, "The lease check")."""
+_FIRST_SILENCE_MS = 200
+"""The same for the first response, since the leader may have been silent before the sidecar started."""
 _FETCHED_MS = 600
 """Within this time, a leader that has resumed gets a new fetch from each voter."""
 
@@ -57,6 +59,7 @@ class Observer:
         self.has_lost_broker = False
         self.doubts_leader = False
         self._world = world
+        self._silence_ms = _FIRST_SILENCE_MS
         self._silence_ended_ms = -inf
         self._head_missing_since_ms = None
         self._closed_at = {}
@@ -182,8 +185,9 @@ class Observer:
         is_deposed = world.log.deposed is not None and world.log.deposed.epoch == response.leader_epoch
         if not is_of_leader or is_deposed or world.log_replaced or event.sent < self._closed_at.get(event.via, -1):
             return
-        if self.head_missing_ms > _SILENCE_MS:
+        if self.head_missing_ms > self._silence_ms:
             self._silence_ended_ms = self.head_ms
+        self._silence_ms = _SILENCE_MS
         self.doubts_leader = self.head_ms < self._silence_ended_ms + _FETCHED_MS
         self._head_missing_since_ms = None
         for note in self.writes:

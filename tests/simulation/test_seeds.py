@@ -132,6 +132,7 @@ def test_rare_orders_with_defaults(seed):
 RARE_ORDERS_IN_OUTAGES = {
     "session evicted while its write is held": 762002269,
     "own broker hangs until it is fenced": 772000902,
+    "slow first response of a leader": 772005219,
 }
 
 
