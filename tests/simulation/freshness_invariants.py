@@ -153,7 +153,8 @@ def bounds_never_rise(driver: "Driver", event: Event) -> None:
         bound, promised, follows = before.get(exchange, now[exchange])
         # The read ahead of it may have been sent elsewhere, or have its response.
         renewed = bound is not held.bound and not renewing and about is not exchange.connection
-        renewed = renewed and held.follows is follows
+        is_resent = any(each.sent_again_ms == driver.clock.now_ms for each in note_of(exchange).client.expected)
+        renewed = renewed and held.follows is follows and not is_resent
         if renewed or (bound is held.bound and latest > promised):
             raise Violation("bounds_never_rise", f"{note_of(exchange)}: promise {latest}, was {promised}")
 

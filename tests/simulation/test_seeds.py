@@ -133,6 +133,8 @@ RARE_ORDERS_IN_OUTAGES = {
     "session evicted while its write is held": 762002269,
     "own broker hangs until it is fenced": 772000902,
     "slow first response of a leader": 772005219,
+    "write to a new cluster before the sidecar knows it": 772000286,
+    "read ahead is sent again on the same channel": 772003494,
 }
 
 
