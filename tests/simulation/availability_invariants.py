@@ -79,7 +79,10 @@ def only_sessions_that_have_written_wait_for_the_head(driver, _event):
         if writes or note.planned.api_key is not ApiKey.METADATA:
             # The sidecar can tell an outage from an election only by asking for the head, as it does regularly.
             asked_ms = unsent_ms + (scenario.idle_interval_ms or ACTIVE_MS)
-            missing_since_ms = min(now_ms - driver.observer.head_missing_ms, asked_ms)
+            missing_since_ms = now_ms - driver.observer.head_missing_ms
+            # The sidecar may have accepted the response of a leader that was cut off within its lease.
+            if not driver.observer.head_ms <= missing_since_ms <= asked_ms:
+                missing_since_ms = asked_ms
             since_ms = max(
                 since_ms, max(missing_since_ms, quiet_since_ms, driver.observer.advanced_ms) + scenario.election_ms
             )

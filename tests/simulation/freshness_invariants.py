@@ -64,7 +64,8 @@ def proven_reads_are_fresh(world: "World", exchange: Exchange, note: Note, respo
         applied = max(applied, note.seen.listed)
     if level is Level.LINEARIZABLE and exchange.kind is Kind.READ:
         applied = max(applied, note.committed)
-    if note.token is not None and not note.planned.other_cluster:
+    # Until the sidecar has found a new cluster, it takes that cluster's tokens for foreign ones.
+    if note.token is not None and not (note.planned.other_cluster or world.log_replaced):
         applied = max(applied, note.token.consistency_token)
     required = max(note.required, note.seen.written, applied)
     if response.visible < required:

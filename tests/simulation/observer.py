@@ -191,7 +191,7 @@ class Observer:
         self.doubts_leader = self.head_ms < self._silence_ended_ms + _FETCHED_MS
         self._head_missing_since_ms = None
         for note in self.writes:
-            note.has_head |= note.answered <= event.sent
+            note.has_head |= note.answered <= event.sent and not self.doubts_leader
 
     def _closed(self, node_id, seq):
         self.has_lost_broker = True

@@ -135,6 +135,9 @@ RARE_ORDERS_IN_OUTAGES = {
     "slow first response of a leader": 772005219,
     "write to a new cluster before the sidecar knows it": 772000286,
     "read ahead is sent again on the same channel": 772003494,
+    "token of a new cluster before the sidecar knows it": 773002542,
+    "last head from a leader that was cut off": 773002595,
+    "only doubted heads after a write": 773002875,
 }
 
 
