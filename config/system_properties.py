@@ -26,7 +26,7 @@ _TUNING_VARIABLES: Final = (
 )
 """What kafka-run-class.sh passes to Java before KAFKA_OPTS."""
 SECONDARY_VARIABLES: Final = (*_TUNING_VARIABLES, "JAVA_OPTS_APPEND")
-"""A JAAS file that these variables name is often for something other than Kafka, such as JMX."""
+"""Environment variables with JVM options. A JAAS file in their options is often meant for JMX, and not for Kafka."""
 _VARIABLES: Final = (
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",

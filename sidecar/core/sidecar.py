@@ -184,7 +184,8 @@ class Sidecar:
             return turn.actions
         is_response = isinstance(event, (PositionReceived, BrokerAnswered))
         is_batched = is_response and len(self._wanted_probes[0]) >= BATCH_BROKERS_MIN
-        # Within a batch, the response to a probe that looks overdue may be the next event.
+        # `wakeup_ms` covers the deadlines of all probes. Within a batch of responses the check is left to the tick,
+        # because the response to a probe that looks overdue may be the next event.
         if now_ms >= turn.wakeup_ms and not is_batched:
             self._check_overdue_probes()
         if cluster.has_no_offsets != self._promised_nothing:

@@ -10,7 +10,7 @@ and no complete record waits here that the end of the connection could discard.
 uvloop's TLS keeps 600 kB for a connection that was once busy, and aiofastnet depends on CPython's memory layout, so
 neither replaces this module.
 
-It knows nothing of Kafka.
+This module knows nothing of Kafka.
 """
 
 import asyncio

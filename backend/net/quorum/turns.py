@@ -1,7 +1,7 @@
-"""Long work on the event loop that the quorum shares: a few milliseconds of it in each turn.
+"""Splits long work into turns of a few milliseconds, because the quorum runs on the same event loop.
 
-A broker sorts, builds and encodes a large read in such turns, from the one image that the read began with. Its long
-reads take turns with each other, so heartbeats and small reads wait no longer for fifty than for one.
+A broker sorts, builds and encodes a large read in such turns, from the one image that the read began with. Large reads
+alternate with each other, so heartbeats and small reads wait no longer behind fifty large reads than behind one.
 """
 
 import asyncio

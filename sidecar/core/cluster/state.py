@@ -158,7 +158,10 @@ class Cluster:
         return tuple(node_id for node_id in live if node_id not in refused) if refused else live
 
     def may_be_up(self, broker: Broker) -> bool:
-        """Returns whether a broker is `up`, or was listed a moment ago and its first probe has not ended yet."""
+        """Returns whether a broker is not known to be down.
+
+        A broker that has just joined the cluster is not `up` before it answers its first probe, but is probably live.
+        """
         return broker.up or broker.node_id in self._joining
 
     def is_silent(self, node_id: NodeId) -> bool:
@@ -451,7 +454,7 @@ class Cluster:
         return Change(brokers=(node_id,), has_head=self.view.head is not before.head)
 
     def _with_throttling(self, broker: Broker) -> Broker:
-        """Returns the broker with ``throttled`` cleared, once the period of its last throttle has ended."""
+        """Returns a copy of the broker without ``throttled`` if no quota has delayed its probes for `LINGER_MS`."""
         if broker.throttled and self._turn.now_ms >= self.obstacles.throttled_until_ms[broker.node_id]:
             return replace(broker, throttled=False)
         return broker

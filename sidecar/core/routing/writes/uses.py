@@ -260,7 +260,11 @@ class AwaitedWrites:
 
     @property
     def brokers(self) -> list[Broker]:
-        """The awaited brokers. A broker that is no longer listed counts as down, because it may have clients yet."""
+        """The brokers at which the writes have to be proven.
+
+        A fenced broker keeps its clients after the cluster has stopped listing that broker. Such a broker is returned
+        as down, so that its clients' uses are counted as unproven.
+        """
         listed = self.pending.cluster.view.brokers
         return [listed.get(node_id) or Broker(node_id=node_id, incarnation=GONE) for node_id in self._node_ids]
 
