@@ -121,6 +121,7 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "use at a broker that is not listed yet": 760004734,
     "broker given up as a writer leaves": 760018126,
     "first response of a leader after a silence": 771013683,
+    "clock of a doubted leader is set back": 775000787,
 }
 
 

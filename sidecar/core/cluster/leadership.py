@@ -12,6 +12,7 @@
 """
 
 from collections import deque
+from functools import partial
 from typing import Final
 
 from tidegate.sidecar.core.cluster import head as heads
@@ -34,6 +35,7 @@ class Leadership:
         self._learned: Seq = NEVER
         self._awake_ms: int | None = None
         self._awake_epoch = -1
+        self._awake_learned: Seq = NEVER
         self._other_log_ms: float | None = None
         self._responded_ms = float("-inf")
         self._round_trips_ms: deque[float] = deque(maxlen=2)
@@ -73,6 +75,7 @@ class Leadership:
         if response.leader_epoch == self._awake_epoch:
             self._responded_ms = max(self._responded_ms, responded_ms)
         self._has_followers = len(response.voters) > 1
+        is_followed = partial(self._is_followed, response, responded_ms, sent, now)
         verdict = heads.evaluate(known, response)
         if verdict is Verdict.DEPOSED and response.high_watermark >= 0 and heads.lease_holds(response):
             if self._other_log_ms is None:
@@ -83,12 +86,12 @@ class Leadership:
             is_same = known.leader_epoch == response.leader_epoch
             if is_same and sent > self._learned and response.high_watermark - 1 < known.offset:
                 verdict = Verdict.REGRESSED
-            elif (is_same or pauses) and self.is_in_doubt(now_ms) and not self._is_followed(response, responded_ms):
+            elif (is_same or pauses) and self.is_in_doubt(now_ms) and not is_followed():
                 # The highest position, which replaces a head that is refused, is no earlier response of a leader.
                 verdict = Verdict.TENTATIVE if pauses and known.leader_epoch >= 0 else Verdict.NO_LEASE
         elif verdict is Verdict.CONFIRMED and known is None:
             is_suspect = now_ms - sent_ms > HEDGE_MS or self._awake_ms is not None
-            if is_suspect and not self._is_followed(response, responded_ms):
+            if is_suspect and not is_followed():
                 verdict = Verdict.NO_LEASE
         if verdict in (Verdict.CONFIRMED, Verdict.REGRESSED):
             self._confirmed_ms, self._learned = max(sent_ms, self._confirmed_ms), now
@@ -97,10 +100,16 @@ class Leadership:
             self._learned, self._other_log_ms = now, None
         return verdict
 
-    def _is_followed(self, response: QuorumDescription, responded_ms: float) -> bool:
+    def _is_followed(self, response: QuorumDescription, responded_ms: float, sent: Seq, now: Seq) -> bool:
         """Returns whether a majority has fetched since the first response after the silence."""
+        awake_ms = heads.leader_time_ms(response) + WAKING_MS
         # Another leader has another clock.
-        if self._awake_ms is None or self._awake_epoch != response.leader_epoch:
-            self._awake_ms, self._awake_epoch = heads.leader_time_ms(response) + WAKING_MS, response.leader_epoch
+        is_other_leader = self._awake_epoch != response.leader_epoch
+        # If the leader's clock was set back, no fetch would count until that clock had caught up.
+        # Responses may arrive out of order, so only a request that followed the first response can show such a step.
+        if self._awake_ms is None or is_other_leader or (sent > self._awake_learned and awake_ms < self._awake_ms):
+            self._awake_ms = awake_ms
+            self._awake_epoch = response.leader_epoch
+            self._awake_learned = now
             self._responded_ms = responded_ms
         return heads.is_followed(response, self._awake_ms)

@@ -213,6 +213,21 @@ def test_the_fetches_of_a_later_leader_are_not_compared_with_the_clock_of_an_ear
     assert [later_leader(after_ms) for after_ms in (0, 99, 100)] == [in_doubt, in_doubt, Verdict.CONFIRMED]
 
 
+def test_a_clock_that_is_set_back_restarts_the_doubt():
+    leadership = Leadership()
+    assert judge(leadership, fetched_at(60_000), at_ms=5000, sent=1, now=2) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(30_000), at_ms=5020, sent=3, now=4) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(30_099), at_ms=5119, sent=5, now=6) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(30_100), at_ms=5120, sent=7, now=8) is Verdict.CONFIRMED
+
+
+def test_an_overtaken_response_shows_no_step_of_the_clock():
+    leadership = Leadership()
+    assert judge(leadership, fetched_at(60_000), at_ms=5000, sent=2, now=3) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(59_800), at_ms=5010, took_ms=210, sent=1, now=4) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(60_020), at_ms=5020, sent=5, now=6) is Verdict.NO_LEASE
+
+
 def test_unknown_high_watermark_is_no_other_log():
     responses = Answers()
     for _ in range(4):
