@@ -31,6 +31,12 @@ def never_overdue(monkeypatch):
     monkeypatch.setattr(response_budget, "OVERDUE_S", 10 * PATIENCE_S)
 
 
+@pytest.fixture
+def one_channel(monkeypatch):
+    """Makes a second read queue behind the first, however soon a further channel could be opened."""
+    monkeypatch.setattr("tidegate.sidecar.core.routing.reads.channels.CHANNELS_MAX", 1)
+
+
 class Response:
     def __init__(self, budget, size):
         self.is_over, self.may_wait = False, True
@@ -184,6 +190,7 @@ async def test_a_produce_without_acks_behind_it_does_not_wait_either(monkeypatch
         await expect_all_topics(reader)
 
 
+@pytest.mark.usefixtures("one_channel")
 async def test_a_short_read_behind_it_on_a_channel_does_not_wait_for_the_budget(monkeypatch):
     async with scene(monkeypatch, is_routed=True) as at:
         await at.waits(is_routed=True)
@@ -216,6 +223,7 @@ async def test_a_channel_is_read_before_it_would_count_as_hanging(monkeypatch):
         await expect_all_topics(reader)
 
 
+@pytest.mark.usefixtures("one_channel")
 async def test_a_silent_channel_is_not_read_on_while_an_earlier_response_is_being_rewritten(monkeypatch):
     async with scene(monkeypatch, is_routed=True) as at:
         await at.waits(is_routed=True)
