@@ -120,6 +120,10 @@ class Seen:
             max(self.attempted, other.attempted),
         )
 
+    def started_again(self) -> "Seen":
+        """Returns what still holds for a session that starts again, and so no longer knows its own writes."""
+        return Seen(self.visible, applied=self.visible)
+
 
 class Note:
     """What the simulation knows of one exchange, independently of the core.

@@ -215,7 +215,7 @@ class World:
         is_gone = note.session is not None and not self.driver.core.sessions.is_current(note.session)
         if is_gone and self._may_be_evicted(session_name):
             # The effect of this write was required by a session that has been evicted, as in `forget_effects`.
-            seen = Seen(seen.visible, applied=seen.visible)
+            seen = seen.started_again()
         if note.generation == self.generation:
             self._seen[session_name] = self.seen(session_name).merged(seen)
 
@@ -226,7 +226,7 @@ class World:
             # It may have begun again in the event that delivers a response from before its eviction.
             is_gone = name not in sessions or self._sessions.get(name, sessions[name]) is not sessions[name]
             if is_gone and self._may_be_evicted(name):
-                self._seen[name] = Seen(seen.visible, applied=seen.visible)
+                self._seen[name] = seen.started_again()
         self._sessions.update(sessions)
 
     def _may_be_evicted(self, session_name: str) -> bool:
@@ -409,7 +409,7 @@ class World:
                 if self.log_replaced:
                     # All sessions start again. Only a head covers what they have written to the new cluster so far.
                     self._seen = {
-                        name: Seen(seen.visible, seen.effective, applied=seen.visible)
+                        name: seen.started_again().merged(Seen(effective=seen.effective))
                         for name, seen in self._seen.items()
                     }
                 self.log_replaced = False
