@@ -40,3 +40,17 @@ def test_a_write_waits_again_for_a_broker_that_had_it_and_restarts(restarts):
         talk.up(1, at=10)
         assert talk.shows(3, 11) == []
     assert talk.shows(1 if restarts else 3, 11) == PROVEN
+
+
+def test_a_probe_is_overdue_only_after_the_responses_that_have_arrived():
+    talk = conversation(brokers=12)
+    written(talk)
+    *responding, hung = sorted(talk.probes)
+    # The sidecar itself was busy, so the responses and the overdue timer are waiting together.
+    talk.now_ms += 200
+    talk.probed(responding[0], 10)
+    assert not any(broker.overloaded for broker in talk.core.cluster.view.brokers.values())
+    for node_id in responding[1:]:
+        talk.probed(node_id, 10)
+    talk.wait(300)
+    assert talk.core.cluster.view.brokers[hung].overloaded
