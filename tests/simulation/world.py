@@ -406,12 +406,6 @@ class World:
             addresses = self._listed()
             driver.handle(ClusterDescribed(cluster_id, addresses[0].node_id, addresses))
             if driver.core.cluster.members.cluster_id == cluster_id != self._replaced_cluster_id:
-                if self.log_replaced:
-                    # All sessions start again. Only a head covers what they have written to the new cluster so far.
-                    self._seen = {
-                        name: seen.started_again().merged(Seen(effective=seen.effective))
-                        for name, seen in self._seen.items()
-                    }
                 self.log_replaced = False
 
     def described_by(self, response: BrokerResponse) -> ClusterDescribed:

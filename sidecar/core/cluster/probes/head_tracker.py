@@ -196,6 +196,12 @@ class HeadTracker:
         new, self._refused_by_all = not self._refused_by_all, True
         return new
 
+    def forget_outage(self) -> None:
+        """Starts again with another cluster, whose controllers may work although the former cluster's did not."""
+        self._unanswered_ms = None
+        self.problem = None
+        self.unavailable = False
+
     def take_comparison(self) -> bool:
         """Returns whether brokers have to be probed now, because no probe has followed a missing head; only once."""
         if self._unanswered_ms is None or self._turn.now_ms < self._compare_ms:

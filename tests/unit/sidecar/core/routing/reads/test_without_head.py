@@ -210,3 +210,16 @@ def test_without_a_head_a_recreated_log_resets_sessions() -> None:
     talk.up(1, at=3)
     assert talk.request(talk.client(1), METADATA) == []
     assert talk.shows(1, 4)[-1] == "send Metadata upstream", "a broker that starts again is never behind itself"
+
+
+def test_an_outage_ends_with_its_cluster():
+    talk = Conversation(brokers=1)
+    talk.up(1, at=10)
+    away(talk, 1, at=10)
+    talk.head_probes.clear()
+    talk.described(1, cluster_id="another")
+    talk.up(1, at=3)
+    assert talk.request(talk.client(1), METADATA) == []
+    assert talk.shows(1, 3) == [], "the new cluster's head may be above the broker's position"
+    talk.head(quorum(4))
+    assert talk.shows(1, 4)[-1] == "send Metadata upstream"
