@@ -33,8 +33,8 @@ ROUNDING_MS = 1e-6
 
 def is_without_head(driver: "Driver") -> bool:
     """Returns whether the sidecar does without the head, and has really asked in vain for a probe timeout."""
-    is_missing = driver.observer.head_missing_ms >= driver.world.scenario.probe_timeout_ms - ROUNDING_MS
-    return (is_missing or driver.observer.doubts_leader) and driver.core.cluster.head_tracker.unavailable
+    is_missing = driver.observer.head_unconfirmed_ms >= driver.world.scenario.probe_timeout_ms - ROUNDING_MS
+    return is_missing and driver.core.cluster.head_tracker.unavailable
 
 
 def note_missing_head(driver: "Driver", note: Note) -> None:
@@ -64,8 +64,8 @@ def proven_reads_are_fresh(world: "World", exchange: Exchange, note: Note, respo
         applied = max(applied, note.seen.listed)
     if level is Level.LINEARIZABLE and exchange.kind is Kind.READ:
         applied = max(applied, note.committed)
-    # Until the sidecar has found a new cluster, it takes that cluster's tokens for foreign ones.
-    if note.token is not None and not (note.planned.other_cluster or world.log_replaced):
+    # A broker that refuses the client's token shows no image.
+    if note.token is not None and not (note.planned.other_cluster or response.rejection is not None):
         applied = max(applied, note.token.consistency_token)
     required = max(note.required, note.seen.written, applied)
     if response.visible < required:

@@ -21,10 +21,8 @@ from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 _NOT_IN_EFFECT = re.compile(r"acknowledged writes were not known to be in effect on (.*)")
-_SILENCE_MS = 1400
-"""A leader that is silent for this long may have been suspended, and replaced (ARCHITECTURE.md, "The lease check")."""
-_FIRST_SILENCE_MS = 200
-"""The same for the first response, since the leader may have been silent before the sidecar started."""
+_SLOW_MS = 200
+"""A leader that takes longer may have been suspended, and replaced (ARCHITECTURE.md, "The lease check")."""
 _FETCHED_MS = 600
 """Within this time, a leader that has resumed gets a new fetch from each voter."""
 
@@ -42,7 +40,6 @@ class Observer:
         positions: the last position on each open probe connection.
         listing_nobody: the brokers whose Metadata listed no broker, until a probe finds that they have moved on.
         watched: the brokers that the sidecar probes, as of the last action; the driver learns that afterwards.
-        doubts_leader: the leader has responded after a silence, and too recently for all voters to have fetched since.
         has_lost_broker: a broker was reported as down, has closed a probe connection, or has refused a read.
     """
 
@@ -57,9 +54,8 @@ class Observer:
         self.listing_nobody = {}
         self.watched = {}
         self.has_lost_broker = False
-        self.doubts_leader = False
         self._world = world
-        self._silence_ms = _FIRST_SILENCE_MS
+        self._unconfirmed_since_ms = inf
         self._silence_ended_ms = -inf
         self._head_missing_since_ms = None
         self._closed_at = {}
@@ -72,6 +68,11 @@ class Observer:
         """For how long DescribeQuorum has been sent without bringing a response of the present leader."""
         since_ms = self._head_missing_since_ms
         return -inf if since_ms is None else self._world.clock.now_ms - since_ms
+
+    @property
+    def head_unconfirmed_ms(self):
+        """Like `head_missing_ms`, but a response of a leader that may still be doubted does not end it."""
+        return self._world.clock.now_ms - self._unconfirmed_since_ms
 
     @property
     def is_outage(self):
@@ -118,6 +119,7 @@ class Observer:
                 self._probe_sent_ms.setdefault(node_id, now_ms)
             case ProbeHead() if self._head_missing_since_ms is None:
                 self._head_missing_since_ms = now_ms
+                self._unconfirmed_since_ms = min(self._unconfirmed_since_ms, now_ms)
             case Watch(address):
                 self.watched[address.node_id] = address, self._world.log.committed + 1
             case Unwatch(node_id):
@@ -185,13 +187,17 @@ class Observer:
         is_deposed = world.log.deposed is not None and world.log.deposed.epoch == response.leader_epoch
         if not is_of_leader or is_deposed or world.log_replaced or event.sent < self._closed_at.get(event.via, -1):
             return
-        if self.head_missing_ms > self._silence_ms:
+        if self.head_missing_ms > _SLOW_MS:
             self._silence_ended_ms = self.head_ms
-        self._silence_ms = _SILENCE_MS
-        self.doubts_leader = self.head_ms < self._silence_ended_ms + _FETCHED_MS
         self._head_missing_since_ms = None
+        may_be_doubted = self.head_ms < self._silence_ended_ms + _FETCHED_MS
+        # The core's state only narrows the excuse: a head that the core has taken counts at once.
+        taken = world.driver.core.cluster.view.head
+        if may_be_doubted and (taken is None or taken.probe_sent < event.sent):
+            return
+        self._unconfirmed_since_ms = inf
         for note in self.writes:
-            note.has_head |= note.answered <= event.sent and not self.doubts_leader
+            note.has_head |= note.answered <= event.sent
 
     def _closed(self, node_id, seq):
         self.has_lost_broker = True

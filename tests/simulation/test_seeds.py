@@ -8,6 +8,7 @@ import pytest
 
 from tests.simulation.scenario import KINDS, OUTAGE
 from tests.simulation.world import World
+from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.net.admin.counters import CAUSES, DECISIONS, OUTCOMES
 
 pytestmark = pytest.mark.timeout(900)
@@ -128,6 +129,11 @@ RARE_ORDERS_WITH_DEFAULTS = {
 @pytest.mark.parametrize("seed", RARE_ORDERS_WITH_DEFAULTS.values(), ids=RARE_ORDERS_WITH_DEFAULTS)
 def test_rare_orders_with_defaults(seed):
     World(seed).run()
+
+
+def test_slow_heads_without_a_fault():
+    changes = {"faults": 0, "write_errors": 0.0, "refused": "never", "level": Level.SESSION, "duration_ms": 4000.0}
+    World(161, head_delay_ms=2500.0, probe_timeout_ms=1000, wait_timeout_ms=3000, **changes).run()
 
 
 RARE_ORDERS_IN_OUTAGES = {
