@@ -29,6 +29,7 @@ from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, mentions_silence
+from tidegate.sidecar.net.brokers.discovery import INTERVAL_S as DISCOVERY_INTERVAL_S
 
 INTERVAL_S: Final = 0.25
 CHECK_TIMEOUT_S: Final = 0.5
@@ -39,7 +40,7 @@ UNLISTED_S: Final = 600.0
 """How long a broker that the cluster no longer lists is tried. After that, only discovery finds it."""
 _ATTEMPT_TIMEOUT_S: Final = 2.0
 _ATTEMPTS_PER_LOOKUP: Final = 4
-_REFRESHES: Final = 8
+_QUICK_REFRESHES: Final = 8
 _REFUSALS: Final = frozenset({errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH})
 
 
@@ -234,9 +235,11 @@ class Reachability:
         with suppress(TimeoutError):
             async with asyncio.timeout(UNLISTED_S):
                 await self._until_accepted(lambda: [server])
-            for _ in range(_REFRESHES):
-                self._pool.discovery.refresh()
-                await asyncio.sleep(INTERVAL_S)
+                # The port of a suspended process or of a load balancer accepts long before its broker is back.
+                # Meanwhile a client that dials only this broker is refused, and cannot end the sidecar's idling.
+                for number in itertools.count(1):
+                    self._pool.discovery.refresh()
+                    await asyncio.sleep(INTERVAL_S if number < _QUICK_REFRESHES else DISCOVERY_INTERVAL_S)
 
     async def _until_accepted(
         self, servers: Callable[[], Sequence[HostPort]], on_refused: Callable[[], None] = lambda: None

@@ -334,10 +334,21 @@ async def test_an_unlisted_broker_refuses_and_discovery_looks_for_it_once_it_acc
     at(0.9, network.listen, *FIRST)
     await wait(60)
     assert waiting == scene.changes == [(0.25, REFUSES)]
-    assert scene.refreshes == [1, 1.25, 1.5, 1.75, 2, 2.25, 2.5, 2.75]
+    assert scene.refreshes[:8] == [1, 1.25, 1.5, 1.75, 2, 2.25, 2.5, 2.75]
     scene.lists(1)
     await settle()
     assert scene.changes[1:] == [(60.25, QUEUES), (60.25, ACCEPTS)]
+
+
+@pytest.mark.parametrize(("listed_s", "last_s"), [(40, 36.75), (1000, 596.75)])
+@in_simulated_time
+async def test_a_port_that_accepts_early_keeps_discovery_active(network, listed_s, last_s):
+    scene = Scene(network, 1, 2)
+    network.listen(*FIRST)
+    scene.unlists(1)
+    at(listed_s, scene.lists, 1)
+    await wait(listed_s + 60)
+    assert scene.refreshes[8:] == [second + 0.75 for second in range(6, int(last_s) + 1, 5)]
 
 
 @in_simulated_time
