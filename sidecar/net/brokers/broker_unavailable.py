@@ -27,9 +27,10 @@ _REASONS: Final[Mapping[str, str]] = MappingProxyType(
         "ours": "the connection was closed by Tidegate",
     }
 )
+_OR_DOWN: Final = " (behind a load balancer, the broker may only be down)"
 _CLOSED_EARLY: Final = (
     "the connection was closed before the ApiVersions response: the port probably requires TLS, or is "
-    "not a Kafka broker's; set cluster.security.protocol to SSL or SASL_SSL, or use another port"
+    "not a Kafka broker's; set cluster.security.protocol to SSL or SASL_SSL, or use another port" + _OR_DOWN
 )
 _CLOSED_ANONYMOUS: Final = (
     "the connection was closed at the first request after ApiVersions: the listener probably requires SASL; "
@@ -43,7 +44,7 @@ _CLOSED_EARLY_TLS: Final = (
 )
 _CLOSED_IN_TLS: Final = (
     "the connection was closed during the TLS handshake: the port probably does not use TLS; "
-    "set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port"
+    "set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port" + _OR_DOWN
 )
 
 
