@@ -278,7 +278,7 @@ class Cluster:
             gone += self._remove(list(self._brokers))
             self.view = View()
             self._forget_log()
-            self.head_tracker.forget_outage()
+            self.head_tracker.forget_cluster()
         elif self.lists.is_outdated(event.position, self.view):
             return self._add_new(event.brokers)
         self.lists.discovered(event.position)

@@ -196,11 +196,14 @@ class HeadTracker:
         new, self._refused_by_all = not self._refused_by_all, True
         return new
 
-    def forget_outage(self) -> None:
-        """Starts again with another cluster, whose controllers may work although the former cluster's did not."""
+    def forget_cluster(self) -> None:
+        """Starts again with another cluster, which may give a head although the former cluster did not."""
         self._unanswered_ms = None
         self.problem = None
         self.unavailable = False
+        self._refused.clear()
+        self._refused_by_all = False
+        self._last_was_refused = False
 
     def take_comparison(self) -> bool:
         """Returns whether brokers have to be probed now, because no probe has followed a missing head; only once."""

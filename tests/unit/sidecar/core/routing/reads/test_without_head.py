@@ -212,10 +212,14 @@ def test_without_a_head_a_recreated_log_resets_sessions() -> None:
     assert talk.shows(1, 4)[-1] == "send Metadata upstream", "a broker that starts again is never behind itself"
 
 
-def test_an_outage_ends_with_its_cluster():
+@pytest.mark.parametrize("cause", ["outage", "refusal"])
+def test_a_missing_head_ends_with_its_cluster(cause):
     talk = Conversation(brokers=1)
     talk.up(1, at=10)
-    away(talk, 1, at=10)
+    if cause == "outage":
+        away(talk, 1, at=10)
+    else:
+        talk.all_refuse_head()
     talk.head_probes.clear()
     talk.described(1, cluster_id="another")
     talk.up(1, at=3)
