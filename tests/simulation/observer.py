@@ -192,8 +192,7 @@ class Observer:
         self._head_missing_since_ms = None
         may_be_doubted = self.head_ms < self._silence_ended_ms + _FETCHED_MS
         # The core's state only narrows the excuse: a head that the core has taken counts at once.
-        taken = world.driver.core.cluster.view.head
-        if may_be_doubted and (taken is None or taken.probe_sent < event.sent):
+        if may_be_doubted and world.driver.core.cluster.head_ms < self.head_ms:
             return
         self._unconfirmed_since_ms = inf
         for note in self.writes:
