@@ -5,6 +5,7 @@ admin client repeats no call. The sidecar's metrics during the restarts must fir
 """
 
 import threading
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -34,7 +35,9 @@ SLOW_MOTION = "3s"
 QUIET_SCRAPES = 600
 STALE = "stale"
 CUT = "cut"
-"""The call was in flight when its broker closed all connections, which hits either route by chance."""
+"""The call was in flight when its broker or the controller stopped, which hits either route by chance."""
+REPEATED = {("_create", KafkaError.TOPIC_ALREADY_EXISTS), ("_delete", KafkaError.UNKNOWN_TOPIC_OR_PART)}
+"""A broker sends a write again if the controller stops before it responds. The next controller finds the write done."""
 
 
 class AdminJob:
@@ -42,6 +45,7 @@ class AdminJob:
 
     def __init__(self, bootstrap, prefix, node_is_stopping):
         self.outcomes = Counter()
+        self.stale_steps = []
         self._node_is_stopping = node_is_stopping
         self._admin = AdminClient({"bootstrap.servers": bootstrap, "client.id": "admin-job"})
         self._prefix = prefix
@@ -54,6 +58,8 @@ class AdminJob:
             for step in steps:
                 outcome = self._outcome(step, f"{self._prefix}-{number}")
                 self.outcomes[outcome] += 1
+                if outcome == STALE:
+                    self.stale_steps.append((step.__name__, time.strftime("%T", time.gmtime())))
                 stop.wait(PACE_S)
                 if outcome not in ("ok", STALE):
                     break
@@ -64,11 +70,15 @@ class AdminJob:
         return self.outcomes.total() - self.outcomes["ok"] - self.outcomes[STALE] - self.outcomes[CUT]
 
     def _outcome(self, step, topic):
+        was_stopping = self._node_is_stopping.is_set()
         try:
             return step(topic) or "ok"
         except KafkaException as exception:
             (error,) = exception.args
-            if error.code() == KafkaError._TRANSPORT and self._node_is_stopping.is_set():
+            is_stopping = self._node_is_stopping.is_set()
+            if error.code() == KafkaError._TRANSPORT and is_stopping:
+                return CUT
+            if (step.__name__, error.code()) in REPEATED and (was_stopping or is_stopping):
                 return CUT
             return STALE if error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART else error.name()
 
@@ -149,7 +159,7 @@ def test_job_fails_no_more_than_directly_and_fires_no_alert(tmp_path, record_pro
     record_property("calls", {"direct": dict(direct.outcomes), "sidecar": dict(through.outcomes)})
     assert [(report["errors"], report["lost"]) for report in records] == [([], 0), ([], 0)]
     assert through.outcomes["ok"] > 0
-    assert (through.outcomes[STALE], failed_reads) == (0, 0), log
+    assert (through.stale_steps, failed_reads) == ([], 0), log
     assert through.outcomes[CUT] <= len(kafka.node_ids), (through.outcomes, log)
     assert through.failures <= direct.failures, (through.outcomes, direct.outcomes, log)
     check_query(tmp_path, EVER_FIRED, 30, {}, as_series(scrapes.result()), interval=SLOW_MOTION)
