@@ -105,8 +105,9 @@ class Leadership:
         awake_ms = heads.leader_time_ms(response) + WAKING_MS
         # Another leader has another clock.
         is_other_leader = self._awake_epoch != response.leader_epoch
-        # If the leader's clock was set back, no fetch would count until that clock had caught up.
-        # Responses may arrive out of order, so only a request that followed the first response can show such a step.
+        # If the leader's clock was set back, no fetch would count until that clock had reached `_awake_ms` again.
+        # An earlier leader time may also just be an overtaken response. So the clock counts as set back only if the
+        # request was sent after the response that set `_awake_ms` had arrived, which was at `_awake_learned`.
         if self._awake_ms is None or is_other_leader or (sent > self._awake_learned and awake_ms < self._awake_ms):
             self._awake_ms = awake_ms
             self._awake_epoch = response.leader_epoch

@@ -455,7 +455,10 @@ class Cluster:
         return Change(brokers=(node_id,), has_head=self.view.head is not before.head)
 
     def _with_throttling(self, broker: Broker) -> Broker:
-        """Returns a copy of the broker without ``throttled`` if no quota has delayed its probes for `LINGER_MS`."""
+        """Returns the broker, with ``throttled`` cleared if its quota period has ended.
+
+        That period ends `LINGER_MS` after a quota has last delayed one of the broker's probes.
+        """
         if broker.throttled and self._turn.now_ms >= self.obstacles.throttled_until_ms[broker.node_id]:
             return replace(broker, throttled=False)
         return broker

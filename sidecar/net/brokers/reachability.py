@@ -235,8 +235,10 @@ class Reachability:
         with suppress(TimeoutError):
             async with asyncio.timeout(UNLISTED_S):
                 await self._until_accepted(lambda: [server])
-                # The port of a suspended process or of a load balancer accepts long before its broker is back.
-                # Meanwhile a client that dials only this broker is refused, and cannot end the sidecar's idling.
+                # An accepted connection does not mean that the broker is back: a load balancer accepts connections
+                # for a stopped broker, and the kernel does for a suspended one. So discovery keeps running until the
+                # cluster lists the broker, when `watch` cancels this task. Clients cannot trigger that discovery,
+                # because the sidecar's port for an unlisted broker refuses their connections.
                 for number in itertools.count(1):
                     self._pool.discovery.refresh()
                     await asyncio.sleep(INTERVAL_S if number < _QUICK_REFRESHES else DISCOVERY_INTERVAL_S)
