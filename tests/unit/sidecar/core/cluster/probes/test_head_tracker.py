@@ -111,11 +111,16 @@ class Asking:
 
     def ask(self):
         """Returns the broker that gets the next request."""
+        (via,) = self.ask_all()
+        return via
+
+    def ask_all(self):
+        """Returns the brokers that are asked next, in one turn."""
         self.turn.begin(max(self.turn.now_ms, self.tracker.wakeup_ms(self.live)))
         self.tracker.probe(self.live)
-        (request,) = self.turn.actions
-        self.sent[request.via], self.sent_ms = request.sent, self.turn.now_ms
-        return request.via
+        self.sent |= {request.via: request.sent for request in self.turn.actions}
+        self.sent_ms = self.turn.now_ms
+        return [request.via for request in self.turn.actions]
 
     def wait(self, ms):
         self.turn.begin(self.turn.now_ms + ms)
@@ -238,6 +243,37 @@ def test_of_several_brokers_that_refuse_the_first_is_asked_again_first():
     for _ in range(2):
         asking.fails(asking.ask(), refused=True)
     assert (asking.ask(), asking.sent_ms) == (ONE, 31_000)
+
+
+def refuse(asking, count):
+    for _ in range(count):
+        asking.fails(asking.ask(), refused=True)
+
+
+def test_rest_is_asked_together_after_three_refusals():
+    asking = Asking(*range(100), wanted=True)
+    refuse(asking, 3)
+    refusing = list(asking.sent)
+    assert sorted(asking.ask_all() + refusing) == list(range(100))
+    assert asking.sent_ms == 1000 + 3 * RETRY_MS
+
+
+@pytest.mark.parametrize("other_response", [Asking.responds, Asking.fails])
+def test_scattered_refusals_cause_no_storm(other_response):
+    asking = Asking(*range(100), wanted=True)
+    refuse(asking, 2)
+    other_response(asking, asking.ask())
+    refuse(asking, 2)
+    assert len(asking.ask_all()) == 1
+
+
+def test_refusing_brokers_are_retried_one_by_one():
+    asking = Asking(*range(100))
+    refuse(asking, 3)
+    for via in asking.ask_all():
+        asking.fails(via, refused=True)
+    asking.wait(60_000)
+    assert len(asking.ask_all()) == 1
 
 
 @pytest.mark.parametrize(
