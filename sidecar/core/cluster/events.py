@@ -152,6 +152,7 @@ class ClusterDescribed:
     Attributes:
         fenced: the registered brokers that the controllers have fenced; Kafka 3.9 lists none.
         position: what the describing broker had shown before it was asked; -1 when unknown.
+        lists_fenced: the response would name fenced brokers, so a broker that is in neither list is not registered.
     """
 
     cluster_id: str | None
@@ -159,6 +160,7 @@ class ClusterDescribed:
     brokers: tuple[Address, ...]
     fenced: tuple[Address, ...] = ()
     position: Offset = UNKNOWN_OFFSET
+    lists_fenced: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ class Membership:
         cluster_id_doubted: a broker has reported another cluster id, and discovery has not run since.
         addresses: the advertised address of each broker.
         fenced: the same of those that the controllers have fenced. One that still responds to probes is in both.
+        lists_fenced: whether the cluster names its fenced brokers; None before the first discovery.
     """
 
     def __init__(self, turn: ClusterTurn) -> None:
@@ -24,6 +25,7 @@ class Membership:
         self.cluster_id_doubted = False
         self.addresses: dict[NodeId, Address] = {}
         self.fenced: dict[NodeId, Address] = {}
+        self.lists_fenced: bool | None = None
         self._turn = turn
         self._next_incarnation: dict[NodeId, int] = {}
 
@@ -36,6 +38,7 @@ class Membership:
         self.cluster_id, self.controller_id = event.cluster_id, event.controller_id
         self.cluster_id_doubted = False
         self.fenced = {address.node_id: address for address in event.fenced}
+        self.lists_fenced = event.lists_fenced
         return is_another
 
     def missing_from(self, listed: tuple[Address, ...]) -> list[NodeId]:

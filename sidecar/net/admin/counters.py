@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from typing import Final
 
 from tidegate.sidecar.core.exchanges.actions import Outcome
+from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.net.traffic import BUCKETS as BUCKETS
 from tidegate.sidecar.net.traffic import Histogram as Histogram
 from tidegate.sidecar.net.traffic import Traffic
@@ -38,6 +39,9 @@ class Counters(Traffic):
         holds: by (API key, reason, outcome of `OUTCOMES`).
         given_up: by (node id, cause of `write_barrier.Cause`), responses to writes that did not wait for the broker.
         prevented: by API key, reads that were kept from their own broker while it lacked a change of the session.
+        stamped_requests: reads that a broker has answered or refused, with the sidecar's ConsistencyState in them.
+        tokens_read: responses to gated reads and metadata writes that carried a consistency token.
+        consistency_errors: by `Rejection`, reads whose ConsistencyState a broker has refused.
         late_broker_seconds: of writes that a broker did not show yet, how long they were held until all did.
         probe_failures: by (node id, cause of `CAUSES`).
         opened: connections by side, including those closed since.
@@ -59,6 +63,9 @@ class Counters(Traffic):
         self.holds: defaultdict[tuple[int, str, str], int] = defaultdict(int)
         self.given_up: defaultdict[tuple[int, str], int] = defaultdict(int)
         self.prevented: defaultdict[int, int] = defaultdict(int)
+        self.stamped_requests = 0
+        self.tokens_read = 0
+        self.consistency_errors: defaultdict[Rejection, int] = defaultdict(int)
         self.probe_failures: defaultdict[tuple[int, str], int] = defaultdict(int)
         self.opened: defaultdict[str, int] = defaultdict(int)
         self.closed: defaultdict[tuple[str, str], int] = defaultdict(int)

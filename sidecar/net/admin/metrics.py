@@ -27,6 +27,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import Guarantee
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, is_bootstrap
 from tidegate.sidecar.core.cluster.lateness.delays import BUCKETS_MS
+from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.routing.writes.write_barrier import Cause
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
 from tidegate.sidecar.core.sessions.bounds import WaitReason
@@ -61,6 +62,7 @@ _READ_WHYS: Final = (
 """What a read can be waiting for when it times out."""
 _DATA_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
 _GIVEN_UP: Final = frozenset(cause.value for cause in Cause)
+_CONSISTENCY_ERRORS: Final = {Rejection.STALE: "STALE_METADATA", Rejection.FOREIGN: "INCONSISTENT_CLUSTER_ID"}
 _BUILD: Final = {"version": version("tidegate"), "build": running_build()}
 
 
@@ -86,10 +88,12 @@ class SidecarCollector(Collector):
         """Returns all metrics with their current values."""
         yield InfoMetricFamily("tidegate_build", "The running version, and whether it is compiled.", _BUILD)
         yield from self._brokers()
+        yield from self._membership()
         yield self._delays()
         yield from self._head()
         yield from self._connections()
         yield from self._counts()
+        yield from self._consistency_states()
         yield from self._times()
 
     def _brokers(self) -> Iterator[Metric]:
@@ -149,6 +153,26 @@ class SidecarCollector(Collector):
             {str(node_id): (now_ms - at_ms) / 1000 for node_id, at_ms in sorted(cluster.probed_ms.items())},
         )
 
+    def _membership(self) -> Iterator[Metric]:
+        members = self._core.cluster.members
+        node_ids = reports.known_brokers(self._core.cluster)
+        given_up = self._core.gate.given_up.for_any_write
+        yield _by_node(
+            "broker_given_up",
+            "Whether metadata writes have stopped waiting for the broker, because it did not catch up in time.",
+            {str(node_id): int(node_id in given_up) for node_id in node_ids},
+        )
+        yield _by_node(
+            "broker_fenced",
+            "Whether the controllers have fenced the broker; absent if the cluster does not list fenced brokers.",
+            {str(node_id): int(node_id in members.fenced) for node_id in node_ids if members.lists_fenced},
+        )
+        yield _gauge(
+            "lists_fenced_brokers",
+            "Whether DescribeCluster lists fenced brokers; if so, a broker whose series end was unregistered.",
+            [] if members.lists_fenced is None else [int(members.lists_fenced)],
+        )
+
     def _delays(self) -> Metric:
         cluster = self._core.cluster
         text = "How long after the first broker this one showed a change, at least."
@@ -184,10 +208,12 @@ class SidecarCollector(Collector):
         yield _labelled("held_requests", "Requests waiting for brokers to catch up.", "listener", facts.held)
         yield _gauge("sessions", "Tracked sessions.", [len(self._core.sessions)])
         yield _gauge("client_connections", "Open client connections.", [counters.client_connections])
+        known = set(reports.known_brokers(self._core.cluster))
+        connections = sorted(counters.broker_connections.items())
         yield _by_node(
             "broker_connections",
             "Open connections to the broker, of clients and of the sidecar itself.",
-            {str(node_id): count for node_id, count in sorted(counters.broker_connections.items())},
+            {str(node_id): count for node_id, count in connections if count or node_id in known},
         )
         yield _gauge(
             "carried_identities", "Client identities with which reads can go to any broker.", [facts.identities]
@@ -288,6 +314,28 @@ class SidecarCollector(Collector):
         )
         yield _counter("log_lines_dropped", "Lines that standard error did not take.", {}, {(): dropped_lines()})
         yield _counter("internal_errors", "Unexpected exceptions.", {}, {(): counters.internal_errors})
+
+    def _consistency_states(self) -> Iterator[Metric]:
+        counters = self._counters
+        yield _counter(
+            "stamped_requests",
+            "Reads that the sidecar has stamped with a ConsistencyState (KIP-1243), counted at their response.",
+            {},
+            {(): counters.stamped_requests},
+        )
+        yield _counter(
+            "tokens_read",
+            "Consistency tokens in the responses to metadata reads and writes.",
+            {},
+            {(): counters.tokens_read},
+        )
+        yield _counter(
+            "consistency_errors",
+            "Reads whose ConsistencyState a broker has refused.",
+            {"error": _CONSISTENCY_ERRORS.__getitem__},
+            counters.consistency_errors,
+            zeros=_CONSISTENCY_ERRORS,
+        )
 
     def _times(self) -> Iterator[Metric]:
         counters = self._counters

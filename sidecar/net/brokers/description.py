@@ -37,6 +37,7 @@ async def describe(connection: BrokerConnection) -> ClusterDescribed:
         controller_id=response.get("controller_id", -1),
         brokers=tuple(brokers[False]),
         fenced=tuple(brokers[True]),
+        lists_fenced="is_fenced" in response["brokers"][0],
     )
 
 

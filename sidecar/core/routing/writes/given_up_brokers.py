@@ -39,6 +39,11 @@ class GivenUpBrokers:
         """Returns whether a broker was given up, either for all writes or for the writes of this API."""
         return node_id in self or ((node_id, api_key) in self._by_api and node_id in self._cluster.without_position)
 
+    @property
+    def for_any_write(self) -> set[NodeId]:
+        """The brokers that were given up for all writes, or for the writes of at least one API."""
+        return self.node_ids | {node_id for node_id, api_key in self._by_api if self.includes(node_id, api_key)}
+
     def is_worth_waiting_for(self, broker: Broker) -> bool:
         """Returns whether a use may wait for a broker: the broker responds or has just joined, and is not given up."""
         return self._cluster.may_be_up(broker) and not broker.throttled and not self.includes(broker.node_id)

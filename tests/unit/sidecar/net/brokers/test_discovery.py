@@ -95,7 +95,7 @@ async def test_the_cluster_is_described_with_its_fenced_brokers_if_the_broker_ca
     if source == "Metadata v0":
         broker.versions[ApiKey.METADATA], expected = (0, 0), ClusterDescribed(None, -1, expected.brokers)
     elif source == "DescribeCluster":
-        expected = ClusterDescribed("fake", 1, (address(1),), (address(2),))
+        expected = ClusterDescribed("fake", 1, (address(1),), (address(2),), lists_fenced=True)
     assert await describe(await Connector(ClusterSecurity()).connect(server(1))) == expected
     assert all(each.body["include_fenced_brokers"] for each in broker.asked_for(ApiKey.DESCRIBE_CLUSTER))
     assert not any(each.body.get("allow_auto_topic_creation") and each.api_version for each in broker.asked)
