@@ -43,7 +43,7 @@ class Period:
 
 
 class Cluster:
-    """Three brokers and three controllers.
+    """Three brokers and three controllers, unless other addresses or another number are given.
 
     Attributes:
         write_answered: set whenever a broker responds to a write.
@@ -51,16 +51,16 @@ class Cluster:
         routed_reads: their number by channel; 1 is the oldest of the sidecar's open channels to a broker.
     """
 
-    def __init__(self, note, *, is_patched):
-        brokers = tuple(BrokerNode(node_id=node_id, port=port) for node_id, (_, port) in BROKERS.items())
+    def __init__(self, note, *, is_patched, addresses=BROKERS, controllers=3):
+        brokers = tuple(BrokerNode(node_id=node_id, port=port) for node_id, (_, port) in addresses.items())
         disks = defaultdict(MemoryDisk)
 
         def lasting_storage(_backend, node_id, voters):
             return lambda: MemoryStorage(disks[node_id], voters=voters)
 
         with patch.object(Backend, "_storage", lasting_storage):
-            self.backend = Backend(replace(embedded(), brokers=brokers))
-        self.ports = {node_id: asyncio.get_running_loop().ports[address] for node_id, address in BROKERS.items()}
+            self.backend = Backend(replace(embedded(controllers=controllers), brokers=brokers))
+        self.ports = {node_id: asyncio.get_running_loop().ports[address] for node_id, address in addresses.items()}
         self.periods = []
         self.write_answered = asyncio.Event()
         self.last_read_at = {}
@@ -114,7 +114,7 @@ class Cluster:
 
     def live_since(self, since_s):
         """Returns the brokers that have served clients ever since, and are not fenced."""
-        serving = [node_id for node_id in BROKERS if not self.during(since_s, math.inf, node_id, "down", "paused")]
+        serving = [node_id for node_id in self.ports if not self.during(since_s, math.inf, node_id, "down", "paused")]
         images = [self.backend.broker(node_id).publication.image for node_id in serving]
         return [node_id for node_id in serving if not any(_is_fenced(node_id, image) for image in _newest(images))]
 
