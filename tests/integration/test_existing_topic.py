@@ -1,4 +1,4 @@
-"""Creating a topic that has long existed waits for no further record, although brokers of Kafka 3.9 trail the head."""
+"""Creating an old topic again and reading it waits for no record, although brokers of Kafka 3.9 trail the head."""
 
 import statistics
 import time
@@ -24,6 +24,7 @@ def median_s(address, topic):
     for _ in range(WRITES):
         started_s = time.monotonic()
         response = ask_once(address, write.request, write.response_type)
+        assert raw_topics.partition(address, topic) is not None
         times_s.append(time.monotonic() - started_s)
         assert write.errors(response) == [ErrorCode.topic_already_exists]
     return statistics.median(times_s)

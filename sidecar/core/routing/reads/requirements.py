@@ -7,8 +7,9 @@ then no client knows of it, so only reads behind it on its own connection have t
 
 from copy import copy
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
@@ -121,11 +122,12 @@ class Requirements:
         if write.channel is not None and not self._cluster.has_no_offsets:
             self._cluster.head_tracker.prefer(write.channel.node_id, self._turn.seq)
 
-    def acknowledge(self, write: Exchange, head: Head | None = None) -> None:
+    def acknowledge(self, write: Exchange, head: Head | None = None, offset: Offset = UNKNOWN_OFFSET) -> None:
         """Records a write, unless that is done.
 
         Args:
             head: the first that includes it, if known. A later one would require more, and make reads wait again.
+            offset: the position that shows the write, as derived from ``head``.
         """
         writes = self.unacknowledged.get(write.connection, {})
         if write not in writes:
@@ -133,11 +135,27 @@ class Requirements:
         received, outcome = writes.pop(write)
         if not writes:
             del self.unacknowledged[write.connection]
-        self.record(write, received, leader_changed=False, failed=not outcome.is_acknowledged)
+        if head is not None and outcome is WriteOutcome.ALREADY_SO and write.request.api_key == ApiKey.CREATE_TOPICS:
+            self._record_existing_topics(write, offset)
+        else:
+            self.record(write, received, leader_changed=False, failed=not outcome.is_acknowledged)
         if outcome in (WriteOutcome.CHANGED, WriteOutcome.FAILED) and (session := write.connection.session) is not None:
             session.bound.change_since = max(session.bound.change_since, received)
         if head is not None:
             self._sessions.head_confirmed(head)
+
+    def _record_existing_topics(self, write: Exchange, offset: Offset) -> None:
+        """Requires the offset that shows topics which already existed, instead of adding a promise on the head.
+
+        That offset is below the head, which brokers of Kafka 3.9 reach only half a second later.
+        """
+        bound = self.join(write.connection).bound
+        offset = max(offset, write.token)
+        if offset >= bound.visible:
+            bound.visible = offset
+            bound.why = WaitReason.OWN_WRITE
+        bound.written = max(bound.written, offset)
+        bound.write = AcknowledgedWrite(write.request.api_key, write.request.client_id, self._turn.now_ms)
 
     def acknowledge_all(self, connection: ClientConnection) -> None:
         """Records the writes of a connection, although their responses are still held."""

@@ -42,8 +42,33 @@ def test_record_before_the_head_proves_an_existing_topic(api_key, response, prov
     assert not talk.core.gate.barrier.writes
 
 
-def test_session_still_requires_the_head():
+def test_read_after_an_existing_topic():
     talk = written(CREATE, {"topics": [{"error_code": EXISTS}]})
+    client = talk.client(1)
+    talk.shows(1, 11)
+    talk.shows(2, 11)
+    assert talk.request(client, METADATA) == ["send Metadata upstream"]
+
+
+@pytest.mark.parametrize(("api_key", "sent_at"), [(METADATA, 11), (ApiKey.DESCRIBE_LOG_DIRS, 12)])
+def test_given_up_broker_must_show_an_existing_topic(api_key, sent_at):
+    talk = written(CREATE, {"topics": [{"error_code": EXISTS}]})
+    client = talk.client(2, identity=None)
+    talk.shows(1, 11)
+    assert "deliver" in talk.wait(3000)
+    talk.request(client, api_key)
+    for offset in range(10, sent_at + 1):
+        assert talk.core.gate.held
+        talk.shows(2, offset)
+    assert not talk.core.gate.held
+
+
+def test_other_promises_require_the_head():
+    talk = Conversation(settings=GateSettings(write_barrier=Barrier.VISIBLE))
+    at_rest(talk, 1, 2)
+    talk.write(talk.client(1), CREATE, {}, {"topics": [{"error_code": ErrorCode.POLICY_VIOLATION}]})
+    talk.write(talk.client(1), CREATE, {}, {"topics": [{"error_code": EXISTS}]})
+    talk.head(quorum(12))
     talk.shows(1, 11)
     talk.shows(2, 11)
     assert talk.request(talk.client(1), METADATA) == []
