@@ -35,11 +35,22 @@ class Membership:
         if is_another:
             change = f"the cluster id changed from {self.cluster_id} to {event.cluster_id}"
             self._turn.add(LogMessage("warning", f"{change}: all positions are discarded"))
+        else:
+            self._log_fencing(event)
         self.cluster_id, self.controller_id = event.cluster_id, event.controller_id
         self.cluster_id_doubted = False
         self.fenced = {address.node_id: address for address in event.fenced}
         self.lists_fenced = event.lists_fenced
         return is_another
+
+    def _log_fencing(self, event: ClusterDescribed) -> None:
+        """Logs the watched brokers that were fenced or unfenced since the last list."""
+        for address in event.fenced:
+            if address.node_id in self.addresses and address.node_id not in self.fenced:
+                self._turn.add(LogMessage("warning", f"broker {address.node_id} was fenced by the controllers"))
+        for address in event.brokers:
+            if address.node_id in self.addresses and address.node_id in self.fenced:
+                self._turn.add(LogMessage("info", f"broker {address.node_id} is no longer fenced"))
 
     def missing_from(self, listed: tuple[Address, ...]) -> list[NodeId]:
         """Returns the brokers that a list no longer has."""

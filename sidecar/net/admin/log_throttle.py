@@ -81,10 +81,19 @@ class LogThrottle:
         if self._timer is None:
             self._timer = self._call_later(REPEAT_S, self._flush_on_timer)
 
-    def log_change(self, logger: logging.Logger, level: int, text: str, cause: Hashable) -> None:
-        """Writes a line about a change of state, even a repeated one, up to `CHANGES_MAX` times."""
+    def log_change(self, logger: logging.Logger, level: int, text: str, cause: Hashable, outdates: str = "") -> None:
+        """Writes a line about a change of state, even a repeated one, up to `CHANGES_MAX` times.
+
+        The outstanding counts of the former state are written first, so that no line says "down" after "up".
+
+        Args:
+            outdates: how the lines of the former state begin; by default with the subject of "SUBJECT is STATE".
+        """
         self._changes = min(self._changes + 1, CHANGES_MAX)
-        self.log(logger, level, text, (cause, self._changes))
+        cause = cause, self._changes
+        if (logger.name, cause) not in self._lines:
+            self._log_repeats_of(outdates or f"{text.partition(' is ')[0]} ")
+        self.log(logger, level, text, cause)
 
     def log_state(self, logger: logging.Logger, level: int, subject: str, state: str) -> None:
         """Writes ``subject`` and ``state`` as one line, or counts a repeat if the subject was recently in that state.
@@ -93,9 +102,7 @@ class LogThrottle:
         """
         text = f"{subject} {state}"
         if (logger.name, text) not in self._lines:
-            for line in self._lines.values():
-                if line.text.startswith(subject):
-                    line.log_repeats()
+            self._log_repeats_of(subject)
         self.log(logger, level, text)
 
     def warn(self, peer: str, text: str) -> None:
@@ -116,6 +123,11 @@ class LogThrottle:
         if self._timer is not None:
             self._timer.cancel()
         self._flush()
+
+    def _log_repeats_of(self, prefix: str) -> None:
+        for line in self._lines.values():
+            if line.text.startswith(prefix):
+                line.log_repeats()
 
     def _flush_on_timer(self) -> None:
         self._flush()

@@ -40,6 +40,7 @@ IDLE_FACTOR: Final = 24
 NEXT_SERVER_S: Final = 1.0
 _FIRST_STAND_IN: Final = -2
 """The node id of the first bootstrap server; -1 means no node."""
+_CANNOT_DESCRIBE: Final = "cannot describe the cluster"
 _LASTING_CAUSES: Final = frozenset({"http", "login", "tls_alert", "tls_hello", "versions"})
 
 
@@ -198,12 +199,12 @@ class Discovery:
             # Sorted, so that the throttle recognises a repeated text.
             self.fault = "; ".join(sorted(str(error).splitlines()))
             if not self._refusing:
-                self._log(logging.WARNING, f"cannot describe the cluster: {self.fault}")
+                self._log_fault()
                 return RETRY_S
             self._use_stand_ins()
             return self._backoff.failed(self, LOGIN_BACKOFF_S_MAX)
         if self.fault is not None:
-            self._log(logging.INFO, f"cluster {found.cluster_id} has {len(found.brokers)} brokers")
+            self._log_success(found)
         self.fault = None
         self.described.set()
         self._backoff.succeeded(self)
@@ -250,6 +251,11 @@ class Discovery:
             raise self._monitor.connector.other_cluster(server, found.cluster_id, expected)
         return found
 
-    def _log(self, level: int, text: str) -> None:
+    def _log_fault(self) -> None:
         if (throttle := self._monitor.owner.log_throttle) is not None:
-            throttle.log(log, level, text)
+            throttle.log(log, logging.WARNING, f"{_CANNOT_DESCRIBE}: {self.fault}")
+
+    def _log_success(self, found: ClusterDescribed) -> None:
+        if (throttle := self._monitor.owner.log_throttle) is not None:
+            text = f"cluster {found.cluster_id} has {len(found.brokers)} brokers"
+            throttle.log_change(log, logging.INFO, text, text, outdates=_CANNOT_DESCRIBE)

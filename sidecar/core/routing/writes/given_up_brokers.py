@@ -10,7 +10,8 @@ reach the broker in different ways, so one kind may be late while the others are
 from collections.abc import Iterable
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import NodeId, Offset
+from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.cluster.ids import NodeId, Offset, broker_name
 from tidegate.sidecar.core.cluster.lateness.recent_heads import RecentHeads
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.routing.purgatory import Purgatory
@@ -107,6 +108,7 @@ class GivenUpBrokers:
             due = self._heads.before(self.wait_timeout_ms / 2)
             if broker.visible >= due or not broker.positions:
                 self.node_ids.remove(broker.node_id)
+                self._purgatory.turn.add(LogMessage("info", f"writes wait for {broker_name(broker.node_id)} again"))
 
     def forget(self, node_id: NodeId) -> None:
         """Drops a broker that has left, so that a new broker with the same id is waited for."""

@@ -237,6 +237,7 @@ async def test_a_failure_is_retried_and_logged(network, caplog):
     assert (pool.discovery.fault, pool.discovery.described.is_set()) == (None, True)
     assert [(each.levelname, each.message) for each in caplog.records if each.name == "tidegate.discovery"] == [
         ("WARNING", f"cannot describe the cluster: {fault}"),
+        ("WARNING", f"cannot describe the cluster: {fault} (1 more in the last minute)"),
         ("INFO", "cluster fake has 1 brokers"),
     ]
 
