@@ -35,7 +35,11 @@ COMMIT_PAUSE_S: Final = 0.01
 """A record is usually committed a few milliseconds after a controller has first returned it."""
 CONTROLLERS_MAX: Final = 100
 
-_REFUSED: Final = "the principal needs ClusterAction on the cluster"
+_NO_ACL: Final = "the principal needs ClusterAction on the cluster"
+_NO_NODE: Final = (
+    "Tidegate's backend serves its log only to nodes of other processes, and no ACL changes that. Run its nodes in "
+    "at least two processes (the key `local`), and with quorum.ssl use a certificate from quorum.allowed_subjects"
+)
 
 
 class ControllersUnreachable(Exception):
@@ -158,7 +162,7 @@ class Observer:
                         f"{self._cluster_id}"
                     )
                 case ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-                    await self._fail(f"{error_name(response.error_code)}; {_REFUSED}")
+                    await self._fail(f"{error_name(response.error_code)}; {_why_refused(connection)}")
                 case ErrorCode.NOT_LEADER_OR_FOLLOWER if response.leader in (None, self._controllers[0]):
                     # One that has just resigned still names itself.
                     await self._wait_for_election()
@@ -221,6 +225,13 @@ class Observer:
         if self._is_lost:
             self._note(f"{self._controllers[0]}: reading on, leader epoch {self._leader_epoch}")
         self._has_read, self._is_lost = True, False
+
+
+def _why_refused(connection: BrokerConnection) -> str:
+    """The cause of CLUSTER_AUTHORIZATION_FAILED, with its remedy; a response to Fetch has no room for a message."""
+    # Every controller of Kafka offers both APIs. The backend has no replicas, and so no AlterPartition.
+    is_backend = ApiKey.BROKER_HEARTBEAT in connection.versions and ApiKey.ALTER_PARTITION not in connection.versions
+    return _NO_NODE if is_backend else _NO_ACL
 
 
 def _wrong_node(connection: BrokerConnection) -> str | None:

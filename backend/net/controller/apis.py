@@ -134,7 +134,8 @@ class ControllerApis:
             raise CloseWithoutResponse(f"unsupported {ApiKey(api_key).name} v{api_version}; supported: v{first}-{last}")
         if api_key in CLUSTER_ACTIONS and not is_node:
             error = _unauthorized(api_key, api_version, correlation_id)
-            reason = f"{ApiKey(api_key).name} of {client.principal}, who is not a node; see quorum.allowed_subjects"
+            keys = "quorum.allowed_subjects, or `local` if this process runs all nodes"
+            reason = f"{ApiKey(api_key).name} of {client.principal}, who is not a node; see {keys}"
             raise CloseAfterResponse(error, reason)
         header, at = read_request_header(payload)
         request = await in_turns(decode_body(api_key, api_version, payload, at), self._long_requests)
