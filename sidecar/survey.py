@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
-from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
+from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey, overdue_line
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.net.brokers.cluster_client import TIMEOUTS, ClusterClient, Timeouts
 from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
@@ -22,6 +22,7 @@ __all__ = [
     "Survey",
     "Surveyor",
     "Timeouts",
+    "overdue_line",
     "surveying",
     "wait_caught_up",
 ]

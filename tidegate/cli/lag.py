@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import math
+from collections import deque
 from typing import Any, Final
 
 import click
@@ -17,11 +19,20 @@ from tidegate.cli.exit_codes import DONE, UNREACHABLE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.cli.pages import create_console, refreshing
 from tidegate.config.cluster_arguments import load_cluster
-from tidegate.config.sidecar import Cluster
+from tidegate.config.sidecar import Cluster, Consistency
 from tidegate.config.values import HostPort
-from tidegate.sidecar.survey import BrokerPosition, ClusterClient, ClusterUnreachable, NoHead, Survey, surveying
+from tidegate.sidecar.survey import (
+    BrokerPosition,
+    ClusterClient,
+    ClusterUnreachable,
+    NoHead,
+    Survey,
+    overdue_line,
+    surveying,
+)
 
 INTERVAL_S: Final = 1.0
+DEFAULT_WAIT_MS: Final = Consistency().wait_timeout_ms
 _UNREACHABLE: Final[dict[str, Any]] = {"head": None, "reason": "no broker responds", "brokers": []}
 
 
@@ -44,7 +55,8 @@ def lag(
 
     Asks the cluster itself; no sidecar is needed. The lag is the number of committed metadata records
     that a broker has not applied yet. It is unknown without the permission Describe on the cluster. A
-    verdict follows: what a sidecar with this login gets here. The exit code is 3 if no broker responds.
+    verdict follows: what a sidecar with this login gets here, and which brokers are too late for it.
+    The exit code is 3 if no broker responds.
 
     \b
     Example:
@@ -65,7 +77,7 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
         try:
             if watch:
                 await (_print_lines(client) if as_json else _refresh(client))
-            survey = await client.survey()
+            survey = await client.survey_with_fenced()
         except ClusterUnreachable as error:
             for line in str(error).splitlines():
                 click.echo(f"tidegate lag: {line}", err=True)
@@ -77,7 +89,8 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
         else:
             create_console().print(_page(survey))
             if survey.answered:
-                verdict = (await client.conclude(survey)).verdict()
+                survey = await client.conclude(survey)
+                verdict = survey.verdict(await client.find_overdue(survey, DEFAULT_WAIT_MS), DEFAULT_WAIT_MS)
                 click.echo("\n".join(["", *map(_printable, verdict)]))
     if not survey.answered:
         click.echo("tidegate lag: no broker responds at its advertised address", err=True)
@@ -87,35 +100,46 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
 
 async def _print_lines(client: ClusterClient) -> None:
     """Print an object a line until cancelled; only the first survey raises `ClusterUnreachable`."""
-    survey: Survey | None = await client.survey()
+    survey: Survey | None = await client.survey_with_fenced()
     while True:
         click.echo(json.dumps(_UNREACHABLE if survey is None else as_object(survey)))
         await asyncio.sleep(INTERVAL_S)
         try:
-            survey = await client.survey()
+            survey = await client.survey_with_fenced()
         except ClusterUnreachable:
             survey = None
 
 
 async def _refresh(client: ClusterClient) -> None:
     """Update the table until cancelled; only the first survey raises `ClusterUnreachable`, later ones show it."""
-    with refreshing(create_console(), _page(await client.survey())) as show:
+    survey = await client.survey_with_fenced()
+    # Surveys are at least an interval apart, so the first offset of a full queue is older than the default wait.
+    committed = deque([survey.committed], maxlen=math.ceil(DEFAULT_WAIT_MS / 1000 / INTERVAL_S))
+    with refreshing(create_console(), _page(survey)) as show:
         while True:
             await asyncio.sleep(INTERVAL_S)
             try:
-                show(_page(await client.survey()))
+                survey = await client.survey_with_fenced()
             except ClusterUnreachable as error:
                 show(Text(f"cluster not reachable\n{error}"))
+                committed.clear()
+                continue
+            overdue = survey.lacking(committed[0]) if len(committed) == committed.maxlen else []
+            committed.append(survey.committed)
+            warnings = [Text(f"\n{overdue_line(overdue, DEFAULT_WAIT_MS)}")] if overdue else []
+            show(Group(_page(survey), *warnings))
 
 
 def as_object(survey: Survey) -> dict[str, Any]:
     """Return the object that `--json` prints; it has a reason next to every null head and offset."""
-    brokers = [_broker(survey, position) for position in survey.brokers]
+    lists = {"brokers": [_broker(survey, position) for position in survey.brokers]}
+    if survey.fenced:
+        lists["fenced_brokers"] = [_broker(survey, position) for position in survey.fenced]
     match survey.head:
         case NoHead(reason=reason):
-            return {"head": None, "reason": reason, "brokers": brokers}
+            return {"head": None, "reason": reason, **lists}
         case head:
-            return {"head": {"offset": head.offset, "leader_epoch": head.leader_epoch}, "brokers": brokers}
+            return {"head": {"offset": head.offset, "leader_epoch": head.leader_epoch}, **lists}
 
 
 def _broker(survey: Survey, position: BrokerPosition) -> dict[str, Any]:
@@ -140,15 +164,20 @@ def _page(survey: Survey) -> Group:
         else:
             # In a narrow terminal, half a number would be taken for a whole one.
             table.add_column(name, justify="right", no_wrap=True, overflow="ellipsis")
-    if any(position.reason for position in survey.brokers):
+    positions = sorted((*survey.brokers, *survey.fenced), key=lambda position: position.node_id)
+    if survey.fenced:
+        table.add_column("state", no_wrap=True)
+    if any(position.reason for position in positions):
         table.add_column("why not", overflow="fold")
-    for position in survey.brokers:
+    for position in positions:
+        state = "fenced" if position in survey.fenced else ""
         table.add_row(
             str(position.node_id),
             Text(_printable(str(HostPort(position.host, position.port)))),
             _number(position.offset),
             _number(survey.lag_records(position)),
-            *([Text(position.reason)] if position.reason else []),
+            *([state] if survey.fenced else []),
+            *([Text(_printable(position.reason))] if position.reason else []),
         )
     return Group(Text(title), table)
 

@@ -5,11 +5,12 @@ records that were committed before the head was read and that the broker had not
 applied later records too; then its lag is 0, never negative.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.guarantee import HEAD_DENIED, no_head, verdict_lines
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, Seq
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, Seq, broker_names
 from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.cluster.view import Head
@@ -19,6 +20,10 @@ NO_POSITION = "reports no metadata position: not a KRaft broker"
 _REFUSED = (
     "DescribeQuorum was refused with CLUSTER_AUTHORIZATION_FAILED; the principal needs Describe on the cluster resource"
 )
+_OFFERS = {
+    ClusterSupport.HEAD: "the full guarantee",
+    ClusterSupport.POSITIONS: "the brokers' positions but not the head",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,10 +67,11 @@ class Survey:
     """The snapshot.
 
     Attributes:
-        brokers: all brokers of the cluster, by ascending node id.
+        brokers: the brokers that are not fenced, by ascending node id.
         listed_at: a position that the broker which listed them had reached before that; -1 when unknown.
         offer: what the cluster offers to this login, as far as that is known.
         weaknesses: why a sidecar with this login would not have the full guarantee, with the remedies.
+        fenced: the fenced brokers, if they were asked for and the cluster lists them.
     """
 
     cluster_id: str | None
@@ -74,21 +80,62 @@ class Survey:
     listed_at: Offset = UNKNOWN_OFFSET
     offer: ClusterSupport = ClusterSupport.UNKNOWN
     weaknesses: tuple[str, ...] = ()
+    fenced: tuple[BrokerPosition, ...] = ()
 
     @property
     def answered(self) -> bool:
         """Whether any broker responded."""
         return any(position.answered for position in self.brokers)
 
-    def verdict(self) -> list[str]:
-        """Returns what a sidecar with this login gets, and what would give more; a line each."""
-        return verdict_lines(self.offer, self.weaknesses)
+    @property
+    def highest_position(self) -> Offset:
+        """The position of the most advanced broker; -1 when unknown."""
+        return max((each.offset for each in self.brokers if each.offset is not None), default=UNKNOWN_OFFSET)
+
+    @property
+    def committed(self) -> Offset:
+        """The head, or without one the highest position; -1 if the cluster has no positions."""
+        if self.offer is ClusterSupport.NOTHING:
+            return UNKNOWN_OFFSET
+        return self.highest_position if isinstance(self.head, NoHead) else self.head.offset
+
+    def lacking(self, offset: Offset) -> list[NodeId]:
+        """Returns the unfenced brokers whose position is below an offset."""
+        return [each.node_id for each in self.brokers if each.offset is not None and each.offset < offset]
+
+    def verdict(self, overdue: Sequence[NodeId] = (), wait_ms: int = 0) -> list[str]:
+        """Returns what a sidecar with this login gets, and what would give more; a line each.
+
+        Args:
+            overdue: the brokers that have lacked a committed record for longer than ``wait_ms``, the default wait.
+        """
+        verdict, *reasons = verdict_lines(self.offer, self.weaknesses)
+        fenced = [each.node_id for each in self.fenced if each.answered]
+        silent = [each.node_id for each in self.brokers if not each.answered]
+        if (unsafe := sorted({*overdue, *fenced, *silent})) and self.offer in _OFFERS:
+            verdict = (
+                f"Verdict: this cluster offers this login {_OFFERS[self.offer]}. "
+                f"At present, an acknowledged change may be missing at {broker_names(unsafe)}."
+            )
+        if overdue:
+            reasons.append(overdue_line(overdue, wait_ms))
+        if fenced:
+            reasons.append(f"Fenced, but responding: {broker_names(fenced)}. Check the connection to the controllers.")
+        return [verdict, *reasons]
 
     def lag_records(self, position: BrokerPosition) -> int | None:
         """Returns how many committed records the broker had not applied; None if that is unknown."""
         if position.offset is None or isinstance(self.head, NoHead):
             return None
         return max(0, self.head.offset - position.offset)
+
+
+def overdue_line(node_ids: Sequence[NodeId], wait_ms: int) -> str:
+    """Returns the line about brokers whose lag exceeds the default wait."""
+    return (
+        f"More than {wait_ms / 1000:g} s behind: {broker_names(node_ids)}. "
+        "By default, writes wait no longer than that (consistency.wait_timeout_ms)."
+    )
 
 
 def head_since(cluster: Cluster, since: Seq) -> Head | NoHead:

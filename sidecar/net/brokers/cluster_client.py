@@ -27,8 +27,9 @@ from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
-from tidegate.sidecar.net.brokers.broker_unavailable import in_time
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.description import describe, ids_differ
 from tidegate.sidecar.net.brokers.discovery import Discovery
 from tidegate.unpatched import time
 
@@ -49,6 +50,7 @@ class Timeouts:
 
 
 TIMEOUTS: Final = Timeouts()
+FOLLOW_INTERVAL_S: Final = 0.1
 
 
 class ClusterClient:
@@ -152,6 +154,47 @@ class ClusterClient:
         return self._with_offer(
             Survey(cluster_id=self.cluster_id, head=head, brokers=brokers, listed_at=self._listed_at)
         )
+
+    async def survey_with_fenced(self) -> Survey:
+        """Like `survey`, but also queries the fenced brokers, if the cluster lists them."""
+        survey = await self.survey()
+        if survey.listed_at < survey.highest_position and survey.lacking(survey.listed_at + 1):
+            # The list may be from a broker that is behind, and such a broker does not know that it was fenced.
+            # The next list comes from the most advanced broker.
+            survey = await self.survey(survey.head)
+        addresses = [address for _, address in sorted(self._cluster.members.fenced.items())]
+        return replace(survey, fenced=tuple(await asyncio.gather(*map(self._fenced_position, addresses))))
+
+    async def _fenced_position(self, address: Address) -> BrokerPosition:
+        """Asks on a separate connection, because a watched broker would also be asked for the head."""
+        found = partial(BrokerPosition, node_id=address.node_id, host=address.host, port=address.port)
+        try:
+            # Most fenced brokers are stopped, and their hosts may drop packets, so the short timeout applies.
+            async with in_time(self._timeouts.response_ms):
+                connection = await self._monitor.connector.connect(HostPort(address.host, address.port))
+                with contextlib.closing(connection):
+                    cluster_id = (await describe(connection)).cluster_id
+        except BrokerUnavailable as error:
+            return found(answered=False, reason=str(error))
+        if ids_differ(cluster_id, self.cluster_id):
+            return found(answered=False, reason="its address leads to another cluster")
+        if connection.position <= 0:
+            return found(answered=True, reason=NO_POSITION)
+        return found(answered=True, offset=connection.position)
+
+    async def find_overdue(self, survey: Survey, wait_ms: int) -> list[NodeId]:
+        """Follows the brokers that are behind in a snapshot; returns those that take longer than this to catch up."""
+        deadline_s = time.monotonic() + wait_ms / 1000
+        committed = survey.committed
+        behind = survey.lacking(committed)
+        is_due = False
+        while behind and not is_due:
+            await asyncio.sleep(FOLLOW_INTERVAL_S)
+            # Only a probe that is sent after the deadline proves that a broker has missed the deadline.
+            is_due = time.monotonic() >= deadline_s
+            positions = filter(None, await asyncio.gather(*map(self.position, behind)))
+            behind = [each.node_id for each in positions if each.offset is None or each.offset < committed]
+        return behind
 
     async def conclude(self, survey: Survey) -> Survey:
         """Returns a snapshot with the offer once it is known whether positions are real, which may take seconds."""

@@ -83,7 +83,8 @@ async def test_no_connection_to_a_host_that_is_not_allowed(cluster, tmp_path, mo
     assert second.accepted == 0
 
 
-async def test_table(cluster: FakeCluster) -> None:
+async def test_table(cluster, monkeypatch):
+    monkeypatch.setattr("tidegate.cli.lag.DEFAULT_WAIT_MS", 0)
     cluster.commit(seen_by=(1,))
     first, second = (str(broker.address) for broker in cluster.brokers.values())
     result = await lag("--bootstrap", bootstrap(cluster))
