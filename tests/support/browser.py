@@ -35,13 +35,18 @@ OPTIONS: Final = (
     "--disable-dev-shm-usage",
     "--remote-debugging-port=0",
 )
+WATCH_TEXT: Final = r"""new MutationObserver(() => {
+  const found = /.*\b(undefined|NaN|null|Infinity)\b.*/.exec(`${document.title}\n${document.body?.innerText ?? ""}`);
+  if (found) console.error(`the page shows: ${found[0]}`);
+}).observe(document, { subtree: true, childList: true, characterData: true, attributes: true })"""
+"""Reports a missing value in any state of a page, also in one that no test waits for."""
 
 
 class Browser:
     """One page of a browser.
 
     Attributes:
-        errors: what the console shows as an error, and uncaught exceptions.
+        errors: what the console shows as an error, uncaught exceptions, and texts such as "undefined" on the page.
     """
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
@@ -77,6 +82,7 @@ class Browser:
                     browser = cls(socket)
                     for domain in ("Page", "Runtime", "Log"):
                         await browser.send(f"{domain}.enable")
+                    await browser.send("Page.addScriptToEvaluateOnNewDocument", source=WATCH_TEXT)
                     yield browser
                     browser._reader.cancel()
             finally:

@@ -21,6 +21,11 @@ from tidegate.sidecar_admin import SidecarAdmin, SidecarUnreachable
 
 PARTS: Final = ("brokers", "head", "sessions", "held", "recent")
 INTERVAL_S: Final = 1.0
+VERDICT_S: Final = 12.0
+"""How long the first output waits for probes; a sidecar takes up to 10 s to give up on one."""
+POLL_S: Final = 0.1
+OLD_PROBE_MS: Final = 2000
+"""A sidecar that is watched probes every second, so an older response is from before this command."""
 ROWS_MAX: Final = 20
 """The maximum number of rows in a table, those with the most lag or the longest wait; `--json` prints all."""
 RECENT_MAX: Final = 10
@@ -51,14 +56,29 @@ def status(ctx: click.Context, admin: str, token_file: str | None, watch: bool, 
     try:
         if watch:
             with until_ctrl_c():
+                _await_verdict(target)
                 _print_lines(target) if as_json else _refresh(target)
-        elif as_json:
-            _print_line(target)
         else:
-            create_console().print(_page(target))
+            _await_verdict(target)
+            _print_line(target) if as_json else create_console().print(_page(target))
     except SidecarUnreachable as error:
         click.echo(f"tidegate status: {error}", err=True)
         ctx.exit(UNREACHABLE)
+
+
+def _await_verdict(admin: SidecarAdmin) -> None:
+    """Waits until the probes that this command causes have succeeded or failed; an idle sidecar's state is old."""
+    deadline_s = time.monotonic() + VERDICT_S
+    while time.monotonic() < deadline_s:
+        if not _get(admin, "head").get("pending") and not any(map(_may_hang, _get(admin, "brokers"))):
+            return
+        time.sleep(POLL_S)
+
+
+def _may_hang(broker: Row) -> bool:
+    """Returns whether a broker's probe is overdue, while only an old probe says that the broker is up."""
+    is_old = (broker.get("probe_age_ms") or 0) > OLD_PROBE_MS
+    return broker.get("state") == "up" and bool(broker.get("avoided")) and is_old
 
 
 def _print_line(admin: SidecarAdmin) -> None:
@@ -92,14 +112,19 @@ def _get(admin: SidecarAdmin, part: str) -> Any:
 
 def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
     """Returns all that is shown, the most urgent first: a small terminal cuts off the end."""
-    readiness, head, sessions = _get(admin, "readyz"), _get(admin, "head"), _get(admin, "sessions")
+    head = _get(admin, "head")
     brokers = _get(admin, "brokers")
+    # Those two requests make the sidecar probe, so the guarantee is read after them.
+    readiness = _get(admin, "readyz")
+    sessions = _get(admin, "sessions")
     if len(brokers) > rows_max:
-        brokers.sort(key=lambda row: -max(row.get("lag_ms") or 0, row.get("delay_ms") or 0))
+        brokers.sort(key=_urgency, reverse=True)
     return Group(
         Text(_readiness(readiness)),
+        *_warnings(brokers),
         Text(f"{_head(head)}; {len(sessions)} session{'s' * (len(sessions) != 1)}"),
-        _table("Brokers", brokers, _BROKER_COLUMNS, "none known yet", rows_max),
+        _table("Brokers", list(map(_broker_cells, brokers)), _BROKER_COLUMNS, "none known yet", rows_max),
+        *([Text(_RELATIVE)] if any(row.get("lag_relative") for row in brokers) else []),
         *_delays(brokers),
         *_response_times(brokers, rows_max),
         _table("Held requests", _get(admin, "held"), _HELD_COLUMNS, "none", rows_max),
@@ -107,6 +132,7 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
     )
 
 
+_RELATIVE: Final = "Without a head, the lag is relative to the most advanced broker."
 _BROKER_COLUMNS: Final = {
     "node_id": "broker",
     "address": "address",
@@ -133,6 +159,36 @@ def _readiness(readiness: Row) -> str:
     state = "ready" if readiness.get("ready") else "not ready"
     reasons = "; ".join(map(str, readiness.get("reasons", [])))
     return f"{state}, guarantee {readiness.get('guarantee')}" + (f": {reasons}" if reasons else "")
+
+
+def _warnings(brokers: Sequence[Row]) -> list[Text]:
+    """Returns lines about the brokers whose clients may miss changes, whatever the guarantee is."""
+    given_up = [row.get("node_id") for row in brokers if row.get("given_up")]
+    responding = [row for row in brokers if row.get("visible_offset") is not None]
+    fenced = [row.get("node_id") for row in responding if row.get("state") == "fenced"]
+    return [
+        Text(f"broker{'s' * (len(node_ids) > 1)} {_cell(node_ids)} {condition}", style="bold yellow")
+        for node_ids, condition in (
+            (given_up, "given up: acknowledged changes may be missing there"),
+            (fenced, "fenced by the controllers, but still responding"),
+        )
+        if node_ids
+    ]
+
+
+def _urgency(broker: Row) -> tuple[bool, bool, int]:
+    late_ms = max(broker.get("lag_ms") or 0, broker.get("delay_ms") or 0)
+    return bool(broker.get("given_up")), broker.get("state") != "up", late_ms
+
+
+def _broker_cells(broker: Row) -> Row:
+    cells = dict(broker)
+    if broker.get("lag_records") is None:
+        # The report has a `lag_ms` of 0 for an unknown lag.
+        cells["lag_ms"] = None
+    if broker.get("given_up") and broker.get("state") == "up":
+        cells["state"] = "given up"
+    return cells
 
 
 def _head(head: Row) -> str:
@@ -174,7 +230,7 @@ def _table(title: str, rows: Sequence[Row], columns: Mapping[str, str], empty: s
         return Text(f"\n{title}: {empty}")
     table = Table(title=f"\n{title}", title_justify="left", title_style="bold", box=None, pad_edge=False)
     for key, name in columns.items():
-        number = isinstance(rows[0].get(key), int) and not isinstance(rows[0].get(key), bool)
+        number = any(type(row.get(key)) is int for row in rows)
         # In a narrow terminal, half a number would be taken for a whole one.
         if number:
             table.add_column(name, justify="right", no_wrap=True, overflow="ellipsis")

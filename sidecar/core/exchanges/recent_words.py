@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.actions import Outcome, Released
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
@@ -11,8 +11,8 @@ from tidegate.sidecar.core.exchanges.recent_writes import NAMED_MAX, RecentWrite
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
-BROKERS_MAX: Final = 5
-"""Of larger clusters, only the broker that was chosen is named."""
+BROKERS_MAX: Final = 3
+"""How many of the brokers that were behind, down or overloaded are named."""
 
 _WHY: Final = {
     WaitReason.EARLIER_READ: "shown by an earlier read",
@@ -34,21 +34,22 @@ _HOLD_OUTCOMES: Final = {
 
 
 def sentence(read: RecentRead) -> str:
-    """Returns what the read required and why, how long it waited, where the brokers were, and who answered."""
+    """Returns what the read required and why, how long it waited, which brokers were behind, and who answered."""
     subject = _subject(read)
     waited = f"waited {_ms(read.waited_ms)} " if read.held_why is not None else ""
-    return f"{subject} {waited}{_requirement(read)}; {_positions(read.brokers, read.node_id)}; {_outcome(read)}"
+    positions = _positions(read.brokers, read.offset, fresh=None if read.decision == "unproven" else read.node_id)
+    return f"{subject} {waited}{_requirement(read)}; {positions}; {_outcome(read)}"
 
 
 def write_sentence(write: RecentWrite) -> str:
-    """Returns how long a write waited and for whom, where the brokers were, and how it ended."""
+    """Returns how long a write waited and for whom, which brokers were behind, and how it ended."""
     waited = "was not held" if write.outcome is None else f"waited {_ms(write.waited_ms)}"
     if write.offset is not None:
         waited += f" for offset {_number(write.offset)}"
     if write.waited_for:
         waited += f", last for broker{'s' * (len(write.waited_for) != 1)} {', '.join(map(str, write.waited_for))}"
         waited += " and perhaps others" * (len(write.waited_for) == NAMED_MAX)
-    positions = _positions(write.brokers, next(iter(write.waited_for), None))
+    positions = _positions(write.brokers, UNKNOWN_OFFSET if write.offset is None else write.offset)
     outcome = _WRITE_OUTCOMES.get(write.outcome, "answered before all were known to have it")
     return f"{_subject(write)} {waited}; {positions}; {outcome}"
 
@@ -95,19 +96,40 @@ def _source(read: RecentRead) -> str:
     return f"{whose} {_ms(max(0.0, eligible_ms - write.at_ms))} earlier"
 
 
-def _positions(brokers: Mapping[NodeId, Broker], chosen: NodeId | None) -> str:
-    named = [node_id for node_id in sorted(brokers) if len(brokers) <= BROKERS_MAX or node_id == chosen]
-    positions = ", ".join(f"{node_id} {_position(brokers[node_id])}" for node_id in named)
-    if len(brokers) > BROKERS_MAX:
-        return f"{len(brokers)} brokers" + (f", {positions}" if positions else "")
-    return f"broker{'s' * (len(brokers) != 1)} {positions}" if positions else "no broker known"
+def _positions(brokers: Mapping[NodeId, Broker], required: Offset, fresh: NodeId | None = None) -> str:
+    """Names the brokers that were down, below the required offset or overloaded; the lowest position first.
+
+    Args:
+        fresh: a broker that is known to have had the offset, even if its last probe is older.
+    """
+    if not brokers:
+        return "no broker known"
+    clauses = [
+        f"broker {broker.node_id} {condition}"
+        for broker in sorted(brokers.values(), key=lambda broker: (broker.visible, broker.node_id))
+        if (condition := _condition(broker, UNKNOWN_OFFSET if broker.node_id == fresh else required))
+    ]
+    if clauses:
+        more = f", and {len(clauses) - BROKERS_MAX} more" if len(clauses) > BROKERS_MAX else ""
+        return ", ".join(clauses[:BROKERS_MAX]) + more
+    if len(brokers) == 1:
+        return f"broker {next(iter(brokers))} {'up' if required == UNKNOWN_OFFSET else 'not behind'}"
+    return f"{len(brokers)} brokers up" if required == UNKNOWN_OFFSET else "no broker behind"
 
 
-def _position(broker: Broker) -> str:
+def _condition(broker: Broker, required: Offset) -> str:
+    """Returns what spoke against a broker; empty if nothing did."""
     if not broker.up:
         return "down"
-    position = "at an unknown offset" if broker.visible == UNKNOWN_OFFSET else f"at {_number(broker.visible)}"
-    return f"{position} and overloaded" if broker.overloaded else position
+    conditions = []
+    if broker.visible == UNKNOWN_OFFSET:
+        conditions.append("at an unknown offset")
+    elif (records := required - broker.visible) > 0:
+        # A read does not probe the brokers that it does not need, so this broker may have caught up since.
+        conditions.append(f"last seen {_number(records)} record{'s' * (records != 1)} behind")
+    if broker.overloaded:
+        conditions.append("overloaded")
+    return " and ".join(conditions)
 
 
 def _outcome(read: RecentRead) -> str:

@@ -3,7 +3,7 @@
 // All text is set as text, never as markup: client ids and addresses may contain anything. The token stays in this tab.
 "use strict";
 
-const REPORTS = ["/readyz", "/brokers", "/head", "/held", "/recent", "/metrics", "/demo"];
+const REPORTS = ["/brokers", "/head", "/held", "/recent", "/metrics", "/demo"];
 const INTERVAL_MS = 1000;
 const TIMEOUT_MS = 5000;
 const RECENT_MAX = 8;
@@ -11,7 +11,8 @@ const HELD_MAX = 4;
 const BROKERS_MAX = 50;
 const NAMED_MAX = 5;
 const LATE_MS = 100;
-const TONES = { error: "bad", close: "bad", unproven: "warn" };
+const IDLE_RECORD_MS = 500;
+const TONES = { error: "bad", close: "bad", unproven: "warn", given_up: "warn", stalled: "warn" };
 const TOKEN = "tidegate-admin-token";
 
 const paths = document.body.dataset.paths.split(" ");
@@ -44,7 +45,9 @@ async function getAll() {
   if (at("main").hidden) await get("/brokers");
   const wanted = REPORTS.filter((path) => paths.includes(path));
   const found = await Promise.all(wanted.map(get));
-  return Object.fromEntries(wanted.map((path, index) => [path, found[index]]));
+  const reports = Object.fromEntries(wanted.map((path, index) => [path, found[index]]));
+  // The other reports make an idle sidecar probe, so the guarantee is read after them.
+  return { ...reports, "/readyz": await get("/readyz") };
 }
 
 async function refresh() {
@@ -71,8 +74,10 @@ function show(reports) {
   at("login").hidden = at("notice").hidden = true;
   at("main").hidden = at("pause").hidden = false;
   at("main").classList.remove("stale");
-  showReadiness(reports["/readyz"]);
-  showNumbers(reports["/metrics"]);
+  showReadiness(reports["/readyz"], reports["/brokers"], reports["/head"]);
+  showWaits(reports["/metrics"]);
+  showTokens(reports["/metrics"], reports["/brokers"]);
+  showProcess(reports["/metrics"]);
   showBrokers(reports["/brokers"], reports["/head"]);
   showHeld(reports["/held"]);
   showRecent(reports["/recent"]);
@@ -108,60 +113,109 @@ function askForToken() {
   at("token").focus();
 }
 
-function showReadiness(readiness) {
-  const { ready, guarantee, reasons } = readiness;
+function showReadiness({ ready, guarantee, reasons }, brokers, head) {
+  const givenUp = brokers.filter((broker) => broker.given_up);
+  // A fenced broker that does not respond has no clients, as during a restart.
+  const fenced = brokers.filter((broker) => broker.state === "fenced" && broker.visible_offset !== null);
   if (!ready) showState("Not ready", "bad");
-  else showState(`Guarantee ${guarantee}`, { full: "good", degraded: "warn" }[guarantee] ?? "bad");
-  notice(reasons.join("; "));
+  else if (guarantee !== "full") showState(`Guarantee ${guarantee}`, guarantee === "degraded" ? "warn" : "bad");
+  else if (givenUp.length) showState(`${named(givenUp)} given up`, "warn");
+  else if (fenced.length) showState(`${named(fenced)} fenced`, "warn");
+  else if (head.pending) showState("Checking", "quiet");
+  else showState("Guarantee full", "good");
+  const lines = reasons.length ? [reasons.join("; ")] : [];
+  if (givenUp.length) {
+    lines.push(`${named(givenUp)} did not catch up in time. Writes have stopped waiting, so acknowledged changes may be missing there.`);
+  }
+  if (fenced.length) {
+    lines.push(`${named(fenced)} ${fenced.length === 1 ? "is" : "are"} fenced, but still responding. Check the connection to the controllers.`);
+  }
+  notice(lines.join("\n"));
+}
+
+function named(brokers) {
+  if (brokers.length > NAMED_MAX) return count(brokers.length, "broker");
+  return `Broker${brokers.length === 1 ? "" : "s"} ${brokers.map((broker) => broker.node_id).join(", ")}`;
 }
 
 // Parts
 
-function showNumbers(text) {
-  const prevented = samples(text, "tidegate_stale_reads_prevented_total");
-  const gated = new Set(prevented.map((sample) => sample.api));
-  const sum = (name) => samples(text, name)
-    .filter((sample) => sample.api === undefined || gated.has(sample.api))
-    .reduce((total, sample) => total + sample.value, 0);
-  const reads = sum("tidegate_request_seconds_count");
-  at("prevented").textContent = number(sum("tidegate_stale_reads_prevented_total"));
-  at("prevented-detail").textContent =
-    `of ${count(reads, "metadata read")}. Their own broker lacked a change that the application had made.`;
-  const ofWrites = (name) => samples(text, name)
-    .filter((sample) => !gated.has(sample.api))
-    .reduce((total, sample) => total + sample.value, 0);
-  const writes = ofWrites("tidegate_held_seconds_count");
-  const late = sum("tidegate_write_barrier_late_seconds_count");
+function showWaits(metrics) {
+  const holds = samples(metrics, "tidegate_holds_total").filter(({ why }) => why === "write barrier");
+  const writes = total(holds);
+  const early = total(holds.filter(({ outcome }) => outcome in TONES));
+  const late = sum(metrics, "tidegate_write_barrier_late_seconds_count");
   at("late-writes").textContent = number(late);
   at("late-writes-detail").textContent = `of ${count(writes, "held write")}.`
-    + (late ? ` The last broker showed them after ${average(sum("tidegate_write_barrier_late_seconds_sum"), late)} on average.` : "");
-  at("write-wait").textContent = average(ofWrites("tidegate_held_seconds_sum"), writes);
-  at("wait").textContent = average(sum("tidegate_held_seconds_sum"), reads);
+    + (late ? ` They waited ${average(sum(metrics, "tidegate_write_barrier_late_seconds_sum"), late)} for it on average.` : "")
+    + (early ? ` ${count(early, "write")} returned before all brokers were known to have the change.` : "");
+  at("write-wait").textContent = average(sum(metrics, "tidegate_held_seconds_sum", sameApi(holds)), writes);
 
+  // This counter has a series for every gated read.
+  const gated = samples(metrics, "tidegate_stale_reads_prevented_total");
+  const prevented = total(gated);
+  const reads = sum(metrics, "tidegate_request_seconds_count", sameApi(gated));
+  const unproven = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "unproven");
+  const allWrites = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "write");
+  const isNeedless = !prevented && !unproven && !early && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
+  at("prevented").textContent = isNeedless ? "None needed" : number(prevented);
+  at("prevented-detail").textContent = (isNeedless
+    ? `in ${count(reads, "metadata read")}. Writes waited until all brokers had them, which left no stale read to prevent.`
+    : `of ${count(reads, "metadata read")}.`)
+    + (prevented ? " Their own broker lacked a change that the application had made." : "")
+    + (prevented || allWrites ? "" : " The application has changed no metadata yet.")
+    + (unproven ? ` ${count(unproven, "read")} went to a broker that may have been behind.` : "");
+  at("wait").textContent = average(sum(metrics, "tidegate_held_seconds_sum", sameApi(gated)), reads);
+}
+
+function showTokens(metrics, brokers) {
+  const supporting = brokers.filter((broker) => broker.carries_state).length;
+  const tokens = sum(metrics, "tidegate_tokens_read_total");
+  const errors = (name) => number(sum(metrics, "tidegate_consistency_errors_total", ({ error }) => error === name));
+  at("token-counts").hidden = !supporting && !tokens;
+  at("stamped").textContent = number(sum(metrics, "tidegate_stamped_requests_total"));
+  at("tokens-read").textContent = number(tokens);
+  at("stale-errors").textContent = errors("STALE_METADATA");
+  at("cluster-errors").textContent = errors("INCONSISTENT_CLUSTER_ID");
+  at("tokens-detail").textContent = supporting
+    ? `Supported by ${number(supporting)} of ${count(brokers.length, "broker")}.`
+    : "No broker is known to support them, so the sidecar probes the brokers' offsets instead.";
+}
+
+function showProcess(metrics) {
   const now = {
-    start: sum("process_start_time_seconds"), cpu: sum("process_cpu_seconds_total"), seconds: performance.now() / 1000,
+    start: sum(metrics, "process_start_time_seconds"), cpu: sum(metrics, "process_cpu_seconds_total"), seconds: performance.now() / 1000,
   };
-  if (process && process.start === now.start && now.seconds - process.seconds > 0.5) {
+  // The metrics of the process exist only on Linux.
+  if (!now.start) {
+    at("processor").textContent = "unknown";
+  } else if (process && process.start === now.start && now.seconds - process.seconds > 0.5) {
     at("processor").textContent = `${digits((100 * (now.cpu - process.cpu)) / (now.seconds - process.seconds))} %`;
   } else {
     at("processor").textContent = "…";
   }
   process = now;
-  const bytes = sum("process_resident_memory_bytes");
+  const bytes = sum(metrics, "process_resident_memory_bytes");
   at("memory").textContent = bytes ? `${number(Math.round(bytes / 1e6))} MB` : "unknown";
-  const version = /^tidegate_build_info\{version="([^"]*)"/m.exec(text)?.[1];
-  at("footer").textContent = `Tidegate ${version}, running for ${age(Date.now() - 1000 * now.start)}`;
+  const [{ version }] = samples(metrics, "tidegate_build_info");
+  at("footer").textContent = `Tidegate ${version}` + (now.start ? `, running for ${age(Math.max(0, Date.now() - 1000 * now.start))}` : "");
 }
 
-function samples(text, name) {
-  return text.split("\n")
+// Returns an object for each series of a metric, with its labels and its value.
+function samples(metrics, name) {
+  const labels = (line) => Object.fromEntries([...line.matchAll(/(\w+)="([^"]*)"/g)].map((found) => found.slice(1)));
+  return metrics.split("\n")
     .filter((line) => line.startsWith(`${name}{`) || line.startsWith(`${name} `))
-    .map((line) => ({ api: /api="([^"]*)"/.exec(line)?.[1], value: Number(line.slice(line.lastIndexOf(" "))) }));
+    .map((line) => ({ ...labels(line), value: Number(line.slice(line.lastIndexOf(" "))) }));
 }
+
+const total = (series) => series.reduce((before, { value }) => before + value, 0);
+const sum = (metrics, name, isWanted = () => true) => total(samples(metrics, name).filter(isWanted));
+const sameApi = (series) => (sample) => series.some(({ api }) => api === sample.api);
 
 function showBrokers(brokers, head) {
   const shown = brokers.length > BROKERS_MAX
-    ? [...brokers].sort((one, other) => other.avoided - one.avoided || lateness(other) - lateness(one)).slice(0, BROKERS_MAX) : brokers;
+    ? [...brokers].sort((one, other) => urgency(other) - urgency(one) || lateness(other) - lateness(one)).slice(0, BROKERS_MAX) : brokers;
   const full = Math.max(2 * LATE_MS, ...shown.flatMap((broker) => broker.delay_history_ms));
   const ids = new Set(shown.map((broker) => broker.node_id));
   for (const [id, row] of rows) {
@@ -185,16 +239,19 @@ function showBrokers(brokers, head) {
     row.lastElementChild.firstElementChild.dataset.tone = tone;
     at("brokers").append(row);
   }
-  const more = brokers.length > BROKERS_MAX ? ` The ${BROKERS_MAX} of ${brokers.length} brokers that are avoided or furthest behind are shown.` : "";
+  const more = brokers.length > BROKERS_MAX ? ` The ${BROKERS_MAX} of ${brokers.length} brokers that are in trouble or furthest behind are shown.` : "";
   // The brokers' report may be the later one, and no broker can be beyond the end.
-  const end = Math.max(head.offset, ...brokers.map((broker) => (broker.visible_offset ?? -1) + (broker.lag_records ?? 0)));
+  const end = Math.max(head.offset, ...brokers.map((broker) => broker.visible_offset ?? -1));
   at("head").textContent = (head.offset === null
     ? "The end of the metadata log is not known yet."
+    : head.source === "broker_max" ? `The cluster hides the end of the metadata log. The most advanced broker is at ${number(end)}.`
     : `The metadata log ends at ${number(end)}, confirmed ${age(head.age_ms)} ago.`) + more
+    + (brokers.some((broker) => broker.lag_relative) ? " Lags are relative to the most advanced broker, so a lag that all brokers share does not show." : "")
     + ` The bars show how long after the first broker each one showed changes in the last 15\u00a0minutes, up to ${age(full)}.`
     + (shown.some((broker) => broker.avoided) ? " Reads avoid a broker that is down, or responds much more slowly than the others." : "");
 }
 
+const urgency = (broker) => 2 * broker.given_up + (broker.avoided || broker.state !== "up");
 const lateness = (broker) => Math.max(broker.lag_ms, broker.delay_ms ?? 0);
 
 function showResponse(cell, { response_ms: ms, avoided }) {
@@ -223,13 +280,15 @@ function brokerRow() {
 }
 
 function lagOf(broker) {
-  if (broker.state !== "up") return [broker.state, "bad"];
-  // A broker that is always late is level with the log most of the time.
+  const lag = broker.lag_records ? [count(broker.lag_records, "record"), ...(broker.lag_ms ? [age(broker.lag_ms)] : [])] : [];
+  const faults = [...(broker.state === "up" ? [] : [broker.state]), ...(broker.given_up ? ["given up"] : [])];
+  if (faults.length) return [[...faults, ...lag].join(", "), "bad"];
+  // A broker that is always a little late is level with the log most of the time.
   if (broker.delay_ms > LATE_MS && broker.lag_ms < 2 * broker.delay_ms) return [`${age(broker.delay_ms)} late`, "warn"];
   if (broker.lag_records === null) return ["unknown", "quiet"];
-  if (broker.lag_records === 0) return ["up to date", "quiet"];
-  const late = broker.lag_ms > 0 ? `, ${age(broker.lag_ms)}` : "";
-  return [`${count(broker.lag_records, "record")}${late}`, "warn"];
+  if (broker.lag_records === 0) return [broker.lag_relative ? "not behind the others" : "up to date", "quiet"];
+  // Healthy brokers of Kafka 3.9 and 4.0 learn of a commit only with the next record.
+  return [lag.join(", "), broker.lag_records === 1 && broker.lag_ms <= IDLE_RECORD_MS ? "quiet" : "warn"];
 }
 
 function showHeld(held) {
@@ -261,14 +320,13 @@ function awaited(held) {
 }
 
 function showRecent(reads) {
-  const notable = reads.filter((read) => !["forward", "write"].includes(read.decision) || read.waited_ms > 0);
+  const notable = reads.filter((read) => !["forward", "write"].includes(read.decision) || read.waited_ms > 0 || read.outcome in TONES);
   const shown = alike(notable.length ? notable : reads).slice(0, RECENT_MAX);
   at("recent").replaceChildren(...shown.map(({ read, more }) => {
     const [what, where, outcome] = clauses(unbroken(read.text));
-    const tone = TONES[read.decision] ?? (read.answered_ms === null ? "quiet" : "good");
     return element("li", {},
       element("time", {}, read.ago_ms < 1000 ? "now" : `${age(read.ago_ms)} ago`),
-      element("div", {}, `${what}; `, element("span", {}, `${where}; `), toned(outcome, tone),
+      element("div", {}, `${what}; `, element("span", {}, `${where}; `), toned(outcome, toneOf(read)),
         element("span", {}, more ? `; ${count(more, read.decision === "write" ? "more write" : "more read")} like it` : "")));
   }));
   if (!shown.length) at("recent").append(empty("No metadata has been read yet."));
@@ -276,11 +334,16 @@ function showRecent(reads) {
     ? "Requests that waited or were sent to another broker. All others went to the client's own broker." : "";
 }
 
+function toneOf(request) {
+  const isProven = request.decision === "write" ? request.outcome === "proven" : request.answered_ms !== null;
+  return TONES[request.outcome ?? request.decision] ?? (isProven ? "good" : "quiet");
+}
+
 // Clients that read the same after one change are one decision to the reader.
 function alike(reads) {
   const groups = new Map();
   for (const read of reads) {
-    const key = JSON.stringify([read.api, read.client_id, read.requires, read.why, TONES[read.decision]]);
+    const key = JSON.stringify([read.api, read.client_id, read.requires, read.why, TONES[read.outcome ?? read.decision]]);
     if (groups.has(key)) groups.get(key).more += 1;
     else groups.set(key, { read, more: 0 });
   }
@@ -299,8 +362,8 @@ function showDemo(demo) {
   for (const path of ["direct", "sidecar", "routing"]) {
     const { reads, stale, uses, refused } = demo[path];
     const [read, write] = [demo.read_ms_p50[path], demo.write_ms_p50[path]];
-    at(`${path}-stale`).textContent = reads ? `${digits((100 * stale) / reads)} %` : "0 %";
-    at(`${path}-refused`).textContent = uses ? `${digits((100 * refused) / uses)} %` : "0 %";
+    at(`${path}-stale`).textContent = reads ? `${digits((100 * stale) / reads)} %` : "–";
+    at(`${path}-refused`).textContent = uses ? `${digits((100 * refused) / uses)} %` : "–";
     at(`${path}-detail`).textContent =
       `${number(stale)} of ${count(reads, "read")}, ${number(refused)} of ${count(uses, "use")}.`
       + (read === null || write === null ? "" : ` A read takes ${milliseconds(read)} at the median, a write ${milliseconds(write)}.`);

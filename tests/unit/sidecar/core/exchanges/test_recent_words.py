@@ -38,7 +38,7 @@ READ: Final = RecentRead(
 )
 WHO: Final = "Metadata v13 of client app-1"
 SOURCE: Final = "(own CreateTopics 3 ms earlier)"
-WHERE: Final = "brokers 1 at 1 234, 2 at 1 234, 3 at 1 190"
+WHERE: Final = "broker 3 last seen 44 records behind"
 UNHELD: Final = replace(READ, waited_ms=0.0, held_why=None, why=WaitReason.EARLIER_READ, write=None)
 
 
@@ -51,7 +51,7 @@ UNHELD: Final = replace(READ, waited_ms=0.0, held_why=None, why=WaitReason.EARLI
             f"{WHO} required offset 1 234 (own CreateTopics 44 ms earlier); {WHERE}; answered by 2",
         ),
         (UNHELD, f"{WHO} required offset 1 234 (shown by an earlier read); {WHERE}; answered by 2"),
-        (replace(UNHELD, offset=UNKNOWN_OFFSET, why=None), f"{WHO} required nothing; {WHERE}; answered by 2"),
+        (replace(UNHELD, offset=UNKNOWN_OFFSET, why=None), f"{WHO} required nothing; 3 brokers up; answered by 2"),
         (
             replace(READ, write=AcknowledgedWrite(ApiKey.DELETE_TOPICS, "app-2", -25_000.0)),
             f"{WHO} waited 41 ms for offset 1 234 (DeleteTopics of client app-2 30 s earlier); {WHERE}; answered by 2",
@@ -66,7 +66,7 @@ UNHELD: Final = replace(READ, waited_ms=0.0, held_why=None, why=WaitReason.EARLI
         ),
         (
             replace(READ, offset=UNKNOWN_OFFSET, decision="error", node_id=None, answered_ms=None),
-            f"{WHO} waited 41 ms for the end of the metadata log {SOURCE}; {WHERE}; answered with an error",
+            f"{WHO} waited 41 ms for the end of the metadata log {SOURCE}; 3 brokers up; answered with an error",
         ),
         (
             replace(READ, decision="close", node_id=None, answered_ms=None),
@@ -92,7 +92,9 @@ UNHELD: Final = replace(READ, waited_ms=0.0, held_why=None, why=WaitReason.EARLI
         ),
         (
             replace(UNHELD, brokers=brokers(b1=1, b2=2000, b3=3, b4=4, b5=5, b6=6)),
-            f"{WHO} required offset 1 234 (shown by an earlier read); 6 brokers, 2 at 2 000; answered by 2",
+            f"{WHO} required offset 1 234 (shown by an earlier read); broker 1 last seen 1 233 records behind, "
+            "broker 3 last seen 1 231 records behind, broker 4 last seen 1 230 records behind, and 2 more; "
+            "answered by 2",
         ),
     ],
 )
@@ -132,35 +134,40 @@ def test_a_write_that_is_not_remembered_is_not_named():
 
 
 @pytest.mark.parametrize(
-    ("count", "words"),
-    [(0, "no broker known"), (5, "brokers 1 at 7, 2 at 7, 3 at 7, 4 at 7, 5 at 7"), (6, "6 brokers")],
+    ("known", "words"),
+    [
+        ({}, "no broker known"),
+        (brokers(b2=1230), "broker 2 not behind"),
+        (brokers(b1=1234, b2=1300), "no broker behind"),
+        (brokers(b1=1233, b2=1234, b3=1232), "broker 3 last seen 2 records behind, broker 1 last seen 1 record behind"),
+        ({1: Broker(node_id=1, up=True, visible=1234, overloaded=True)}, "broker 1 overloaded"),
+    ],
 )
-def test_up_to_five_brokers_are_listed(count, words):
-    known = brokers(**{f"b{n + 1}": 7 for n in range(count)})
-    assert sentence(replace(READ, brokers=known, node_id=None, decision="error")).split("; ")[1] == words
+def test_names_only_brokers_behind(known, words):
+    assert sentence(replace(READ, brokers=known)).split("; ")[1] == words
 
 
 @pytest.mark.parametrize(
     ("outcome", "offset", "waited_for", "text"),
     [
-        (None, None, (), "was not held; 6 brokers; answered at once"),
+        (None, None, (), "was not held; 6 brokers up; answered at once"),
         (
             "proven",
             1234,
             (2,),
-            "waited 41 ms for offset 1 234, last for broker 2; 6 brokers, 2 at 7; answered when all had it",
+            "waited 41 ms for offset 1 234, last for broker 2; no broker behind; answered when all had it",
         ),
         (
             "client_left",
             None,
             (1, 2, 3, 4),
-            "waited 41 ms, last for brokers 1, 2, 3, 4; 6 brokers, 1 at 7; its client left",
+            "waited 41 ms, last for brokers 1, 2, 3, 4; 6 brokers up; its client left",
         ),
         (
             "given_up",
             None,
             (1, 2, 3, 4, 5),
-            "waited 41 ms, last for brokers 1, 2, 3, 4, 5 and perhaps others; 6 brokers, 1 at 7; "
+            "waited 41 ms, last for brokers 1, 2, 3, 4, 5 and perhaps others; 6 brokers up; "
             "answered before all were known to have it",
         ),
     ],
@@ -176,7 +183,7 @@ def test_the_sentence_of_a_write_names_the_brokers_that_it_waited_for(outcome, o
         outcome=outcome,
         offset=offset,
         waited_for=waited_for,
-        brokers=brokers(**{f"b{n + 1}": 7 for n in range(6)}),
+        brokers=brokers(**{f"b{n + 1}": 1234 for n in range(6)}),
         node_id=NodeId(1),
     )
     assert write_sentence(write) == f"CreateTopics v7 {text}"
