@@ -76,6 +76,7 @@ class FakeBroker:
         versions: The supported versions of each API key, (min, max).
         accepted: The number of connections accepted so far.
         carries_state: Whether it implements the proposal: flexible responses contain cluster id and position.
+        queue_s: How long requests wait in its request queue. As in Kafka, a login and the requests before it do not.
     """
 
     def __init__(self, cluster: "FakeCluster", node_id: int) -> None:
@@ -94,6 +95,7 @@ class FakeBroker:
         self.versions = {int(key): (found[0], found[-1]) for key in ApiKey if (found := known_versions(key))}
         self.accepted = 0
         self.carries_state = False
+        self.queue_s = 0.0
         self._encoded_api_versions: tuple[int, Mapping[str, Any], bytes] = -1, {}, b""
         self._cluster = cluster
         self._server: asyncio.Server | None = None
@@ -195,6 +197,8 @@ class FakeBroker:
             session.takes_raw_tokens = key == ApiKey.SASL_HANDSHAKE and version == 0
         elif session is not None and session.principal is None and key != ApiKey.API_VERSIONS:
             raise HangUp
+        elif self.queue_s and (session is None or session.principal is not None):
+            await asyncio.sleep(self.queue_s)
         if handler is None:
             raise HangUp
         body = handler(request)

@@ -43,10 +43,10 @@ class Unwatch:
 
 @dataclass(frozen=True, slots=True)
 class CheckProbe:
-    """A probe of this broker is overdue: check its port, and try one new connection, without a login.
+    """A probe of this broker is overdue: check its port, and try one new connection.
 
-    If that fails, or responds while the probe connection is still silent, close all connections to the broker, and
-    report `events.ProbeClosed`.
+    If the new connection cannot be opened, or responds after its login while the probe connection is still silent,
+    close all connections to the broker, and report `events.ProbeClosed`.
     """
 
     node_id: NodeId

@@ -49,15 +49,16 @@ class ResponseTimes:
 
     Attributes:
         limit_ms: a response that takes longer is slow; infinite until two brokers can be compared.
+        quickest_ms: the latest response time of the quickest broker; infinite if no broker has responded.
         overloaded: the brokers that reads should avoid.
     """
 
     def __init__(self) -> None:
         self.limit_ms = inf
+        self.quickest_ms = inf
         self.overloaded: set[NodeId] = set()
         self._histories: dict[NodeId, _History] = {}
         self._latest_ms: dict[NodeId, float] = {}
-        self._quickest_ms = inf
         self._sent_ms: dict[NodeId, float] = {}
         # The same as `_sent_ms`, without the probes that were found overdue. The oldest probe comes first.
         self._on_time: dict[NodeId, float] = {}
@@ -146,9 +147,9 @@ class ResponseTimes:
         former_ms = self._latest_ms.get(node_id, -inf)
         self._latest_ms[node_id] = took_ms
         # Only the quickest broker's time sets the limit. A search after every probe is slow in a large cluster.
-        if min(former_ms, took_ms) <= self._quickest_ms:
+        if min(former_ms, took_ms) <= self.quickest_ms:
             self._update_limit()
 
     def _update_limit(self) -> None:
-        self._quickest_ms = min(self._latest_ms.values(), default=inf)
-        self.limit_ms = 2 * self._quickest_ms + SLACK_MS if len(self._latest_ms) > 1 else inf
+        self.quickest_ms = min(self._latest_ms.values(), default=inf)
+        self.limit_ms = 2 * self.quickest_ms + SLACK_MS if len(self._latest_ms) > 1 else inf

@@ -118,7 +118,8 @@ class BrokerConnection(asyncio.Protocol):
         position: the offset of its metadata image when the connection was opened; -1 if it reports none.
         reauthenticate_after_s: time between authentications; None if the session does not expire.
         session: how it has authenticated; None if it has not.
-        round_trip_s: how long the last call of `api_versions` took.
+        round_trip_s: how long the last timed request took, such as `api_versions`. Before a login this is only the
+            network's share of a response time, because the broker responds without queueing the request.
     """
 
     def __init__(self, address: HostPort, frame_bytes_max: int, client_id: str = CLIENT_ID) -> None:
@@ -252,7 +253,9 @@ class BrokerConnection(asyncio.Protocol):
         self._on_delay = on_delay
         self.throttled((self._muted_until_s - time.monotonic()) * 1000)
 
-    def check_if_idle(self, probe_timeout_ms: int, reference: "BrokerConnection | None" = None) -> None:
+    def check_if_idle(
+        self, probe_timeout_ms: int, reference: "BrokerConnection | None" = None, *, response_ms: float = 0.0
+    ) -> None:
         """Closes an idle connection soon if it leads nowhere any more; to be called before a request is sent.
 
         That request may take long for good reasons; the ApiVersions request that this puts ahead of it does not.
@@ -260,10 +263,11 @@ class BrokerConnection(asyncio.Protocol):
         Args:
             reference: a connection to the same broker, which has to answer a later request first. A broker that is
                 merely slow then keeps this connection.
+            response_ms: how long the broker takes to answer probes at present.
         """
         idle_s = time.monotonic() - max(self._received_s, self._muted_until_s)
         if idle_s > IDLE_S and self.is_open and not self._waiting and self._queued_requests is None:
-            timeout_s = probe_timeout_ms / 4000 + 2 * self.round_trip_s
+            timeout_s = probe_timeout_ms / 4000 + 2 * max(self.round_trip_s, response_ms / 1000)
             check = asyncio.get_running_loop().call_later(timeout_s, self._close_if_silent, self._responses, reference)
             self._idle_check = check
             self.send_api_versions(lambda _: check.cancel())

@@ -49,6 +49,7 @@ from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.description import cluster_id_in, describe, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.node_check import NodeCheck
+from tidegate.sidecar.net.brokers.probe_trial import ProbeTrial
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.unpatched import random, time
@@ -136,8 +137,9 @@ class BrokerProbe:
         self._other_cluster: str | None = None
         self._on_other_cluster = on_other_cluster
         self._probe_connection: BrokerConnection | None = None
-        # The attempt to open another connection while a probe is overdue, and the connection if it has won.
-        self._trial: asyncio.Task[None] | None = None
+        self._trial = ProbeTrial(self._open_without_login, self._replace_probe_connection)
+        self._running_trial: asyncio.Task[None] | None = None
+        # The connection that has won a trial, until it becomes the probe connection.
         self._replacement: BrokerConnection | None = None
         self._carries_state = False
         self._node_check = NodeCheck(address.node_id, probes.cluster, self._start_correction)
@@ -275,6 +277,7 @@ class BrokerProbe:
 
         def on_response(response: ApiVersions) -> None:
             self.fault = None
+            self._trial.probe_answered()
             self._end_trial()
             if self._node_check.is_misdirected:
                 event = PositionReceived(self.node_id, sent, None, response.versions, is_misdirected=True)
@@ -283,31 +286,26 @@ class BrokerProbe:
             self._owner.handle(event)
 
         if self._probe_connection is not None:
+            self._trial.probe_sent()
             self._probe_connection.send_api_versions(on_response)
 
     def check_probe(self) -> None:
         """Finds out whether a probe is overdue because its connection leads nowhere, as after a balancer dropped it."""
-        if self._probe_connection is not None and (self._trial is None or self._trial.done()):
-            self._trial = self.start_task(self._try_new_connection(self._probe_connection))
+        old = self._probe_connection
+        if old is not None and (self._running_trial is None or self._running_trial.done()):
+            self._running_trial = self.start_task(self._trial.run(old, self.login, self._connector.timeout_ms))
 
-    async def _try_new_connection(self, old: BrokerConnection) -> None:
-        """Needs no login, which would add to the load of a slow broker."""
-        responses = old.responses
-        try:
-            new = await self._connector.open(self._server, await self._addresses(), Priority.PROBE)
-        except BrokerUnavailable:
-            new = None
-        # Any response shows that the old connection works; the probe may be queued behind other requests.
-        if old.is_open and old.responses == responses:
-            self._replacement = new
-            self.reset_probe()
-        elif new is not None:
-            new.close()
+    async def _open_without_login(self) -> BrokerConnection:
+        return await self._connector.open(self._server, await self._addresses(), Priority.PROBE)
+
+    def _replace_probe_connection(self, replacement: BrokerConnection | None) -> None:
+        self._replacement = replacement
+        self.reset_probe()
 
     def _end_trial(self) -> None:
-        if self._trial is not None:
-            self._trial.cancel()
-            self._trial = None
+        if self._running_trial is not None:
+            self._running_trial.cancel()
+            self._running_trial = None
 
     def mark_down(self) -> None:
         """Closes all connections but the probe connection, on which only the overdue probe is still awaited."""
@@ -363,12 +361,14 @@ class BrokerProbe:
         connection = spare or self._replacement
         self._replacement = None
         if connection is None:
-            connection = await self._connector.open(self._server, await self._addresses(), Priority.PROBE)
+            connection = await self._open_without_login()
         self._resolved = connection.address
         self._was_tried.set()
         try:
             if spare is None:
-                await connection.log_in(self.login, self._connector.timeout_ms)
+                if connection.session is None:
+                    await connection.log_in(self.login, self._connector.timeout_ms)
+                connection.ensure_open()
                 self._own(connection)
             await self._inspect(connection)
             connection.ensure_open()
@@ -396,7 +396,11 @@ class BrokerProbe:
             return
         state = UNASKED if can_carry(ApiKey.METADATA, version) else None
         async with in_time(self._connector.timeout_ms):
+            sent_s = time.monotonic()
             payload = await connection.response_to(ApiKey.METADATA, version, NO_TOPICS, state)
+            if connection.session is not None:
+                # The responses before the login have not waited in the broker's request queue.
+                connection.round_trip_s = time.monotonic() - sent_s
             cluster_id = cluster_id_in(payload, version)
             if ids_differ(cluster_id, self._members.cluster_id):
                 # Asked again as discovery asks, because a gateway may replace the id in only one kind of response.

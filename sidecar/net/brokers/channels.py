@@ -76,7 +76,8 @@ class Channels:
 
     def _use(self, channel: _Channel) -> BrokerConnection:
         channel.last_used_s = self._loop.time()
-        channel.connection.check_if_idle(self._broker.timeout_ms)
+        response_ms = self._driver.core.cluster.position_probes.response_ms(self._node_id, self._driver.now_ms())
+        channel.connection.check_if_idle(self._broker.timeout_ms, response_ms=response_ms or 0.0)
         return channel.connection
 
     async def open_channel(self, identity: Identity) -> None:

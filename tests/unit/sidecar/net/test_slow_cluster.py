@@ -6,11 +6,14 @@ import math
 
 import pytest
 
+from tests.support.fake_broker import HangUp
 from tests.support.simulated_time import elapsed_s, in_simulated_time, sleep_until
 from tests.unit.sidecar.net.brokers.network import SILENCE, failure, ignore, logged, wait
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import METADATA, about, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.actions import OpenChannel
+from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.net.brokers.reachability import PortState
 
@@ -49,6 +52,24 @@ class Scene:
 
     def delay_all(self, delay_s):
         self.delays_s = dict.fromkeys(self.delays_s, delay_s)
+
+    def saturate(self, queue_s):
+        """Unlike `delay_all`, this does not delay logins."""
+        for broker in self.sidecar.brokers.values():
+            broker.queue_s = queue_s
+
+    def logins(self, node_id):
+        return len(self.sidecar.brokers[node_id].asked_for(ApiKey.SASL_AUTHENTICATE))
+
+    def probe_connection(self, node_id):
+        return self.sidecar.app.driver.broker_pool.broker(node_id).probe_connection
+
+    async def stall_one_probe(self, queue_s):
+        """Has broker 1 answer one probe late, and the next probe at once."""
+        for each_s in (queue_s, 0):
+            self.saturate(each_s)
+            await self.probe(1)
+            await wait(each_s + 1.1)
 
     async def sample(self):
         while True:
@@ -266,3 +287,88 @@ async def test_idle_probe_of_slow_cluster_does_not_spread(network, caplog):
         await wait(8)
         reached = [node_id for node_id, broker in scene.sidecar.brokers.items() if len(broker.asked) > asked[node_id]]
         assert len(reached) == 3
+
+
+# A saturated broker with SASL responds at once until the login, and late afterwards.
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("broker_count", "queue_s"), [(3, 1.6), (3, 2.5), (1, 1.6)])
+@in_simulated_time
+async def test_saturated_cluster_is_not_down(network, caplog, broker_count, queue_s):
+    async with scene_of(network, caplog, broker_count, **with_logins()) as scene:
+        clients = [await scene.sidecar.connect(node_id) for node_id in scene.delays_s]
+        for client in clients:
+            await client.log_in("bob")
+        scene.saturate(queue_s)
+        await asyncio.gather(*(scene.read_until(client, 35) for client in clients))
+        assert (scene.failures, scene.unproven, scene.down, scene.states) == ([], 0, set(), {(True, "full")})
+        closed = [wire for wire in network.wires if wire.is_closing() and b"alice" in wire.written]
+        assert len(closed) == broker_count, "of the sidecar's logins, only one trial for each broker was in vain"
+
+
+def hang_up(_request):
+    raise HangUp
+
+
+@pytest.mark.parametrize(
+    "authenticate",
+    [lambda _: {"error_code": 58, "auth_bytes": b""}, hang_up, lambda _: None],
+    ids=["refused", "closed", "no response"],
+)
+@in_simulated_time
+async def test_failed_trial_login_keeps_the_connection(network, caplog, authenticate):
+    async with scene_of(network, caplog, 1, **with_logins()) as scene:
+        old = scene.probe_connection(1)
+        opened = len(network.wires)
+        scene.sidecar.brokers[1].handlers[ApiKey.SASL_AUTHENTICATE] = authenticate
+        await scene.stall_one_probe(3)
+        assert old.is_open
+        assert (scene.down, scene.states) == (set(), {(True, "full")})
+        assert network.wires[opened].is_closing()
+
+
+@in_simulated_time
+async def test_repeated_stalls_cost_one_login(network, caplog):
+    async with scene_of(network, caplog, 1, **with_logins()) as scene:
+        logins = scene.logins(1)
+        for queue_s in (1.6, 1.2, 3, 1.6, 2):
+            await scene.stall_one_probe(queue_s)
+        assert scene.logins(1) == logins + 1
+
+
+@pytest.mark.parametrize(("later_s", "replaced_s"), [(0, 3.2), (60, 1)])
+@in_simulated_time
+async def test_drop_after_a_stall_is_noticed(network, caplog, later_s, replaced_s):
+    async with scene_of(network, caplog, 1, **with_logins()) as scene:
+        await scene.stall_one_probe(1.6)
+        await wait(later_s)
+        old = scene.probe_connection(1)
+        wire = next(wire for wire in network.wires if wire.protocol is old)
+        wire.stall()
+        await scene.probe(1)
+        await scene.time_until(lambda: wire.buffered_bytes)
+        assert await scene.time_until(lambda: not old.is_open) == about(replaced_s - 0.06)
+        logins = [each.connection for each in scene.sidecar.brokers[1].asked_for(ApiKey.SASL_AUTHENTICATE)]
+        assert len(logins) == len(set(logins)), "the new connection logs in only once"
+
+
+@in_simulated_time
+async def test_first_probe_expects_the_queue(network, caplog):
+    async with scene_of(network, caplog, **with_logins()) as scene:
+        scene.sidecar.brokers[2].queue_s = 1.6
+        scene.probe_connection(2).close()
+        await wait(10)
+        assert scene.cluster.live == [1, 2, 3]
+        assert not scene.sidecar.counters.probe_failures
+
+
+@in_simulated_time
+async def test_idle_channel_expects_the_queue(network, caplog):
+    async with scene_of(network, caplog, 1, **with_logins()) as scene:
+        pool = scene.sidecar.app.driver.broker_pool
+        scene.saturate(0.6)
+        await scene.probe(1)
+        pool.execute(OpenChannel(1, OWN))
+        await wait(5)
+        assert await pool._channels[1].channel(OWN).call_newest(ApiKey.METADATA, {"topics": []})
