@@ -77,6 +77,8 @@ class Checks:
             return {"topics": [{"name": name, "partitions": [{"partition_index": 0, "error_code": error_code}]}]}
         if not is_shown:
             return {"topics": [{"name": name, "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "partitions": []}]}
-        # Any broker may lead a partition.
-        partitions = [{"partition_index": 0, "leader_id": process.node_id, "isr_nodes": []}]
+        # Every broker has a replica, as the leader or as a follower.
+        replicas = sorted(self._driver.world.nodes)
+        leader_id = replicas[offset % len(replicas)]
+        partitions = [{"partition_index": 0, "leader_id": leader_id, "replica_nodes": replicas, "isr_nodes": []}]
         return {"topics": [{"name": name, "error_code": 0, "partitions": partitions}]}

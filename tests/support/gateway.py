@@ -40,6 +40,7 @@ class Gateway:
         versions: the highest version that is offered of an API; None: none.
         quorum_fault: the error code of DescribeQuorum, or `CLOSE`.
         epochs: the FinalizedFeaturesEpoch of a broker instead of its own; -1: none.
+        ignores_replica_id: every ListOffsets request counts as a consumer's.
         round_trip_s: delays each response; the first of a connection also for the handshakes of TCP and TLS 1.2.
         throttle_ms: a connection is muted for so long after ApiVersions, Metadata and DescribeCluster.
         forgets_after_s: a connection of Tidegate's own that was idle for longer leads nowhere any more.
@@ -53,6 +54,7 @@ class Gateway:
         self.versions = {}
         self.quorum_fault = None
         self.epochs = {}
+        self.ignores_replica_id = False
         self.round_trip_s = 0.0
         self.throttle_ms = 0
         self.forgets_after_s = math.inf
@@ -107,7 +109,7 @@ class Gateway:
     async def _exchange(self, node_id, reader, writer, broker):
         idle_since_s = time.monotonic()
         request = await _read_frame(reader)
-        header, _ = read_request_header(request)
+        header, start = read_request_header(request)
         if header.client_id == CLIENT_ID:
             self.own_requests[header.api_key] += 1
             self.own_log.append((time.monotonic(), node_id, request))
@@ -117,6 +119,8 @@ class Gateway:
                 self.forgotten += 1
                 await reader.read()
                 raise EOFError
+        if self.ignores_replica_id and header.api_key == ApiKey.LIST_OFFSETS:
+            request = request[:start] + (-1).to_bytes(4, signed=True) + request[start + 4 :]
         throttle_ms = self.throttle_ms if header.api_key in _REWRITTEN else 0
         if (response := self._refusal(header)) is None:
             broker[1].write(frame(request))

@@ -15,6 +15,7 @@ from tidegate.codec.software import Software
 
 NO_RECORDS: Final = "Tidegate's backend keeps no records: produce and consume with a real Kafka cluster."
 _EARLIEST_AND_LATEST: Final = (-2, -1)
+_DEBUGGING_REPLICA_ID: Final = -2
 
 
 def final_error(wanted: ErrorCode, client_id: str | None, software: Software) -> ErrorCode:
@@ -32,16 +33,18 @@ def init_producer_id() -> Body:
 
 
 def list_offsets(request: Mapping[str, Any], reader: Reader) -> Body:
-    """ListOffsets (2): each partition that this broker leads is empty."""
-    return {"topics": (_offsets(topic, reader) for topic in request["topics"])}
+    """ListOffsets (2): each partition is empty. As in Kafka, followers answer only the debugging replica id."""
+    leader_only = request["replica_id"] != _DEBUGGING_REPLICA_ID
+    return {"topics": (_offsets(topic, reader, leader_only=leader_only) for topic in request["topics"])}
 
 
-def _offsets(topic: Mapping[str, Any], reader: Reader) -> Body:
+def _offsets(topic: Mapping[str, Any], reader: Reader, *, leader_only: bool) -> Body:
     name = topic["name"]
-    return {"name": name, "partitions": (_offset(name, asked, reader) for asked in topic["partitions"])}
+    partitions = (_offset(name, asked, reader, leader_only=leader_only) for asked in topic["partitions"])
+    return {"name": name, "partitions": partitions}
 
 
-def _offset(name: str, asked: Mapping[str, Any], reader: Reader) -> Body:
+def _offset(name: str, asked: Mapping[str, Any], reader: Reader, *, leader_only: bool) -> Body:
     index, epoch = asked["partition_index"], asked.get("current_leader_epoch", -1)
     topic = reader.image.topics.by_name.get(name)
     code = ErrorCode.NONE
@@ -53,7 +56,7 @@ def _offset(name: str, asked: Mapping[str, Any], reader: Reader) -> Body:
         code = ErrorCode.NOT_LEADER_OR_FOLLOWER
     elif epoch not in (-1, partition.leader_epoch):
         code = ErrorCode.FENCED_LEADER_EPOCH if epoch < partition.leader_epoch else ErrorCode.UNKNOWN_LEADER_EPOCH
-    elif partition.leader != reader.node_id:
+    elif leader_only and partition.leader != reader.node_id:
         code = ErrorCode.NOT_LEADER_OR_FOLLOWER
     offset = 0 if code is ErrorCode.NONE and asked["timestamp"] in _EARLIEST_AND_LATEST else -1
     return {"partition_index": index, "error_code": code.value, "offset": offset}

@@ -3,6 +3,9 @@
 Every broker must show all partitions with a leader, the leaders must respond to ListOffsets, and as many replicas must
 be in sync as `min.insync.replicas` requires. A leader takes a Produce request by the same check as ListOffsets: whether
 it leads the partition. Whether a principal may write, and whether the disk has room, only a record can show.
+
+Followers are checked for the sake of consumer groups. A broker creates the logs of the partitions that it leads, then
+those that it follows, and only then tells its coordinators of a new topic (`BrokerMetadataPublisher.onMetadataUpdate`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -16,19 +19,27 @@ from tidegate.sidecar.core.cluster.ids import NodeId
 Body = Mapping[str, Any]
 
 _LATEST: Final = -1
+_CONSUMER_REPLICA_ID: Final = -1
+_DEBUGGING_REPLICA_ID: Final = -2
 _TOPIC: Final = 2
 _MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Partition:
-    """A partition as Metadata describes it; ``in_sync`` is the number of replicas in sync."""
+    """A partition as Metadata describes it.
+
+    Attributes:
+        in_sync: the number of replicas in sync.
+        followers: the replicas that are neither the leader nor offline.
+    """
 
     topic: str
     index: int
     leader_id: NodeId
     leader_epoch: int
     in_sync: int
+    followers: frozenset[NodeId] = frozenset()
 
 
 def metadata_request(topics: Iterable[str]) -> dict[str, Any]:
@@ -50,10 +61,15 @@ def partitions(response: Body) -> list[Partition]:
             leader_id=NodeId(partition["leader_id"]),
             leader_epoch=partition.get("leader_epoch", -1),
             in_sync=len(partition["isr_nodes"]),
+            followers=_followers(partition),
         )
         for topic in response["topics"]
         for partition in topic["partitions"]
     ]
+
+
+def _followers(partition: Body) -> frozenset[NodeId]:
+    return frozenset(partition["replica_nodes"]) - {partition["leader_id"], *partition.get("offline_replicas", ())}
 
 
 def without_leaders(node_id: NodeId, response: Body) -> Iterator[str]:
@@ -87,9 +103,24 @@ def disagreements(responses: Mapping[NodeId, Body]) -> Iterator[str]:
 
 def offset_requests(found: Iterable[Partition]) -> dict[NodeId, dict[str, Any]]:
     """Returns a ListOffsets request for each leader."""
-    leaders: dict[NodeId, dict[str, list[dict[str, Any]]]] = {}
-    for partition in found:
-        leaders.setdefault(partition.leader_id, {}).setdefault(partition.topic, []).append(
+    return _list_offsets(((partition.leader_id, partition) for partition in found), _CONSUMER_REPLICA_ID)
+
+
+def follower_requests(found: Iterable[Partition]) -> dict[NodeId, dict[str, Any]]:
+    """Returns a ListOffsets request for each follower, which succeeds once the follower has created its logs.
+
+    Kafka skips the check of leadership for the debugging replica id, so these requests cannot replace the leaders'.
+    Redpanda and the backend up to 0.6.0 ignore that id, and always return NOT_LEADER_OR_FOLLOWER. So send these
+    requests only to brokers with a position, and let a later position end the wait too.
+    """
+    replicas = ((node_id, partition) for partition in found for node_id in partition.followers)
+    return _list_offsets(replicas, _DEBUGGING_REPLICA_ID)
+
+
+def _list_offsets(replicas: Iterable[tuple[NodeId, Partition]], replica_id: int) -> dict[NodeId, dict[str, Any]]:
+    brokers: dict[NodeId, dict[str, list[dict[str, Any]]]] = {}
+    for node_id, partition in replicas:
+        brokers.setdefault(node_id, {}).setdefault(partition.topic, []).append(
             {
                 "partition_index": partition.index,
                 "current_leader_epoch": partition.leader_epoch,
@@ -97,11 +128,11 @@ def offset_requests(found: Iterable[Partition]) -> dict[NodeId, dict[str, Any]]:
             }
         )
     return {
-        leader_id: {
-            "replica_id": -1,
+        node_id: {
+            "replica_id": replica_id,
             "topics": [{"name": name, "partitions": indexes} for name, indexes in topics.items()],
         }
-        for leader_id, topics in leaders.items()
+        for node_id, topics in brokers.items()
     }
 
 

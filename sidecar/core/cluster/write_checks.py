@@ -39,7 +39,7 @@ class Describe:
     Attributes:
         node_id: the only broker that can be asked; None: each one speaks for itself.
         as_writer: to other principals the object looks absent, without an error.
-        in_effect: returns a further check for a broker that has shown the object, if the write must be in effect.
+        in_effect: takes a response that shows the object, and returns the checks that prove the write's effect.
     """
 
     api_key: int
@@ -65,8 +65,10 @@ class BeginLogin(NamedTuple):
 
 Check = Describe | BeginLogin | None
 """None: a part of the write that no response shows."""
+FurtherChecks = Callable[[Broker, bool], list[Describe]]
+"""Takes any broker that shows the object, and whether the broker has a position; returns that broker's checks."""
 _Checks = Iterator[Check]
-_InEffect = Callable[[Broker, Body], Describe | None]
+_InEffect = Callable[[Body], FurtherChecks]
 
 _NO_ID: Final = bytes(16)
 _REFUSALS: Final = frozenset(
@@ -104,15 +106,26 @@ def _all(results: Iterable[CheckResult]) -> CheckResult:
 # Topics
 
 
-def _serves_its_partitions(broker: Broker, metadata: Body) -> Describe | None:
-    def judge(response: Body) -> CheckResult:
-        return _shown_if(not any(topic_checks.without_offsets(broker.node_id, response)))
+def _has_its_logs(metadata: Body) -> FurtherChecks:
+    """A broker has to serve the partitions that it leads, and to have logs for those that it follows."""
+    partitions = topic_checks.partitions(metadata)
+    to_leaders = topic_checks.offset_requests(partitions)
+    to_followers = topic_checks.follower_requests(partitions)
 
-    request = topic_checks.offset_requests(topic_checks.partitions(metadata)).get(broker.node_id)
-    return Describe(ApiKey.LIST_OFFSETS, request, judge) if request and broker.has_logs else None
+    def judge(node_id: NodeId, response: Body) -> CheckResult:
+        return _shown_if(not any(topic_checks.without_offsets(node_id, response)))
+
+    def checks(broker: Broker, has_position: bool) -> list[Describe]:
+        if not broker.has_logs:
+            return []
+        node_id = broker.node_id
+        requests = [to_leaders.get(node_id), to_followers.get(node_id) if has_position else None]
+        return [Describe(ApiKey.LIST_OFFSETS, request, partial(judge, node_id)) for request in requests if request]
+
+    return checks
 
 
-def _names_are_free(broker: Broker, metadata: Body) -> Describe | None:
+def _names_are_free(metadata: Body) -> FurtherChecks:
     """With ZooKeeper, a deleted topic keeps its name until its replicas are gone; only CreateTopics tells.
 
     The request cannot create it: it is only validated, and has one replica twice, which Kafka checks after the name.
@@ -123,16 +136,18 @@ def _names_are_free(broker: Broker, metadata: Body) -> Describe | None:
         codes = {topic["error_code"] for topic in response["topics"]}
         return CheckResult.REFUSED if codes & _REFUSALS else _shown_if(ErrorCode.TOPIC_ALREADY_EXISTS not in codes)
 
-    invalid = {"num_partitions": -1, "replication_factor": -1, "assignments": [{"broker_ids": [broker.node_id] * 2}]}
-    gone = [{"name": topic["name"], **invalid} for topic in metadata["topics"] if topic["error_code"]]
-    has_zookeeper = ApiKey.STOP_REPLICA in broker.versions
-    request = {"topics": gone, "validate_only": True}
-    return Describe(ApiKey.CREATE_TOPICS, request, judge) if gone and has_zookeeper else None
+    def checks(broker: Broker, has_position: bool) -> list[Describe]:
+        assignments = [{"broker_ids": [broker.node_id] * 2}]
+        invalid = {"num_partitions": -1, "replication_factor": -1, "assignments": assignments}
+        gone = [{"name": topic["name"], **invalid} for topic in metadata["topics"] if topic["error_code"]]
+        has_zookeeper = ApiKey.STOP_REPLICA in broker.versions
+        request = {"topics": gone, "validate_only": True}
+        return [Describe(ApiKey.CREATE_TOPICS, request, judge)] if gone and has_zookeeper else []
+
+    return checks
 
 
-def _topics(
-    judges: Mapping[str, Callable[[Body], CheckResult]], in_effect: _InEffect = _serves_its_partitions
-) -> _Checks:
+def _topics(judges: Mapping[str, Callable[[Body], CheckResult]], in_effect: _InEffect = _has_its_logs) -> _Checks:
     """Yields one Metadata request for these topics, each with the judge of its entry in the response."""
 
     def judge(response: Body) -> CheckResult:

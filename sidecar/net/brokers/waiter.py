@@ -5,13 +5,14 @@ The rules are in `sidecar.core.cluster.catching_up` and `topic_checks`.
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster import topic_checks
 from tidegate.sidecar.core.cluster.catching_up import CatchingUp
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.ids import NodeId, Offset
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.cluster_client import ClusterClient
 from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
@@ -23,6 +24,8 @@ RECONNECT_PAUSE_S: Final = 0.25
 """After no broker has described the cluster: each attempt is a connection, and perhaps a line in somebody's log."""
 STARTING_PAUSE_S: Final = 0.1
 """While too few brokers are live, which may last for minutes."""
+FOLLOWERS_S_MAX: Final = 3.0
+"""Limits the wait for a follower that neither passes its check nor shows a later position."""
 _CLAUSES_MAX: Final = 10
 _OPTIONAL: Final[Mapping[int, str]] = {
     ApiKey.LIST_OFFSETS: "serves its partitions",
@@ -69,7 +72,8 @@ async def wait_caught_up(
     """Returns when all live brokers show all that was committed before the call.
 
     Args:
-        topics: they must also be there, with leaders that serve all their partitions.
+        topics: they must also be there, with leaders that serve all their partitions. Followers are waited for
+            too, but a follower that is not ready is only listed in `CaughtUp.unproven`.
         effective: brokers must also act upon what they show.
         brokers: at least so many must be live.
 
@@ -86,6 +90,7 @@ async def wait_caught_up(
         if not waiter.has_result:
             raise ClusterUnreachable(no_response(client)) from None
         raise waiter.fault or NotCaughtUp(waiter.missing, timeout_s) from None
+    await waiter.wait_for_followers(min(FOLLOWERS_S_MAX, started_s + timeout_s - time.monotonic()))
     return CaughtUp(
         offset=waiter.rules.target,
         brokers=waiter.node_ids,
@@ -120,6 +125,8 @@ class _Waiter:
         self._client = client
         self._topics = topics
         self._brokers = brokers
+        self._with_position: set[NodeId] = set()
+        self._partitions: list[topic_checks.Partition] = []
 
     @property
     def has_result(self) -> bool:
@@ -147,8 +154,34 @@ class _Waiter:
                     continue
                 self.missing = self.rules.missing(survey) or await self._missing_topics()
                 if not self.missing:
+                    self._with_position = {broker.node_id for broker in survey.brokers if broker.offset is not None}
                     return
             await asyncio.sleep(PAUSE_S)
+
+    async def wait_for_followers(self, timeout_s: float) -> None:
+        """After `run`, waits until each follower with a position has its logs, or shows a later position."""
+        requests = topic_checks.follower_requests(self._partitions)
+        awaited = self._with_position.intersection(requests)
+        first_offsets: dict[NodeId, Offset] = {}
+
+        async def check(node_id: NodeId) -> None:
+            with suppress(BrokerUnavailable):
+                response = await self._client.call(node_id, ApiKey.LIST_OFFSETS, requests[node_id])
+                if not any(topic_checks.without_offsets(node_id, response)):
+                    awaited.remove(node_id)
+
+        with suppress(TimeoutError, ClusterUnreachable):
+            async with asyncio.timeout(timeout_s):
+                await asyncio.gather(*map(check, sorted(awaited)))
+                while awaited:
+                    # Compare only new positions, because the topics may have been created after the last snapshot.
+                    for broker in (await self._client.survey(self.rules.head)).brokers:
+                        offset = broker.offset
+                        if offset is not None and offset > first_offsets.setdefault(broker.node_id, offset):
+                            awaited.discard(broker.node_id)
+                    await asyncio.sleep(PAUSE_S)
+                    await asyncio.gather(*map(check, sorted(awaited)))
+        self.unproven += [f"that broker {node_id} has created its follower replicas" for node_id in sorted(awaited)]
 
     async def _missing_topics(self) -> list[str]:
         """Asks all brokers for the topics, then the leaders for their offsets, then one broker for the configs."""
@@ -157,13 +190,12 @@ class _Waiter:
         self.unproven = []
         requests = dict.fromkeys(self.node_ids, topic_checks.metadata_request(self._topics))
         shown, missing = await self._ask(ApiKey.METADATA, requests)
-        found: list[topic_checks.Partition] = []
         for node_id, response in shown.items():
             missing += topic_checks.without_leaders(node_id, response)
-            found = topic_checks.partitions(response)
         if missing := missing or list(topic_checks.disagreements(shown)):
             return missing
-        offsets, missing = await self._ask(ApiKey.LIST_OFFSETS, topic_checks.offset_requests(found))
+        self._partitions = topic_checks.partitions(shown[max(shown)])
+        offsets, missing = await self._ask(ApiKey.LIST_OFFSETS, topic_checks.offset_requests(self._partitions))
         for node_id, response in offsets.items():
             missing += topic_checks.without_offsets(node_id, response)
         if missing:
@@ -171,7 +203,7 @@ class _Waiter:
         request = topic_checks.configs_request(self._topics)
         configs, missing = await self._ask(ApiKey.DESCRIBE_CONFIGS, {self.node_ids[0]: request})
         for response in configs.values():
-            too_few, unproven = topic_checks.out_of_sync(found, response)
+            too_few, unproven = topic_checks.out_of_sync(self._partitions, response)
             missing += too_few
             self.unproven += unproven
         return missing

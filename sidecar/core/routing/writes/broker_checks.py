@@ -18,7 +18,7 @@ from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table, response_table
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Check, CheckResult, Describe
+from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Check, CheckResult, Describe, FurtherChecks
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
@@ -55,6 +55,11 @@ class CheckReader:
         self.checks: list[Check] = [None]
         self.shows_effect = False
         self._reading: Pausing[tuple[list[Check], bool]] | None = _read_checks(request, response)
+
+    @property
+    def describes_topics(self) -> bool:
+        """Whether the only check is a Metadata request, whose response has the further checks for all brokers."""
+        return len(self.checks) == 1 and isinstance(self.checks[0], Describe) and self.checks[0].in_effect is not None
 
     def read_on(self) -> bool:
         """Decodes one more piece of the request or response; returns whether the checks are complete."""
@@ -136,6 +141,7 @@ class BrokerVerifier:
     Attributes:
         result: `SHOWN` if the broker has passed all checks, `UNKNOWN` if some could not be made; None before.
         was_late: the broker has responded without the object.
+        further: the checks of the effect, built from the last response that showed the object; None before.
         retry_ms: when `ask` has something to send; `NEVER_MS` while checks are in flight.
     """
 
@@ -154,6 +160,7 @@ class BrokerVerifier:
         self.incarnation = broker.incarnation
         self.result: CheckResult | None = None
         self.was_late = False
+        self.further: FurtherChecks | None = None
         self.retry_ms = self._since_ms = requests.purgatory.turn.now_ms
         self._requests = requests
         self._owner = owner
@@ -164,15 +171,31 @@ class BrokerVerifier:
         self._as_client = False
         self._worst = CheckResult.SHOWN
         self._at_once = 1
-        self._batch: list[CheckResult | None] = []
+        # The worst result so far of each check of the batch, including its further checks.
+        self._batch: list[CheckResult] = []
+        self._unanswered = 0
         self._logins: set[BeginLogin] = set()
+
+    def skip_description(self, broker: Broker, other: "BrokerVerifier") -> None:
+        """Checks only the effect, by the response that ``other`` got, and with the identity that worked there.
+
+        Call this before `ask`, and only if the broker's position proves that the broker shows the object.
+        """
+        self._pending = other._further_checks(broker)
+        self._as_client = other._as_client
+        self._at_once = IN_FLIGHT_MAX
+
+    def _further_checks(self, broker: Broker) -> list[Describe]:
+        assert self.further is not None, "a response has shown the object"
+        return self.further(broker, self._requests.purgatory.cluster.has_position(broker))
 
     def ask(self) -> float:
         """Sends the checks that are due; returns the next retry time, or `NEVER_MS` if done or awaiting responses."""
         while self.result is None and self.retry_ms <= self._requests.purgatory.turn.now_ms:
             self.retry_ms = NEVER_MS
             batch = self._pending[: self._at_once]
-            self._batch = [None] * len(batch)
+            self._batch = [CheckResult.SHOWN] * len(batch)
+            self._unanswered = len(batch)
             if not batch:
                 self._end_batch()
             for place, check in enumerate(batch):
@@ -215,27 +238,28 @@ class BrokerVerifier:
             self.was_late |= result is CheckResult.NOT_YET and isinstance(check, Describe)
             broker = purgatory.cluster.view.brokers.get(request.node_id)
             if result is CheckResult.SHOWN and self._in_effect and isinstance(check, Describe) and check.in_effect:
-                further = check.in_effect(broker, answer) if broker is not None else None
-                if further is not None:
+                self.further = check.in_effect(answer)
+                for further in [] if broker is None else self._further_checks(broker):
+                    self._unanswered += 1
                     self._send(place, further)
-                    purgatory.wake(self._owner)
-                    return
+                purgatory.wake(self._owner)
         if result is CheckResult.REFUSED:
             if self._client is None or request.identity == self._client.identity:
                 result = CheckResult.UNKNOWN
             self._as_client = True
         self._take(place, result)
-        if None not in self._batch:
+        if not self._unanswered:
             purgatory.wake(self._owner)
 
     def _take(self, place: int, result: CheckResult) -> None:
-        self._batch[place] = result
-        if None not in self._batch:
+        self._batch[place] = max(self._batch[place], result)
+        self._unanswered -= 1
+        if not self._unanswered:
             self._end_batch()
 
     def _end_batch(self) -> None:
         now_ms = self._requests.purgatory.turn.now_ms
-        passed = list(takewhile(lambda each: each <= CheckResult.UNKNOWN, (r for r in self._batch if r is not None)))
+        passed = list(takewhile(lambda each: each <= CheckResult.UNKNOWN, self._batch))
         self._pending = self._pending[len(passed) :]
         self._worst = max([self._worst, *passed])
         # Do not log in as a user that may not exist yet, because the broker would count a failed login.

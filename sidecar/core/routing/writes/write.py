@@ -25,6 +25,11 @@ NAMES_MAX: Final = 10_000
 """A write with more names and prefixes counts as naming everything."""
 _CHECKED_REQUEST_BYTES_MAX: Final = 8192
 """A larger request gets no checks, which would take as long as waiting for the next record of the metadata log."""
+DESCRIBERS_MAX: Final = 3
+DESCRIBERS_PAUSE_MS: Final = 50
+"""Only a few brokers are asked to describe new topics, because decoding every broker's response would cost brokers
+times partitions. The first response serves the other brokers. If none comes within the pause, as many more are asked.
+"""
 
 
 class Write(DelayedOperation):
@@ -71,6 +76,9 @@ class Write(DelayedOperation):
         self.session: Session | None = None
         self._writer: ClientConnection | None = None
         self._verifiers: dict[NodeId, BrokerVerifier] = {}
+        # The verifiers that begin with a Metadata request, and when the next may begin.
+        self._describers: list[BrokerVerifier] = []
+        self._next_describer_ms = 0.0
         # The incarnation of each broker that has passed the checks.
         self._passed: dict[NodeId, int] = {}
         self._wanted: set[NodeId] = set()
@@ -230,13 +238,28 @@ class Write(DelayedOperation):
             return None
         retry_ms = NEVER_MS
         now_ms = self._purgatory.turn.now_ms
+        described = next((each for each in self._describers if each.further is not None), None)
+        # A write that timed out may be committed after its head, so each broker has to show the topics itself.
+        shares_description = reader.describes_topics and not self._has_failed
         for broker in showing if reader.shows_effect and len(reader.checks) <= IN_FLIGHT_MAX else ():
             verifier = self._verifiers.get(broker.node_id)
             if verifier is None or verifier.incarnation != broker.incarnation:
+                if described is None and now_ms < self._next_describer_ms:
+                    retry_ms = min(retry_ms, self._next_describer_ms)
+                    continue
                 verifier = BrokerVerifier(self._requests, waiter, broker, reader.checks, self._writer, self._checked)
                 self._verifiers[broker.node_id] = verifier
+                if described is not None:
+                    verifier.skip_description(broker, described)
+                elif shares_description:
+                    self._add_describer(verifier)
             retry_ms = min(retry_ms, verifier.ask() if verifier.retry_ms <= now_ms else verifier.retry_ms)
         return retry_ms
+
+    def _add_describer(self, verifier: BrokerVerifier) -> None:
+        self._describers.append(verifier)
+        if len(self._describers) % DESCRIBERS_MAX == 0:
+            self._next_describer_ms = self._purgatory.turn.now_ms + DESCRIBERS_PAUSE_MS
 
     def _checked(self, verifier: BrokerVerifier) -> None:
         # Ignore a verifier that `stop_checks` has dropped: its response may be about a metadata log that was replaced.
@@ -246,6 +269,8 @@ class Write(DelayedOperation):
     def stop_checks(self) -> None:
         """Drops the checks in progress and keeps the proofs. This also breaks the reference cycle with the waiter."""
         self._verifiers.clear()
+        self._describers.clear()
+        self._next_describer_ms = 0.0
 
     # Proving a pending write
 

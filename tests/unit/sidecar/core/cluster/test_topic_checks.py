@@ -20,6 +20,7 @@ def topic(*leaders: int, error_code: int = 0, in_sync: int = 1) -> dict[str, Any
             "partition_index": index,
             "leader_id": leader,
             "leader_epoch": 5,
+            "replica_nodes": [leader],
             "isr_nodes": list(range(in_sync)),
         }
         for index, leader in enumerate(leaders)
@@ -91,7 +92,8 @@ def test_the_requests_create_nothing_and_ask_as_a_consumer_would() -> None:
     assert topic_checks.metadata_request(["t"]) == {"topics": [{"name": "t"}], "allow_auto_topic_creation": False}
     resource = {"resource_type": 2, "resource_name": "t", "configuration_keys": ["min.insync.replicas"]}
     assert topic_checks.configs_request(["t"]) == {"resources": [resource]}
-    without_epoch = {"name": "t", "partitions": [{"partition_index": 0, "leader_id": 1, "isr_nodes": [1]}]}
+    described = {"partition_index": 0, "leader_id": 1, "replica_nodes": [1], "isr_nodes": [1]}
+    without_epoch = {"name": "t", "partitions": [described]}
     asked = {"partition_index": 0, "current_leader_epoch": -1, "timestamp": -1}
     assert topic_checks.offset_requests(topic_checks.partitions({"topics": [without_epoch]})) == {
         1: {"replica_id": -1, "topics": [{"name": "t", "partitions": [asked]}]}

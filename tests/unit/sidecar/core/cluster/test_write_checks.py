@@ -112,8 +112,8 @@ def test_the_value_of_a_config(value, config, finding):
 def test_only_with_zookeeper_the_name_of_a_deleted_topic_is_tried():
     (check,) = checks_of(ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": "t"}]})
     gone = {"topics": [{"name": "t", "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}]}
-    assert check.in_effect(Broker(node_id=1, versions={ApiKey.CREATE_TOPICS: (0, 7)}), gone) is None
-    tried = check.in_effect(Broker(node_id=1, versions={ApiKey.STOP_REPLICA: (0, 4)}), gone)
+    assert check.in_effect(gone)(Broker(node_id=1, versions={ApiKey.CREATE_TOPICS: (0, 7)}), False) == []
+    (tried,) = check.in_effect(gone)(Broker(node_id=1, versions={ApiKey.STOP_REPLICA: (0, 4)}), False)
     assert (tried.request["validate_only"], tried.request["topics"][0]["assignments"]) == (
         True,
         [{"broker_ids": [1, 1]}],
@@ -177,8 +177,8 @@ def test_new_partitions_do_not_wait_for_an_old_one_that_is_offline(leaders, find
 def test_a_leader_that_was_never_probed_is_asked_for_offsets():
     (check,) = checks_of(ApiKey.CREATE_TOPICS, {"topics": [{"name": "t"}]}, {"topics": [{"name": "t"}]})
     shown = as_received(ApiKey.METADATA, {"topics": [{"name": "t", "partitions": [{"leader_id": 1}]}]})
-    assert check.in_effect(Broker(node_id=1), shown).api_key == ApiKey.LIST_OFFSETS
-    assert check.in_effect(Broker(node_id=1, versions={ApiKey.METADATA: (0, 12)}), shown) is None
+    assert check.in_effect(shown)(Broker(node_id=1), True)[0].api_key == ApiKey.LIST_OFFSETS
+    assert check.in_effect(shown)(Broker(node_id=1, versions={ApiKey.METADATA: (0, 12)}), True) == []
 
 
 DENIED = {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED}

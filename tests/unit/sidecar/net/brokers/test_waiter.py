@@ -75,8 +75,8 @@ class Client:
         return response
 
 
-def metadata(count=1, leader_id=2):
-    partition = {"error_code": 0, "leader_id": leader_id, "isr_nodes": [2]}
+def metadata(count=1, leader_id=2, replicas=(2,)):
+    partition = {"error_code": 0, "leader_id": leader_id, "replica_nodes": replicas, "isr_nodes": [2]}
     partitions = [partition | {"partition_index": index} for index in range(count)]
     return {"topics": [{"name": "orders", "error_code": 0, "partitions": partitions}]}
 
@@ -190,3 +190,54 @@ async def test_what_cannot_be_proven_is_said_once_however_many_snapshots_it_take
     at(0.015, client.responses.pop, (ApiKey.DESCRIBE_CONFIGS, 1))
     caught_up = await waiting(client, "orders")
     assert (caught_up.unproven, caught_up.waited_ms) == ((NO_HEAD, clause), 20)
+
+
+NOT_LEADER = offsets(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+
+def with_follower(*snapshots, response=NOT_LEADER):
+    client = Client(*snapshots)
+    client.responses |= {ApiKey.METADATA: metadata(replicas=(2, 1)), (ApiKey.LIST_OFFSETS, 1): response}
+    return client
+
+
+@pytest.mark.usefixtures("network")
+@in_simulated_time
+async def test_waits_for_follower():
+    client = with_follower([7, 7])
+    at(0.095, client.responses.pop, (ApiKey.LIST_OFFSETS, 1))
+    caught_up = await waiting(client, "orders")
+    assert (caught_up.waited_ms, caught_up.unproven) == (100, ())
+
+
+@pytest.mark.usefixtures("network")
+@in_simulated_time
+async def test_later_position_proves_follower():
+    # Offset 8 may be the creation of the topic.
+    caught_up = await waiting(with_follower([7, 7], [8, 8], [8, 9], [9, 9]), "orders")
+    assert (caught_up.waited_ms, caught_up.unproven) == (30, ())
+
+
+@pytest.mark.usefixtures("network")
+@in_simulated_time
+async def test_skips_follower_without_position():
+    client = with_follower([None, 7])
+    await waiting(client, "orders")
+    assert (1, ApiKey.LIST_OFFSETS) not in client.calls
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "response", "timeout_s", "waited_ms"),
+    [
+        ([7, 7], NOT_LEADER, 30, 3000),
+        ([7, 7], BrokerUnavailable("closed", "gone"), 1, 1000),
+        (None, NOT_LEADER, 1, 1000),
+        (DOWN, NOT_LEADER, 1, 0),
+    ],
+)
+@pytest.mark.usefixtures("network")
+@in_simulated_time
+async def test_follower_never_fails_the_wait(snapshot, response, timeout_s, waited_ms):
+    caught_up = await waiting(with_follower([7, 7], snapshot, response=response), "orders", timeout_s=timeout_s)
+    assert caught_up.waited_ms == waited_ms
+    assert caught_up.unproven == ("that broker 1 has created its follower replicas",)

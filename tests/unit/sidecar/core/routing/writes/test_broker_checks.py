@@ -39,6 +39,10 @@ def describe(number=0, **more):
     return Describe(ApiKey.METADATA, {"number": number}, itemgetter("result"), **more)
 
 
+def further(*checks):
+    return lambda answer: lambda broker, has_position: checks
+
+
 class Asker(DelayedOperation):
     """Takes broker 1 through these checks, for a client with this identity."""
 
@@ -180,13 +184,25 @@ def test_the_login_of_a_client_that_has_left_is_not_used(identity, asked_as):
 
 @pytest.mark.parametrize("in_effect", [True, False])
 def test_a_broker_that_shows_the_object_is_asked_whether_it_acts_upon_it(in_effect):
-    one = asker(describe(in_effect=lambda broker, answer: describe(100 + broker.node_id)), in_effect=in_effect)
+    one = asker(
+        describe(in_effect=lambda answer: lambda broker, _: [describe(100 + broker.node_id)]), in_effect=in_effect
+    )
     one.gets(SHOWN)
     assert (one.asked, one.result) == (([101], None) if in_effect else ([], SHOWN))
 
 
+@pytest.mark.parametrize("answers", [(SHOWN, NOT_YET), (NOT_YET, SHOWN)])
+def test_all_further_checks_must_pass(answers):
+    one = asker(describe(in_effect=further(describe(1), describe(2))))
+    one.gets(SHOWN)
+    assert one.asked == [1, 2]
+    one.gets(*answers)
+    one.talk.wait(PAUSE_MS_MIN)
+    assert (one.asked, one.result) == ([0], None)
+
+
 def test_a_further_check_that_cannot_be_sent_proves_nothing():
-    one = asker(describe(in_effect=lambda broker, answer: describe(node_id=9)))
+    one = asker(describe(in_effect=further(describe(node_id=9))))
     one.gets(SHOWN)
     assert one.result is UNKNOWN
 
@@ -211,7 +227,7 @@ def test_no_login_is_begun_as_a_user_that_may_not_be_there():
 
 
 def test_answers_are_dropped_once_nothing_waits_for_them():
-    one = asker(describe(in_effect=lambda broker, answer: describe()))
+    one = asker(describe(in_effect=further(describe())))
     one.talk.core.gate.purgatory.remove(one)
     assert one.gets(SHOWN) == []
 

@@ -99,8 +99,8 @@ def steps_for_a_write(brokers: int) -> int:
         for node_id in node_ids:
             talk.probed(node_id, 11)
         talk.settle()
-        for node_id in node_ids:
-            shows_topic(talk, node_id)
+        for question in list(talk.questions):
+            shows_topic(talk, question.node_id)
         lines.extend(talk.settle() + serves_topic(talk) + talk.settle())
 
     steps = steps_of(all_respond)

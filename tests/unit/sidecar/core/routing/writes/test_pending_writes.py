@@ -105,7 +105,7 @@ def test_uses_at_two_brokers_go_on_one_by_one():
     assert talk.uses(talk.client(2), PRODUCE, ORDERS) == []
     assert talk.uses(talk.client(1), ApiKey.FETCH, ORDERS) == ["ask 1: Metadata"]
     assert shows_topic(talk, 1) == resumed(api="Fetch")
-    assert acts_upon(talk, 2, 11) == ["ask 2: Metadata", *resumed()]
+    assert acts_upon(talk, 2, 11) == ["ask 2: ListOffsets", *resumed()]
 
 
 def proven_at_broker_2():

@@ -137,11 +137,11 @@ def test_a_broker_that_cannot_be_asked_needs_a_later_position_and_no_other_does(
 def test_an_answer_does_not_count_for_the_next_process_of_its_broker() -> None:
     talk = conversation(Barrier.EFFECTIVE)
     written(talk)
-    talk.shows(1, 11)
-    assert shows_topic(talk, 1) + talk.down(1) + talk.shows(2, 11) == ["ask 2: Metadata"]
-    talk.up(1, at=11)
+    talk.shows(2, 11)
     assert shows_topic(talk, 2) + serves_topic(talk) == ["ask 2: ListOffsets"]
-    assert shows_topic(talk, 1) == PROVEN
+    assert talk.down(2) + talk.shows(1, 11) == []
+    talk.up(2, at=11)
+    assert serves_topic(talk) == PROVEN
 
 
 def grants(talk: Conversation, client: ClientConnection) -> list[str]:

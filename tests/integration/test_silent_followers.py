@@ -1,0 +1,49 @@
+"""Replicated topics on clusters whose followers never answer ListOffsets: writes and `wait` still succeed."""
+
+import asyncio
+
+import pytest
+
+import tidegate
+from tests.support.backend import BackendThread
+from tests.support.gateway import Gateway
+from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar_admin import SidecarAdmin
+from tests.support.state_client import StateClient
+from tidegate.backend.cluster_settings import embedded
+from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.headers import read_request_header
+
+pytestmark = pytest.mark.slow
+
+CREATE = {"topics": [{"name": "orders", "num_partitions": 12, "replication_factor": 3}], "timeout_ms": 60_000}
+EXTEND = {"topics": [{"name": "orders", "count": 24, "assignments": None}], "timeout_ms": 60_000}
+NO_QUORUM = {"versions": {ApiKey.DESCRIBE_QUORUM: None}}
+CLUSTERS = {
+    "backend 0.6.0": ({}, {-1, -2}),
+    "Redpanda": (NO_QUORUM | {"epochs": dict.fromkeys((1, 2, 3), -1)}, {-1}),
+    "constant epoch": (NO_QUORUM | {"epochs": dict.fromkeys((1, 2, 3), 2)}, {-1}),
+}
+
+
+def replica_ids(gateway):
+    for _, _, payload in gateway.own_log:
+        header, start = read_request_header(payload)
+        if header.api_key == ApiKey.LIST_OFFSETS:
+            yield int.from_bytes(payload[start : start + 4], signed=True)
+
+
+@pytest.mark.parametrize(("traits", "asked"), CLUSTERS.values(), ids=CLUSTERS)
+async def test_replicated_topic_is_proven(traits, asked):
+    with BackendThread(embedded(controllers=1)) as cluster:
+        async with Gateway(cluster.nodes) as gateway:
+            vars(gateway).update(traits, ignores_replica_id=True)
+            with await asyncio.to_thread(SidecarProcess, gateway.bootstrap) as sidecar:
+                async with await StateClient.open(sidecar.nodes[1]) as admin:
+                    assert (await admin.ask(ApiKey.CREATE_TOPICS, 7, CREATE)).errors() == {0}
+                    assert (await admin.ask(ApiKey.CREATE_PARTITIONS, 3, EXTEND)).errors() == {0}
+                metric = SidecarAdmin(sidecar.admin).metric
+                assert await asyncio.to_thread(metric, "tidegate_holds_total", outcome="proven") == 2
+            caught_up = await asyncio.to_thread(tidegate.wait, gateway.bootstrap, topics=["orders"])
+            assert not any("follower" in clause for clause in caught_up.unproven)
+            assert set(replica_ids(gateway)) == asked
