@@ -71,7 +71,7 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
         run=lambda quick: many_brokers.main(["--seconds", "1", "--writes", "1"] if quick else []),
     ),
     "large": Benchmark(
-        title="the sidecar's memory while many clients ask for all topics",
+        title="the sidecar's memory and CPU time while clients ask for all topics",
         run=lambda quick: large_responses.main(["--partitions", "10000"] if quick else []),
     ),
     "connections": Benchmark(

@@ -1,163 +1,167 @@
-"""The CPU time of the sidecar's process with 3, 30 and 150 fake brokers: while idle, and for one CreateTopics.
+"""What many fake brokers cost the sidecar's process.
 
-    python -m tests.benchmarks.many_brokers [--brokers 3 30 150]
+    python -m tests.benchmarks.many_brokers [--cases idle wide refused] [--checkout DIRECTORY]
 
-The sidecar has its default settings. As in Kafka, the log gets a record every 500 ms. The brokers show a new topic
-20 ms after the response to CreateTopics, and one of them leads its only partition.
+idle     The CPU time with 3, 30 and 150 brokers: while idle, and for a new topic with one partition.
+wide     A new topic with 100 partitions and three replicas at 150 brokers, and how long another client's produce takes
+         meanwhile. All brokers share one process, so a direct produce shows how much of that time is theirs.
+refused  The first write of a new sidecar at 100 brokers that refuse DescribeQuorum.
+
+The sidecar has its default settings, except that every write waits.
 """
 
 import argparse
-import asyncio
 import multiprocessing
+import os
 import socket
-import statistics
-import sys
 import time
 from collections.abc import Sequence
-from functools import cache
+from contextlib import contextmanager
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
 
-import uvloop
-
-from tests.benchmarks.held_reads import ask
+from tests.benchmarks.held_reads import ask, producer
 from tests.benchmarks.processes import cpu_s
-from tests.benchmarks.report import verdict
-from tests.support.fake_broker import FakeCluster
+from tests.benchmarks.report import print_heading, print_row, verdict
+from tests.benchmarks.routes import environment_of
+from tests.benchmarks.topic_cluster import topic_cluster
 from tests.support.kafka.ports import free_ports
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.unit.sidecar.net.messages import request
-from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.frames import frame
-from tidegate.codec.headers import ResponseHeader, encode_response_header, read_request_header
 
-RECORD_S = 0.5
-LATE_S = 0.02
 PAUSE_S = 0.33
-"""Between two writes; it is no fraction of `RECORD_S`, so they meet the log's records at all moments."""
+"""Between two writes; it is no fraction of the time between the log's records, so writes meet those at all moments."""
 TARGET_BROKERS = 150
 TARGET_MS = 100
 TARGET_IDLE_PERCENT = 1
+REFUSING_BROKERS = 100
+TARGET_FIRST_WRITE_MS = 1000
 
 
-class TopicCluster(FakeCluster):
-    """Brokers that create topics. They encode each response once, so that one process can answer for all in time."""
+class Creation(NamedTuple):
+    """One CreateTopics; `cpu_ms` is the sidecar's CPU time until the response."""
 
-    def __init__(self, broker_count):
-        super().__init__(broker_count)
-        self._topics = set()
-        versions = self.brokers[1].versions
-        listed = [{"api_key": key, "min_version": low, "max_version": high} for key, (low, high) in versions.items()]
+    start_s: float
+    end_s: float
+    cpu_ms: float
 
-        @cache
-        def api_versions(version, position):
-            body = {"api_keys": listed, "finalized_features_epoch": position}
-            return encode_response(ApiKey.API_VERSIONS, version, body)
+    @property
+    def took_ms(self):
+        return (self.end_s - self.start_s) * 1000
 
-        @cache
-        def metadata(version, shown):
-            partition = {"partition_index": 0, "leader_id": 1, "replica_nodes": [1], "isr_nodes": [1]}
-            missing = {"error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
-            topics = [{"name": name, **({"partitions": [partition]} if exists else missing)} for name, exists in shown]
-            return encode_response(ApiKey.METADATA, version, self.metadata() | {"topics": topics})
-
-        def shown(asked):
-            return tuple((each["name"], each["name"] in self._topics) for each in asked.body["topics"] or ())
-
-        for broker in self.brokers.values():
-            broker.handlers |= {
-                ApiKey.API_VERSIONS: lambda asked: respond(asked, api_versions(asked.api_version, self._position)),
-                ApiKey.METADATA: lambda asked: respond(asked, metadata(asked.api_version, shown(asked))),
-                ApiKey.CREATE_TOPICS: self._create,
-                ApiKey.LIST_OFFSETS: lambda asked: {},
-            }
-        self._position = self.offset
-
-    def append(self, *topics):
-        """Commits a record, which the brokers show a little later."""
-        self.offset += 1
-        asyncio.get_running_loop().call_later(LATE_S, self._show, self.offset, topics)
-
-    def _show(self, offset, topics):
-        self._position = max(self._position, offset)
-        self._topics.update(topics)
-
-    def _create(self, asked):
-        names = [topic["name"] for topic in asked.body["topics"]]
-        self.append(*names)
-        return {"topics": [{"name": name} for name in names]}
+    def longest_ms(self, produces):
+        """Returns the longest time of the produces that were in flight meanwhile."""
+        during = (took_s for sent_s, took_s in produces if self.start_s <= sent_s + took_s and sent_s < self.end_s)
+        return max(during, default=0) * 1000
 
 
-async def respond(asked, body):
-    header = ResponseHeader(correlation_id=read_request_header(asked.payload)[0].correlation_id)
-    await asked.send(frame(encode_response_header(header, asked.api_key, asked.api_version) + body))
-
-
-def brokers(pipe, count):
-    """Runs the cluster until a message arrives."""
-
-    async def serve():
-        async with TopicCluster(count) as cluster:
-            pipe.send(str(cluster.brokers[1].address))
-            while not await asyncio.to_thread(pipe.poll, RECORD_S):
-                cluster.append()
-                for broker in cluster.brokers.values():
-                    broker.asked.clear()
-
-    uvloop.run(serve())
-
-
-def measure(count, idle_s, writes):
-    """Returns the idle share of a core, the median ms of CPU for a write, and how many writes were not proven."""
-    cluster, theirs = multiprocessing.Pipe()
-    serving = multiprocessing.Process(target=brokers, args=(theirs, count), daemon=True)
-    serving.start()
-    ports = free_ports(count)
+def start_sidecar(broker, broker_count):
+    ports = free_ports(broker_count)
     # With `auto`, writes in a row would soon count as a bulk job, and not wait.
     settings = {"consistency": {"write_barrier": "effective"}}
-    listener = {"node_ports": f"{ports[0]}-{ports[-1]}"}
-    with (
-        SidecarProcess(cluster.recv(), settings=settings, listener=listener) as sidecar,
-        socket.create_connection(sidecar.nodes[1]) as client,
-    ):
-        time.sleep(idle_s / 2)
-        before_s, since_s = cpu_s(sidecar.pid), time.monotonic()
-        time.sleep(idle_s)
-        idle = (cpu_s(sidecar.pid) - before_s) / (time.monotonic() - since_s)
-        costs_ms = []
-        for number in range(writes):
-            topic = {"name": f"topic-{number}", "num_partitions": 1, "replication_factor": 1}
-            creation = request(ApiKey.CREATE_TOPICS, 7, number, {"topics": [topic], "timeout_ms": 30_000})
+    return SidecarProcess(str(broker), settings=settings, listener={"node_ports": f"{ports[0]}-{ports[-1]}"})
+
+
+def create_topics(sidecar, count, *, partitions=1, replicas=1):
+    """Creates topics one after the other; returns a `Creation` for each, and how many were not proven."""
+    creations = []
+    with socket.create_connection(sidecar.nodes[1]) as client:
+        for number in range(count):
+            topic = {"name": f"topic-{number}", "num_partitions": partitions, "replication_factor": replicas}
+            frame = request(ApiKey.CREATE_TOPICS, 7, number, {"topics": [topic], "timeout_ms": 30_000})
             before_s = cpu_s(sidecar.pid)
-            ask(client, creation)
-            costs_ms.append((cpu_s(sidecar.pid) - before_s) * 1000)
+            start_s = time.monotonic()
+            ask(client, frame)
+            creations.append(Creation(start_s, time.monotonic(), (cpu_s(sidecar.pid) - before_s) * 1000))
             time.sleep(PAUSE_S)
-        unproven = writes - SidecarAdmin(sidecar.admin).metric("tidegate_holds_total", outcome="proven")
-    cluster.send(None)
-    serving.join()
-    return idle, statistics.median(costs_ms), unproven
+    return creations, count - SidecarAdmin(sidecar.admin).metric("tidegate_holds_total", outcome="proven")
+
+
+@contextmanager
+def producing(address):
+    """Runs a producer during the block; yields a list that afterwards has the start and duration of each produce."""
+    ours, theirs = multiprocessing.Pipe()
+    process = multiprocessing.Process(target=producer, args=(address, theirs), daemon=True)
+    process.start()
+    theirs.close()
+    produces = []
+    try:
+        yield produces
+    finally:
+        ours.send(None)
+        produces.extend(ours.recv())
+        process.join()
+
+
+def idle(args):
+    print_heading("brokers", "idle, % of a core", "target", "ms of CPU for one CreateTopics", "target", "not proven")
+    for count in args.brokers or (3, 30, TARGET_BROKERS):
+        with topic_cluster(count) as broker, start_sidecar(broker, count) as sidecar:
+            time.sleep(args.seconds / 2)
+            before_s = cpu_s(sidecar.pid)
+            since_s = time.monotonic()
+            time.sleep(args.seconds)
+            percent = 100 * (cpu_s(sidecar.pid) - before_s) / (time.monotonic() - since_s)
+            creations, unproven = create_topics(sidecar, args.writes)
+        cpu_ms = median(each.cpu_ms for each in creations)
+        target = verdict(cpu_ms, TARGET_MS, at_most=True) if count == TARGET_BROKERS else ""
+        idle_target = verdict(percent, TARGET_IDLE_PERCENT, at_most=True) if count == TARGET_BROKERS else ""
+        print_row(count, f"{percent:.1f}", idle_target, cpu_ms, target, unproven)
+
+
+def wide(args):
+    title = f"a new topic: {args.partitions} partitions, replication factor {args.replicas} (medians)"
+    print_heading(title, "ms of CPU", "ms to respond", "longest produce, ms", "the same directly", "not proven")
+    for count in args.brokers or (TARGET_BROKERS,):
+        with (
+            topic_cluster(count) as broker,
+            start_sidecar(broker, count) as sidecar,
+            producing(sidecar.nodes[1]) as relayed,
+            producing(broker) as direct,
+        ):
+            creations, unproven = create_topics(
+                sidecar, args.writes, partitions=args.partitions, replicas=args.replicas
+            )
+        print_row(
+            f"{count} brokers",
+            median(each.cpu_ms for each in creations),
+            median(each.took_ms for each in creations),
+            median(each.longest_ms(relayed) for each in creations),
+            median(each.longest_ms(direct) for each in creations),
+            unproven,
+        )
+
+
+def refused(args):
+    print_heading("the first write without DescribeQuorum", "ms to respond", "target", "ms of CPU", "not proven")
+    for count in args.brokers or (REFUSING_BROKERS,):
+        with topic_cluster(count, refuses_quorum=True) as broker, start_sidecar(broker, count) as sidecar:
+            (first,), unproven = create_topics(sidecar, 1)
+        target = verdict(first.took_ms, TARGET_FIRST_WRITE_MS, at_most=True)
+        print_row(f"{count} brokers", first.took_ms, target, first.cpu_ms, unproven)
+
+
+CASES = {"idle": idle, "wide": wide, "refused": refused}
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
-    """Prints the table."""
+    """Prints a table for each case."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.many_brokers", description=main.__doc__)
-    parser.add_argument("--brokers", type=int, nargs="+", default=[3, 30, TARGET_BROKERS], help="a row for each")
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
+    parser.add_argument("--brokers", type=int, nargs="+", help="a row for each")
     parser.add_argument("--seconds", type=float, default=20.0, help="for which the idle sidecar is measured")
     parser.add_argument("--writes", type=int, default=11, help="for each row")
+    parser.add_argument("--partitions", type=int, default=100, help="of a wide topic")
+    parser.add_argument("--replicas", type=int, default=3, help="of a wide topic")
+    parser.add_argument("--checkout", type=Path, help="measure the sidecar of another checkout")
     args = parser.parse_args(arguments)
-    sys.stdout.write(
-        "| brokers | idle, % of a core | target | ms of CPU for one CreateTopics | target | not proven |\n"
-    )
-    sys.stdout.write("|---|---|---|---|---|---|\n")
-    for count in args.brokers:
-        idle, write_ms, unproven = measure(count, args.seconds, args.writes)
-        target = verdict(write_ms, TARGET_MS, at_most=True) if count == TARGET_BROKERS else ""
-        idle_target = verdict(idle * 100, TARGET_IDLE_PERCENT, at_most=True) if count == TARGET_BROKERS else ""
-        sys.stdout.write(
-            f"| {count} | {idle * 100:.1f} | {idle_target} | {write_ms:.0f} | {target} | {unproven:.0f} |\n"
-        )
-        sys.stdout.flush()
+    if args.checkout:
+        os.environ.update(environment_of(args.checkout))
+    for case in args.cases:
+        CASES[case](args)
 
 
 if __name__ == "__main__":

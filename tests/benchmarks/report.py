@@ -1,5 +1,6 @@
 """Markdown tables with a row for each load, a column for each route, and the sidecar's ratio with its target."""
 
+import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -42,6 +43,18 @@ def table(
         cells = [format(value, form) if value else "" for value in figures.values()]
         lines.append(f"| {load} | {' | '.join(cells)} | {' | '.join(_compared(figures, target))} |")
     return "\n".join(lines)
+
+
+def print_heading(*titles: str) -> None:
+    """Begins a table whose rows are printed as they are measured."""
+    sys.stdout.write(f"\n| {' | '.join(titles)} |\n|{'---|' * len(titles)}\n")
+
+
+def print_row(*cells: str | float) -> None:
+    """Prints a row, with numbers rounded to integers."""
+    texts = (cell if isinstance(cell, str) else f"{cell:.0f}" for cell in cells)
+    sys.stdout.write(f"| {' | '.join(texts)} |\n")
+    sys.stdout.flush()
 
 
 def verdict(value: float, wanted: float, *, at_most: bool) -> str:

@@ -93,7 +93,8 @@ def _serve(pipe, partitions):
             broker.address = Address(*server.sockets[0].getsockname())
         responses._metadata(12, partitions // PARTITIONS_PER_TOPIC)
         pipe.send(str(cluster.brokers[1].address))
-        while not await asyncio.to_thread(pipe.poll, RECORD_S):
+        while multiprocessing.parent_process().is_alive():
+            await asyncio.sleep(RECORD_S)
             cluster.commit()
 
     gc.disable()
@@ -109,5 +110,5 @@ def stub_cluster(partitions=0):
     try:
         yield ours.recv()
     finally:
-        ours.send(None)
+        serving.kill()
         serving.join()
