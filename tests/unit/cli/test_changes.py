@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,10 @@ from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
 from tests.support.fake_controllers import FakeControllers
 from tests.support.fake_login import FakeSasl
+from tests.support.kafka.ports import free_ports
 from tests.support.remedies import CHECK_ADDRESS
+from tidegate.backend.cluster import Backend
+from tidegate.backend.cluster_settings import embedded
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Ssl
@@ -165,3 +169,12 @@ async def test_invalid_usage_exits_2(arguments: tuple[str, ...], reason: str) ->
     result = await changes(*arguments)
     assert (result.exit_code, result.stdout) == (2, "")
     assert reason in result.stderr
+
+
+async def test_backend_in_one_process():
+    (port,) = free_ports(1)
+    async with Backend(replace(embedded(), controllers={3001: ("127.0.0.1", port)})):
+        result = await changes("--controllers", f"127.0.0.1:{port}")
+    assert result.exit_code == 3
+    assert "at least two processes (the key `local`)" in result.stderr
+    assert "ClusterAction" not in result.stderr

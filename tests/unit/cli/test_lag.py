@@ -13,7 +13,7 @@ from click.testing import CliRunner, Result
 from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.remedies import CHECK_ADDRESS
-from tests.support.waiting import end_at_first_pause
+from tests.support.waiting import PATIENCE_S, end_at_first_pause
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -40,11 +40,11 @@ def bootstrap(cluster: FakeCluster) -> str:
     return ",".join(str(broker.address) for broker in cluster.brokers.values())
 
 
-def keep_moving(cluster):
+def keep_moving(cluster, seen_by=None):
     """Lets every probe of broker 1 find a new record."""
     handlers = cluster.brokers[1].handlers
     respond = handlers[ApiKey.API_VERSIONS]
-    handlers[ApiKey.API_VERSIONS] = lambda request: cluster.commit() and respond(request)
+    handlers[ApiKey.API_VERSIONS] = lambda request: cluster.commit(seen_by=seen_by) and respond(request)
 
 
 @pytest.mark.parametrize(
@@ -284,3 +284,61 @@ async def test_watch_exits_without_a_cluster(cluster: FakeCluster) -> None:
     for broker in cluster.brokers.values():
         await broker.stop()
     assert (await lag("--bootstrap", bootstrap(cluster), "--watch")).exit_code == 3
+
+
+@pytest.mark.parametrize(
+    "refuses_quorum", [pytest.param(False, marks=pytest.mark.ci), pytest.param(True, marks=pytest.mark.slow)]
+)
+async def test_lag_beyond_default_wait(cluster, refuses_quorum):
+    cluster.refuses_quorum = refuses_quorum
+    keep_moving(cluster, seen_by=(1,))
+    result = await lag("--bootstrap", bootstrap(cluster))
+    assert "can be used as soon as" not in result.stdout
+    assert "an acknowledged change may be missing at broker 2." in result.stdout
+    assert "More than 3 s behind: broker 2." in result.stdout
+    assert result.exit_code == 0
+
+
+@pytest.mark.slow
+async def test_watch_names_overdue_broker(cluster):
+    cluster.commit(seen_by=(1,))
+    words = "lag", "--bootstrap", bootstrap(cluster), "--watch"
+    process = await asyncio.create_subprocess_exec(SCRIPT, *words, stdout=asyncio.subprocess.PIPE)
+    try:
+        shown = await asyncio.wait_for(process.stdout.readuntil(b"More than 3 s behind: broker 2."), PATIENCE_S)
+        assert shown.count(b"visible") == 4
+    finally:
+        process.kill()
+        await process.communicate()
+
+
+async def test_fenced_broker_is_listed(cluster):
+    cluster.fenced = {2}
+    cluster.commit(seen_by=(1,))
+    table, _, verdict = (await lag("--bootstrap", bootstrap(cluster))).stdout.partition("\n\n")
+    assert table.splitlines()[-1].split() == ["2", str(cluster.brokers[2].address), "100", "1", "fenced"]
+    assert "Fenced, but responding: broker 2." in verdict
+
+
+async def test_fenced_bootstrap_server(cluster):
+    outdated = cluster.description()
+    cluster.brokers[2].handlers[ApiKey.DESCRIBE_CLUSTER] = lambda request: outdated
+    cluster.fenced = {2}
+    cluster.commit(seen_by=(1,))
+    found = json.loads((await lag("--bootstrap", cluster.brokers[2].address, "--json")).stdout)
+    assert found["brokers"] == [{"node_id": 1, "offset": 101, "lag_records": 0}]
+    assert found["fenced_brokers"] == [{"node_id": 2, "offset": 100, "lag_records": 1}]
+
+
+@pytest.mark.parametrize("reason", ["cannot connect", "another cluster", "not an allowed host"])
+async def test_stopped_fenced_broker(cluster, reason, tmp_path):
+    cluster.fenced = {2}
+    (file := tmp_path / "login.yaml").write_text("cluster: {allowed_hosts: ['*.example'], security: {}}")
+    async with FakeCluster(1, cluster_id="other") as other:
+        await cluster.brokers[2].stop()
+        if reason != "cannot connect":
+            host = "127.0.0.1" if reason == "another cluster" else "localhost"
+            cluster.listed = {1: cluster.brokers[1].address, 2: Address(host, other.brokers[1].address.port)}
+        result = await lag("--bootstrap", cluster.brokers[1].address, "--command-config", file)
+    assert reason in result.stdout.partition("-    -  fenced")[2]
+    assert "gets the full guarantee" in result.stdout

@@ -245,3 +245,21 @@ def test_reads_that_are_alike_are_one_line() -> None:
     with http_server({**RESPONSES, "/recent": [sent[0], {**second, "decision": "route"}, *sent]}) as admin:
         output = run("--admin", admin).output
     assert [line.strip() for line in output.splitlines()[-2:]] == ["- read of 7; 2 more like it", "- read of 8"]
+
+
+def test_given_up_and_fenced_come_first():
+    brokers = [{**BROKER, "node_id": node_id} for node_id in range(30)]
+    brokers[27]["given_up"] = True
+    brokers[28]["state"] = "fenced"
+    brokers[29] |= {"state": "fenced", "visible_offset": None, "lag_records": None}
+    with http_server({**RESPONSES, "/brokers": brokers}) as admin:
+        lines = run("--admin", admin).stdout.splitlines()
+    assert lines[1].startswith("broker 27 given up: ")
+    assert lines[2].startswith("broker 28 fenced ")
+    rows = [" ".join(line.split()[3:-1]) for line in lines if "127.0.0.1:9092" in line]
+    assert rows[:3] == ["given up 41 0 0", "fenced 41 0 0", "fenced - - -"]
+
+
+def test_relative_lag_is_marked():
+    with http_server({**RESPONSES, "/brokers": [{**BROKER, "lag_relative": True}]}) as admin:
+        assert "relative to the most advanced broker" in run("--admin", admin).stdout
