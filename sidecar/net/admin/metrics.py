@@ -117,13 +117,24 @@ class SidecarCollector(Collector):
         )
         yield _by_node(
             "broker_lag_records",
-            "Records that the broker's metadata image lacked at its last probe.",
+            "Records that the broker's metadata image lacked when last measured; absent if unknown.",
             {node: lag.records for node, lag in lags.items() if lag.records is not None},
         )
         yield _by_node(
             "broker_lag_seconds",
-            "Time that the broker had been behind the head at its last probe; 0 if it was not.",
-            {node: lag.ms / 1000 for node, lag in lags.items()},
+            "Time for which the broker lacked a committed record when last measured; absent if unknown.",
+            {node: lag.ms / 1000 for node, lag in lags.items() if lag.records is not None},
+        )
+        yield _gauge(
+            "lag_relative",
+            "Whether lags are measured against the highest broker, because the head is refused or unavailable.",
+            [int(cluster.lag_is_relative)],
+        )
+        delays_ms = {node: cluster.typical_delay_ms(broker, now_ms) for node, broker in brokers.items()}
+        yield _by_node(
+            "broker_typical_delay_seconds",
+            "How long after the first broker this broker has lately shown changes; absent if unknown.",
+            {node: ms / 1000 for node, ms in delays_ms.items() if ms is not None},
         )
         yield _by_node(
             "broker_in_flight",

@@ -1,39 +1,94 @@
-"""How far, and for how long, each broker was behind the head of the metadata log when it was last probed.
+"""How many records each broker lacks, and how long the broker takes to show them.
 
-A position is compared only with heads that were confirmed before its probe was sent. Against a later head, a healthy
-broker would be behind whenever the log has grown since its probe. An idle sidecar seldom asks for the head, so there
-the positions of other brokers count as heads too: the log was at least that long.
+Every position gives a *lower bound*: the broker lacks the offsets that were known before the probe was sent. An idle
+sidecar knows few offsets, so that bound is usually 0 even for a late broker. A *measurement* needs more:
+
+    records   a position that was probed right after a fresh head
+    time      further positions, until the broker shows that head
+
+A measurement is kept until the next one, and the lag is the higher of the measurement and the latest lower bound.
+`probes.rounds` orders the probes for measurements, but probes that were sent for other reasons count just as well.
 """
 
+from collections import deque
+from dataclasses import dataclass
 from math import inf, nextafter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.lateness.timeline import Mark, Timeline
+from tidegate.sidecar.core.cluster.lateness.timeline import MARKS_MAX, NOOP_MS, Mark, Timeline
 from tidegate.sidecar.core.cluster.view import Broker, Head
+
+FRESH_MS: Final = 200
+"""Any probe that is sent this soon after a head measures the lag."""
+ROUND_MS_MAX: Final = 1500
+"""The same limit for the probes of a round, which are paced, and for a broker that has no measurement yet."""
+LARGE_MS: Final = 1000
+"""A longer lag may fire an alert, so it is confirmed."""
 
 
 class Lag(NamedTuple):
     """The lag of a broker.
 
     Attributes:
-        records: None if there is no position, or no head to compare it with.
-        ms: for how long the head had been known to be above the position.
+        records: how many records the broker lacked; None if the lag is unknown.
+        ms: for how long the broker lacked a record.
     """
 
     records: int | None = None
     ms: float = 0.0
 
 
+@dataclass(slots=True)
+class Progress:
+    """What is known of one broker process.
+
+    Attributes:
+        offset, sent_ms: the latest position, and when its request was sent.
+        bound: the lower bound from that position.
+        lacked: the oldest mark above that position. The timeline would lose the mark after a while.
+        measured: the last measurement.
+        followed: the head whose arrival at the broker is being timed.
+        former_records: the measurement before that head.
+        is_expected: a round has ordered a probe, and no position has measured the lag since.
+    """
+
+    incarnation: int
+    offset: Offset = UNKNOWN_OFFSET
+    sent_ms: float = -inf
+    bound: Lag = Lag()  # noqa: RUF009
+    lacked: Mark | None = None
+    measured: Lag = Lag()  # noqa: RUF009
+    followed: Mark | None = None
+    former_records: int = 0
+    is_expected: bool = False
+
+    def caught_up(self) -> None:
+        """Records that the broker shows a fresh head."""
+        self.measured = Lag(0)
+        self.bound = Lag()
+        self.followed = None
+
+
 class Lags:
-    """The lag of each broker."""
+    """The lag of each broker.
+
+    Attributes:
+        progress: of the brokers that have a position.
+        fresh_head: the end of the log when that was last found out.
+        source: the broker through which `fresh_head` came.
+        unconfirmed: the brokers whose measurement may come from one pause or one large write. Rounds empty this set.
+    """
 
     def __init__(self) -> None:
+        self.progress: dict[NodeId, Progress] = {}
+        self.fresh_head = Mark(UNKNOWN_OFFSET, -inf)
+        self.source: NodeId | None = None
+        self.unconfirmed: set[NodeId] = set()
         self._heads = Timeline()
         self._head = UNKNOWN_OFFSET
-        self._lags: dict[NodeId, Lag] = {}
-        # The oldest head that a broker lacks; the timeline would lose it after a while.
-        self._lacked: dict[NodeId, Mark] = {}
+        # When the last heads arrived. A busy sidecar gets further heads while a probe is in flight.
+        self._arrivals_ms: deque[float] = deque(maxlen=MARKS_MAX)
 
     @property
     def highest(self) -> Offset:
@@ -41,12 +96,13 @@ class Lags:
         return self._heads.highest
 
     def head(self, head: Head | None, now_ms: float) -> None:
-        """Takes the present head. If that is lower than before, or gone, the log may be another one."""
+        """Takes the present head, however old. If that is lower than before, or gone, the log may be another one."""
         offset = UNKNOWN_OFFSET if head is None else head.offset
         if offset < self._head:
             self._heads = Timeline()
-            self._lags.clear()
-            self._lacked.clear()
+            self.fresh_head = Mark(UNKNOWN_OFFSET, -inf)
+            self._arrivals_ms.clear()
+            self.progress.clear()
         self._head = offset
         self.shown(offset, now_ms)
 
@@ -55,32 +111,98 @@ class Lags:
         if offset > self._heads.highest:
             self._heads.add(Mark(offset, now_ms))
 
+    def log_ends_at(self, offset: Offset, source: NodeId, now_ms: float) -> None:
+        """Takes a head that has just arrived, or the position that stands in for a head."""
+        self.shown(offset, now_ms)
+        highest = self.highest
+        self.fresh_head = Mark(highest, now_ms)
+        self.source = source
+        self._arrivals_ms.append(now_ms)
+        for progress in self.progress.values():
+            if progress.offset >= highest:
+                progress.caught_up()
+
     def position(self, broker: Broker, sent_ms: float) -> None:
         """Takes a broker as it is known after the response to a request that was sent at ``sent_ms``."""
-        # A probe can be sent in the very turn in which a head arrives.
-        node_id, head = broker.node_id, self._heads.last_before(nextafter(sent_ms, inf))
-        lacked = self._lacked.pop(node_id, None)
-        if head is None or broker.visible == UNKNOWN_OFFSET:
-            self._lags.pop(node_id, None)
-        elif broker.visible >= head.offset:
-            self._lags[node_id] = Lag(0)
-        else:
-            if lacked is None or lacked.offset <= broker.visible:
-                lacked = self._heads.first_above(broker.visible) or head
-            self._lacked[node_id] = lacked
-            self._lags[node_id] = Lag(head.offset - broker.visible, sent_ms - lacked.known_ms)
+        node_id = broker.node_id
+        if broker.visible == UNKNOWN_OFFSET:
+            self.forget(node_id)
+            return
+        progress = self.progress.get(node_id)
+        if progress is None or progress.incarnation != broker.incarnation:
+            progress = Progress(broker.incarnation)
+            self.progress[node_id] = progress
+        followed = progress.followed
+        if followed is not None and broker.visible >= followed.offset:
+            self._measure_time(node_id, progress, sent_ms - followed.known_ms, sent_ms - progress.sent_ms)
+        progress.offset = broker.visible
+        # Responses to reads arrive out of order.
+        progress.sent_ms = max(progress.sent_ms, sent_ms)
+        self._update_bound(progress)
+        self._measure_records(node_id, progress)
 
     def forget(self, node_id: NodeId) -> None:
         """Removes a broker."""
-        self._lags.pop(node_id, None)
-        self._lacked.pop(node_id, None)
+        self.progress.pop(node_id, None)
+        self.unconfirmed.discard(node_id)
 
-    def of(self, broker: Broker, head: Head | None) -> Lag:
+    def of(self, broker: Broker) -> Lag:
         """Returns the lag of a broker."""
-        if head is None or broker.visible == UNKNOWN_OFFSET:
+        progress = self.progress.get(broker.node_id)
+        if progress is None or progress.incarnation != broker.incarnation or broker.visible == UNKNOWN_OFFSET:
             return Lag()
-        if broker.visible >= max(head.offset, self._heads.highest):
-            return Lag(0)
-        # If it was probed before the first head and had reached that, its next probe may be long in coming.
-        first = self._heads.first_above(UNKNOWN_OFFSET)
-        return self._lags.get(broker.node_id, Lag(0) if first and broker.visible >= first.offset else Lag())
+        measured = progress.measured
+        bound = progress.bound
+        if bound.records is None:
+            return measured
+        return Lag(max(bound.records, measured.records or 0), max(bound.ms, measured.ms))
+
+    def _update_bound(self, progress: Progress) -> None:
+        # Against a later head, a healthy broker would be behind whenever the log has grown since its probe.
+        # A probe can be sent in the very turn in which a head arrives.
+        head = self._heads.last_before(nextafter(progress.sent_ms, inf))
+        if head is None or progress.offset >= head.offset:
+            progress.bound = Lag()
+            return
+        if progress.lacked is None or progress.lacked.offset <= progress.offset:
+            progress.lacked = self._heads.first_above(progress.offset) or head
+        progress.bound = Lag(head.offset - progress.offset, progress.sent_ms - progress.lacked.known_ms)
+
+    def _measure_records(self, node_id: NodeId, progress: Progress) -> None:
+        head = self.fresh_head
+        head_ms = head.known_ms
+        if progress.sent_ms < head_ms and progress.offset < head.offset:
+            head_ms = next((at_ms for at_ms in reversed(self._arrivals_ms) if at_ms <= progress.sent_ms), -inf)
+        limit_ms = ROUND_MS_MAX if progress.is_expected or progress.measured.records is None else FRESH_MS
+        if progress.sent_ms > head_ms + limit_ms:
+            return
+        progress.is_expected = False
+        self.unconfirmed.discard(node_id)
+        records = progress.bound.records
+        if records is None:
+            progress.caught_up()
+            return
+        if progress.followed is None:
+            progress.followed = Mark(Offset(progress.offset + records), head_ms)
+            progress.former_records = progress.measured.records or 0
+        # Even an idle log grows, so a broker that lacks only a few records is no longer far behind.
+        progress.measured = Lag(records, min(progress.measured.ms, (records - 1) * NOOP_MS))
+
+    def _measure_time(self, node_id: NodeId, progress: Progress, at_most_ms: float, gap_ms: float) -> None:
+        """The broker shows the followed head, which it lacked at the last probe, ``gap_ms`` earlier."""
+        records, former_ms = progress.measured
+        at_least_ms = progress.bound.ms
+        is_precise = gap_ms <= at_least_ms / 2
+        if is_precise:
+            lag_ms = at_least_ms
+        elif former_ms > at_most_ms:
+            # The lag has fallen, to anywhere between the two probes.
+            lag_ms = max(at_least_ms, at_most_ms / 2)
+        else:
+            lag_ms = max(at_least_ms, former_ms)
+        progress.measured = Lag(records, lag_ms)
+        progress.followed = None
+        has_jumped = lag_ms > max(LARGE_MS, 2 * former_ms) or former_ms > max(LARGE_MS, at_most_ms)
+        includes_writes = is_precise and (records or 0) > 1.2 * progress.former_records + 2
+        if has_jumped or includes_writes:
+            self.unconfirmed.add(node_id)

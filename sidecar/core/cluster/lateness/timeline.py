@@ -6,6 +6,8 @@ from typing import Final, NamedTuple
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Offset
 
+NOOP_MS: Final = 500
+"""How often Kafka appends a record to an idle log (``metadata.max.idle.interval.ms``)."""
 MARKS_MAX: Final = 512
 _OFFSET: Final = attrgetter("offset")
 _KNOWN_MS: Final = attrgetter("known_ms")

@@ -39,6 +39,7 @@ class _Probe:
         idle_ms: when the next is due while the sidecar is idle.
         is_requested: the next is due after the active interval.
         is_advanced: the same, but it takes the place of the next idle one.
+        next_is_in_round: the next was ordered by `PositionProbes.probe_in_round`.
         measured_ms: like ``sent_ms``, but reads that carry the position do not count.
         measure_ms: when a probe that `PositionProbes.measure` has ordered is due; infinite if none was ordered.
     """
@@ -54,6 +55,7 @@ class _Probe:
         "measure_ms",
         "measured_ms",
         "muted_until_ms",
+        "next_is_in_round",
         "next_is_reference",
         "not_before_ms",
         "sent",
@@ -66,6 +68,7 @@ class _Probe:
         self.former_took_ms = 0.0
         self.is_reference = False
         self.next_is_reference = False
+        self.next_is_in_round = False
         self.in_flight = self.is_requested = self.is_advanced = False
         self.sent: Seq = NEVER
         self.sent_ms = float("-inf")
@@ -188,6 +191,12 @@ class PositionProbes:
                 probe.measure_ms = due_ms
                 self._plan(node_id)
 
+    def probe_in_round(self, node_id: NodeId) -> None:
+        """Probes a broker now, instead of its next idle probe."""
+        if (probe := self._probes.get(node_id)) is not None:
+            probe.next_is_in_round = True
+            self.measure(node_id, 0)
+
     def compare(self, now_ms: float) -> None:
         """Probes the brokers that will probably answer first, to find out whether the whole cluster is slow."""
 
@@ -284,7 +293,10 @@ class PositionProbes:
 
     def _plan_idle(self, node_id: NodeId, probe: _Probe) -> None:
         """Plans the idle probe after the one that has just been sent."""
-        interval_ms = self._idle_interval_ms(node_id, probe)
+        interval_ms = (
+            self._settings.after_round_ms if probe.next_is_in_round else self._idle_interval_ms(node_id, probe)
+        )
+        probe.next_is_in_round = False
         is_instead = probe.is_advanced and not (probe.is_requested or self._is_active or node_id in self._wanted)
         if is_instead and self._settings.idle_interval_ms is None:
             probe.idle_ms = max(probe.idle_ms, probe.sent_ms) + interval_ms

@@ -6,6 +6,7 @@ included, and the controller no more than one in thirty.
 """
 
 from dataclasses import dataclass
+from math import ceil
 from typing import Final
 
 ACTIVE_MS: Final = 1000
@@ -47,6 +48,11 @@ class ProbeSettings:
         return self.idle_interval_ms is None or self.idle_interval_ms > ACTIVE_MS
 
     @property
+    def has_rounds(self) -> bool:
+        """Whether `rounds` measure the lag. Every sidecar has them; the commands take snapshots instead."""
+        return self.bursts or self.can_idle
+
+    @property
     def active_interval_ms(self) -> int:
         """The interval while the sidecar is not idle, and no request waits."""
         return min(self.idle_interval_ms or ACTIVE_MS, ACTIVE_MS)
@@ -55,4 +61,25 @@ class ProbeSettings:
         """Returns the next idle interval: by default 0.5 to 1.5 times ``default_ms``, depending on ``key``."""
         if self.idle_interval_ms is not None:
             return self.idle_interval_ms
-        return default_ms * (0.5 + hash((self.start, *key)) % 1009 / 1009)
+        return self.varied_ms(default_ms, *key)
+
+    def varied_ms(self, average_ms: int, *key: int) -> float:
+        """Returns 0.5 to 1.5 times ``average_ms``, depending on ``key``."""
+        return average_ms * (0.5 + hash((self.start, *key)) % 1009 / 1009)
+
+    def round_interval_ms(self, key: int) -> float:
+        """Returns the time between two rounds. A long configured interval divides it, so that rounds add no probes."""
+        if self.idle_interval_ms is None or not self.can_idle:
+            return self.varied_ms(IDLE_HEAD_MS, key)
+        return ceil(IDLE_HEAD_MS / self.idle_interval_ms) * self.idle_interval_ms
+
+    @property
+    def after_round_ms(self) -> float:
+        """The idle interval after the probe of a round.
+
+        By default it is the longest idle interval, which makes up for the interval that the round has cut short.
+        A configured interval gets some slack, so that the next round's probe comes before the idle probe.
+        """
+        if self.idle_interval_ms is None:
+            return 1.5 * IDLE_POSITION_MS
+        return self.idle_interval_ms * 1.01

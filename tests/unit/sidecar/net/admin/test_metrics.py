@@ -29,6 +29,8 @@ TYPES = {
     "broker_effective_offset": "gauge",
     "broker_lag_records": "gauge",
     "broker_lag_seconds": "gauge",
+    "lag_relative": "gauge",
+    "broker_typical_delay_seconds": "gauge",
     "broker_delay_seconds": "histogram",
     "broker_in_flight": "gauge",
     "broker_response_seconds": "gauge",

@@ -14,7 +14,7 @@ def confirmed(lags, offsets):
     """Each offset becomes the head at as many seconds."""
     for offset in offsets:
         lags.head(head_at(offset), 1000 * offset)
-    return head_at(offsets[-1])
+        lags.log_ends_at(offset, 1, 1000 * offset)
 
 
 def probed(lags, offset, sent_ms):
@@ -27,23 +27,24 @@ def test_a_head_that_moves_on_leaves_no_broker_behind():
     lags = Lags()
     confirmed(lags, [10, 11])
     broker = probed(lags, 10, sent_ms=10_999)
-    assert lags.of(broker, confirmed(lags, range(12, 40))) == Lag(0, 0)
+    confirmed(lags, range(12, 40))
+    assert lags.of(broker) == Lag(0, 0)
 
 
 def test_the_lag_is_that_at_the_probe():
     lags = Lags()
-    head = confirmed(lags, range(10, 20))
-    assert lags.of(probed(lags, 12, sent_ms=15_500), head) == Lag(3, 2500)
-    assert lags.of(probed(lags, 14, sent_ms=16_500), head) == Lag(2, 1500)
-    assert lags.of(Broker(node_id=1), head) == Lag(None, 0)
+    confirmed(lags, range(10, 20))
+    assert lags.of(probed(lags, 12, sent_ms=15_500)) == Lag(3, 2500)
+    assert lags.of(probed(lags, 14, sent_ms=16_200)) == Lag(2, 1200)
+    assert lags.of(Broker(node_id=1)) == Lag(None, 0)
 
 
 def test_the_lag_of_a_stuck_broker_keeps_growing():
     lags = Lags()
     for offset in range(10, 5000):
-        head = confirmed(lags, [offset])
+        confirmed(lags, [offset])
         broker = probed(lags, min(offset, 100), sent_ms=1000 * offset + 1)
-    assert lags.of(broker, head) == Lag(4899, 4_898_001)
+    assert lags.of(broker) == Lag(4899, 4_898_001)
 
 
 def test_heads_of_a_former_log_do_not_count():
@@ -51,30 +52,31 @@ def test_heads_of_a_former_log_do_not_count():
     confirmed(lags, [50])
     broker = probed(lags, 3, sent_ms=51_000)
     lags.head(head_at(4), 52_000)
-    assert lags.of(broker, head_at(4)) == Lag(None, 0)
-    assert lags.of(probed(lags, 3, sent_ms=53_000), head_at(4)) == Lag(1, 1000)
+    assert lags.of(broker) == Lag(None, 0)
+    assert lags.of(probed(lags, 3, sent_ms=53_000)) == Lag(1, 1000)
 
 
 def test_a_broker_that_has_caught_up_is_not_behind_when_the_head_moves_on():
     lags = Lags()
     confirmed(lags, [10, 11])
-    probed(lags, 10, sent_ms=11_500)
-    broker = probed(lags, 11, sent_ms=11_600)
-    assert lags.of(broker, confirmed(lags, [12])) == Lag(0, 0)
+    probed(lags, 10, sent_ms=11_100)
+    broker = probed(lags, 11, sent_ms=11_200)
+    confirmed(lags, [12])
+    assert lags.of(broker) == Lag(0, 0)
 
 
 def test_the_lag_counts_from_the_first_head_above_the_present_position():
     lags = Lags()
-    head = confirmed(lags, [10, 11, 12])
-    assert [lags.of(probed(lags, offset, sent_ms=12_500), head) for offset in (10, 11)] == [Lag(2, 1500), Lag(1, 500)]
+    confirmed(lags, [10, 11, 12])
+    assert [lags.of(probed(lags, offset, sent_ms=12_200)) for offset in (10, 11)] == [Lag(2, 1200), Lag(1, 200)]
 
 
 def test_a_head_that_is_confirmed_again_and_again_displaces_no_earlier_one():
     lags = Lags()
-    head = confirmed(lags, [10, 11, 12])
+    confirmed(lags, [10, 11, 12])
     for now_ms in range(12_000, 13_000):
-        lags.head(head, now_ms)
-    assert lags.of(probed(lags, 10, sent_ms=13_000), head) == Lag(2, 2000)
+        lags.head(head_at(12), now_ms)
+    assert lags.of(probed(lags, 10, sent_ms=13_000)) == Lag(2, 2000)
 
 
 @pytest.mark.parametrize(
@@ -82,16 +84,51 @@ def test_a_head_that_is_confirmed_again_and_again_displaces_no_earlier_one():
 )
 def test_a_lag_is_not_held_against_the_next_process(end):
     lags = Lags()
-    head = confirmed(lags, [10, 11, 12])
+    confirmed(lags, [10, 11, 12])
     probed(lags, 11, sent_ms=12_500)
     end(lags)
-    assert lags.of(Broker(node_id=1, visible=9), head) == Lag(None, 0)
-    assert lags.of(probed(lags, 9, sent_ms=13_000), head) == Lag(3, 3000)
+    assert lags.of(Broker(node_id=1, visible=9)) == Lag(None, 0)
+    assert lags.of(probed(lags, 9, sent_ms=13_000)) == Lag(3, 3000)
 
 
-def test_a_broker_has_no_lag_at_the_highest_known_offset_which_may_be_above_the_head():
+def test_positions_count_as_heads():
     lags = Lags()
-    head = confirmed(lags, [10])
+    confirmed(lags, [10])
     lags.shown(12, 11_000)
-    assert lags.of(probed(lags, 11, sent_ms=11_500), head) == Lag(1, 500)
-    assert lags.of(Broker(node_id=1, visible=12), head) == Lag(0, 0)
+    assert lags.of(probed(lags, 11, sent_ms=11_500)) == Lag(1, 500)
+
+
+def test_old_head_leaves_lag_unknown():
+    lags = Lags()
+    confirmed(lags, [10])
+    assert lags.of(probed(lags, 12, sent_ms=11_501)) == Lag(None, 0)
+
+
+def late_by_two_seconds():
+    lags = Lags()
+    confirmed(lags, [10])
+    for offset, sent_ms in ((6, 10_000), (9, 11_800), (10, 12_400)):
+        probed(lags, offset, sent_ms)
+    return lags
+
+
+def test_old_head_keeps_measurement():
+    lags = late_by_two_seconds()
+    assert lags.of(probed(lags, 46, sent_ms=30_000)) == Lag(4, 1800)
+    assert lags.unconfirmed == {1}
+
+
+def test_head_at_position_ends_lag():
+    lags = late_by_two_seconds()
+    lags.log_ends_at(10, 1, 13_000)
+    assert lags.of(Broker(node_id=1, visible=10)) == Lag(0, 0)
+
+
+def test_restart_discards_measurement():
+    assert late_by_two_seconds().of(Broker(node_id=1, incarnation=1)) == Lag(None, 0)
+
+
+def test_later_head_does_not_spoil_probe():
+    lags = late_by_two_seconds()
+    confirmed(lags, [50, 51])
+    assert lags.of(probed(lags, 50, sent_ms=50_001)) == Lag(0, 0)

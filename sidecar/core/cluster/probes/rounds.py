@@ -1,0 +1,267 @@
+"""The probes that measure the lag. `lateness.lag` evaluates them.
+
+A round has three steps:
+
+1. A fresh head arrives. An idle sidecar uses the head that it asks for anyway. If the head is refused or unavailable,
+   the position of the broker with the least lag stands in for the head.
+2. The brokers are probed in groups. Each of these probes takes the place of an idle probe.
+3. A broker that lacks the head is *followed*: probed at growing intervals until it shows that head. Later rounds count
+   the records that the broker lacks, but do not change the head that it is followed for.
+
+To confirm a measurement, steps 1 and 2 are repeated for that broker alone.
+"""
+
+from collections import deque
+from collections.abc import Iterable
+from math import inf
+from typing import Final
+
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
+from tidegate.sidecar.core.cluster.lateness.lag import Progress
+from tidegate.sidecar.core.cluster.lateness.timeline import Mark
+from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS, IDLE_HEAD_MS, IDLE_POSITION_MS, OVERDUE_LIMIT_MS
+from tidegate.sidecar.core.cluster.state import Cluster
+
+GROUP: Final = 10
+GROUP_MS: Final = 10
+"""So many brokers are probed at a time, at this interval, so that produce and fetch do not notice a round."""
+GAP_MS_MIN: Final = 250
+GAP_MS_MAX: Final = 15_000
+"""A followed broker is probed after another third of the time so far, within these limits."""
+LOOKED_AT_MS: Final = 5000
+"""The average time between rounds while somebody looks at the brokers."""
+
+
+class Rounds:
+    """When rounds begin, and the probes of the present round."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._settings = cluster.probe_settings
+        self._lags = cluster.lags
+        self._following = Following(cluster)
+        # The latest fresh head, whether or not a round began with it.
+        self._seen = cluster.lags.fresh_head
+        # When a head was last requested, and the broker whose position will stand in for that head.
+        self._requested_ms = -inf
+        self._stand_in: NodeId | None = None
+        # The next round begins with the first head after `_due_ms`. At `_deadline_ms`, a head is requested for it.
+        self._due_ms = -inf
+        self._deadline_ms = -inf
+        # The brokers that wait for their probe, and the time of the next group.
+        self._queue: deque[NodeId] = deque()
+        self._group_ms = inf
+        self._round: Round | None = None
+
+    def looked(self, now_ms: float, *, is_first: bool) -> None:
+        """Brings the next round forward, because somebody looks at the brokers."""
+        if self._round is not None:
+            begun_ms = self._round.head.known_ms
+            interval_ms = ACTIVE_MS if is_first else self._settings.varied_ms(LOOKED_AT_MS, int(begun_ms))
+            if now_ms >= begun_ms + interval_ms:
+                self._due_ms = now_ms
+                self._deadline_ms = now_ms
+
+    def is_measuring(self, now_ms: float) -> bool:
+        """Returns whether a round waits for its head, or for the response of a live broker."""
+        if self._round is None:
+            return False
+        return now_ms >= self._deadline_ms or not all(map(self._round.has_answered, self._cluster.logged_in))
+
+    def order_probes(self, now_ms: float) -> float:
+        """Orders the probes that are due; returns when it has to be called again at the latest."""
+        cluster = self._cluster
+        if cluster.view.head is None or cluster.has_no_offsets:
+            return inf
+        if self._stand_in is not None:
+            self._take_stand_in(self._stand_in, now_ms)
+        if self._lags.fresh_head is not self._seen:
+            self._head_arrived(now_ms)
+        if now_ms >= (request_ms := self._request_ms()):
+            self._request_head(now_ms)
+            request_ms = self._request_ms()
+        if now_ms >= self._group_ms:
+            self._probe_group(now_ms)
+        review_ms = inf
+        if self._round is not None and not self._queue:
+            if now_ms >= self._round.review_ms:
+                self._following.add(self._round.review(now_ms))
+            review_ms = self._round.review_ms
+        return min(request_ms, self._group_ms, review_ms, self._following.order_probes(now_ms))
+
+    def _request_ms(self) -> float:
+        """Returns when a head has to be requested."""
+        if self._lags.unconfirmed:
+            request_ms = -inf
+        elif self._cluster.lag_is_relative:
+            request_ms = self._due_ms
+        else:
+            request_ms = self._deadline_ms
+        return max(request_ms, self._requested_ms + ACTIVE_MS)
+
+    def _request_head(self, now_ms: float) -> None:
+        cluster = self._cluster
+        self._requested_ms = now_ms
+        if not cluster.lag_is_relative:
+            cluster.head_tracker.request()
+            return
+        brokers = [broker for broker in cluster.with_position if broker.responds]
+        if not brokers or any(broker.node_id == self._stand_in for broker in brokers):
+            return
+        # Among equals, sidecars choose different brokers.
+        first = self._settings.start % len(brokers)
+        best = min(
+            brokers[first:] + brokers[:first], key=lambda each: (cluster.lag(each).records or 0, each.overloaded)
+        )
+        self._stand_in = best.node_id
+        cluster.position_probes.probe_in_round(best.node_id)
+
+    def _take_stand_in(self, node_id: NodeId, now_ms: float) -> None:
+        progress = self._lags.progress.get(node_id)
+        if progress is not None and self._cluster.probed_ms[node_id] >= self._requested_ms:
+            self._stand_in = None
+            if self._cluster.lag_is_relative:
+                self._lags.log_ends_at(progress.offset, node_id, now_ms)
+
+    def _head_arrived(self, now_ms: float) -> None:
+        head = self._lags.fresh_head
+        is_idle_head = head.known_ms >= self._seen.known_ms + IDLE_HEAD_MS / 2
+        self._seen = head
+        if head.offset == UNKNOWN_OFFSET:
+            # The measurements were discarded with their log.
+            self._due_ms = now_ms
+            self._deadline_ms = now_ms
+        elif is_idle_head or now_ms >= self._due_ms:
+            self._begin_round(now_ms)
+        else:
+            self._enqueue(sorted(self._lags.unconfirmed), now_ms)
+            if self._settings.bursts:
+                # Frequent heads come with writes, or in step with the idle records. A round at such a head would
+                # always see the same phase, so the next round gets its own head, at a random moment.
+                self._deadline_ms = self._due_ms
+        self._lags.unconfirmed.clear()
+
+    def _begin_round(self, now_ms: float) -> None:
+        interval_ms = self._settings.round_interval_ms(int(now_ms))
+        self._due_ms = now_ms + interval_ms
+        idle_interval_ms = self._settings.idle_interval_ms
+        longest_ms = 1.5 * IDLE_HEAD_MS if idle_interval_ms is None else interval_ms + idle_interval_ms
+        self._deadline_ms = now_ms + longest_ms
+        self._round = Round(self._cluster, UNKNOWN_OFFSET if self._round is None else self._round.head.offset)
+        self._queue.clear()
+        self._enqueue(self._cluster.logged_in, now_ms)
+
+    def _enqueue(self, node_ids: Iterable[NodeId], now_ms: float) -> None:
+        if not self._queue:
+            self._group_ms = now_ms
+        self._queue.extend(node_ids)
+
+    def _probe_group(self, now_ms: float) -> None:
+        for _ in range(min(GROUP, len(self._queue))):
+            _measure(self._cluster, self._queue.popleft(), self._seen.offset)
+        self._group_ms = now_ms + GROUP_MS if self._queue else inf
+
+
+def _measure(cluster: Cluster, node_id: NodeId, head: Offset) -> None:
+    """Orders the probe of a round, unless the broker already shows the head, or reports no position."""
+    progress = cluster.lags.progress.get(node_id)
+    if progress is not None and progress.offset < head:
+        progress.is_expected = True
+        cluster.position_probes.probe_in_round(node_id)
+
+
+class Round:
+    """Compares the responses of one round with each other.
+
+    Attributes:
+        head: the head that the round began with.
+        review_ms: when `review` is due.
+    """
+
+    def __init__(self, cluster: Cluster, former_head: Offset) -> None:
+        self.head = cluster.lags.fresh_head
+        self.review_ms = self.head.known_ms + GAP_MS_MIN
+        self._cluster = cluster
+        self._source = cluster.lags.source
+        self._has_log_grown = self.head.offset > former_head
+        self._unreviewed = set(cluster.view.brokers)
+
+    def has_answered(self, node_id: NodeId) -> bool:
+        """Returns whether the round expects no more from this broker."""
+        progress = self._cluster.lags.progress.get(node_id)
+        return progress is None or progress.offset >= self.head.offset or progress.sent_ms >= self.head.known_ms
+
+    def review(self, now_ms: float) -> list[NodeId]:
+        """Reviews the brokers that have answered since the last call; returns those that have to be followed."""
+        cluster = self._cluster
+        known = cluster.lags.progress
+        highest = cluster.highest_position
+        # A record may arrive during the round. Against a later group, the earlier groups would then seem behind.
+        first = max((cluster.view.brokers[node_id].visible for node_id in cluster.logged_in[:GROUP]), default=highest)
+        to_follow = []
+        for node_id in sorted(filter(self.has_answered, self._unreviewed.intersection(known))):
+            progress = known[node_id]
+            if node_id == self._source and self.head.offset <= progress.offset < first:
+                # The head came through this broker, so the head may be just as late as the broker.
+                self._source = None
+                _measure(cluster, node_id, first)
+                continue
+            self._unreviewed.remove(node_id)
+            if self._has_log_grown:
+                cluster.delays.of(node_id).compared(now_ms, is_level=progress.offset >= min(highest, self.head.offset))
+            # Healthy brokers of Kafka 3.9 learn that a record is committed only along with the next record.
+            is_healthy = progress.measured.records == 1 and progress.offset >= first
+            if not is_healthy:
+                to_follow.append(node_id)
+        waited_ms = now_ms - self.head.known_ms
+        is_over = not self._unreviewed or waited_ms > OVERDUE_LIMIT_MS
+        self.review_ms = inf if is_over else now_ms + max(GAP_MS_MIN, waited_ms / 2)
+        return to_follow
+
+
+class Following:
+    """The brokers that are probed until they show the head of a round."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        # Who has configured rare probes gets longer gaps too.
+        self._scale = max(1.0, (cluster.probe_settings.idle_interval_ms or 0) / IDLE_POSITION_MS)
+        # For each broker, the head and the earliest time of the next probe.
+        self._followed: dict[NodeId, tuple[Mark, float]] = {}
+        self._wakeup_ms = inf
+
+    def add(self, node_ids: Iterable[NodeId]) -> None:
+        """Follows those of these brokers that lack a head."""
+        for node_id in node_ids:
+            if (head := self._cluster.lags.progress[node_id].followed) is not None:
+                self._followed[node_id] = head, -inf
+                self._wakeup_ms = -inf
+
+    def order_probes(self, now_ms: float) -> float:
+        """Orders the probes that are due, at most one group; returns when to call it again."""
+        if now_ms < self._wakeup_ms:
+            return self._wakeup_ms
+        ordered = 0
+        for node_id, (head, earliest_ms) in list(self._followed.items()):
+            if earliest_ms > now_ms or ordered == GROUP:
+                continue
+            progress = self._cluster.lags.progress.get(node_id)
+            if progress is None or progress.followed is not head:
+                del self._followed[node_id]
+                continue
+            # A probe that was sent for another reason postpones the next one.
+            due_ms = self._next_ms(progress, head, progress.sent_ms)
+            if due_ms <= now_ms:
+                self._cluster.position_probes.measure(node_id, GAP_MS_MIN)
+                ordered += 1
+                due_ms = self._next_ms(progress, head, now_ms)
+            self._followed[node_id] = head, due_ms
+        self._wakeup_ms = max(now_ms + GROUP_MS, min((due_ms for _, due_ms in self._followed.values()), default=inf))
+        return self._wakeup_ms
+
+    def _next_ms(self, progress: Progress, head: Mark, sent_ms: float) -> float:
+        """Returns the time of the probe after the one at ``sent_ms``."""
+        waited_ms = sent_ms - head.known_ms
+        # The lag is probably what it was, so the first two thirds of that time need no probes.
+        gap_ms = max(waited_ms / 3, progress.measured.ms * 2 / 3 - waited_ms, GAP_MS_MIN * self._scale)
+        return sent_ms + min(gap_ms, GAP_MS_MAX * self._scale)

@@ -1,0 +1,120 @@
+"""A core with the default probes, before brokers that show each record a chosen time after its commit.
+
+It has no sockets and no backend, so an hour with three brokers takes a fraction of a second.
+"""
+
+from bisect import bisect_right
+from collections import Counter
+from dataclasses import replace
+from heapq import heappop, heappush
+from itertools import count
+from random import Random
+
+from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived, PositionReceived, ProbeOpened
+from tidegate.sidecar.core.cluster.head import Voter
+from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
+from tidegate.sidecar.core.routing.settings import GateSettings
+
+MINUTE_MS = 60_000
+SCRAPE_MS = 30_000
+HEAD = "head"
+
+
+class LateCluster(Conversation):
+    """The world, and the core that probes it.
+
+    Args:
+        record_ms: the time between two records that others write.
+        trails: brokers show a record only when the next is committed, as in Kafka 3.9.
+
+    Attributes:
+        head: "answered", "refused" or "silent".
+        late_ms: the lateness of each broker.
+        stuck_since_ms: the brokers that apply nothing.
+        sent: the time and the broker of each probe; `HEAD` for DescribeQuorum.
+    """
+
+    def __init__(
+        self, *, brokers=3, seed=0, record_ms=500, trails=False, head="answered", trip_ms=2, interval_ms=None, **gate
+    ):
+        probes = ProbeSettings(idle_interval_ms=interval_ms, start=seed, bursts=(interval_ms or 0) <= 1000)
+        super().__init__(brokers=brokers, settings=GateSettings(**gate), probe_settings=probes)
+        self.head = head
+        self.late_ms = dict.fromkeys(range(1, brokers + 1), 0)
+        self.stuck_since_ms = {}
+        self.sent = []
+        self._random = Random(seed)
+        self._record_ms = record_ms
+        self._trails = trails
+        self._trip_ms = trip_ms
+        self._written_ms = []
+        self._responses = []
+        self._order = count()
+        for node_id in self.late_ms:
+            self(ProbeOpened(node_id))
+
+    def offset_at(self, at_ms):
+        return 100_000 + int(at_ms // self._record_ms) + bisect_right(self._written_ms, at_ms)
+
+    def position(self, node_id):
+        return self.offset_at(self.stuck_since_ms.get(node_id, self.now_ms - self.late_ms[node_id])) - self._trails
+
+    def true_records(self, node_id):
+        return self.offset_at(self.now_ms) - self.position(node_id)
+
+    def lag(self, node_id):
+        return self.core.cluster.lag(self.core.cluster.view.brokers[node_id])
+
+    def delay_ms(self, node_id):
+        return self.core.cluster.delays.of(node_id).typical_ms(self.now_ms)
+
+    def create_topic(self, client, records):
+        self._written_ms += [self.now_ms] * records
+        topics = {"topics": [{"name": f"t{len(self._written_ms)}"}]}
+        self.write(client, ApiKey.CREATE_TOPICS, topics, topics)
+
+    def run(self, ms):
+        """Returns the number of probes to each broker, and for the head."""
+        until_ms = self.now_ms + ms
+        first = len(self.sent)
+        while self.now_ms < until_ms:
+            self._take_requests()
+            wakeup_ms = min(self.core.wakeup_ms(), until_ms)
+            if self._responses and self._responses[0][0] <= wakeup_ms:
+                self.now_ms, _, response = heappop(self._responses)
+                self(response)
+            else:
+                self.now_ms = max(self.now_ms, wakeup_ms)
+                self.wait(0)
+        return Counter(target for _, target in self.sent[first:])
+
+    def scrapes(self, minutes, every_ms=SCRAPE_MS):
+        """Runs for so long, and yields at each scrape."""
+        for _ in range(minutes * MINUTE_MS // every_ms):
+            self.run(every_ms)
+            yield
+
+    def _take_requests(self):
+        for node_id, sent in self.probes.items():
+            self.sent.append((self.now_ms, node_id))
+            self._respond(PositionReceived(node_id, sent, self.position(node_id)))
+        for via, sent in self.head_probes.items():
+            self.sent.append((self.now_ms, HEAD))
+            if self.head == "answered":
+                self._respond(HeadReceived(via, sent, self._quorum()))
+            elif self.head == "refused":
+                self._respond(HeadFailed(via, sent, True, "CLUSTER_AUTHORIZATION_FAILED"))
+        self.probes.clear()
+        self.head_probes.clear()
+
+    def _respond(self, event):
+        at_ms = self.now_ms + self._trip_ms * self._random.uniform(0.8, 1.2)
+        heappush(self._responses, (at_ms, next(self._order), event))
+
+    def _quorum(self):
+        now_ms = int(self.now_ms)
+        fetched_ms = now_ms - now_ms % self._record_ms
+        voters = [Voter(replica_id=101 + n, last_fetch_ms=fetched_ms, last_caught_up_ms=now_ms) for n in range(3)]
+        return replace(quorum(self.offset_at(self.now_ms)), voters=tuple(voters))
