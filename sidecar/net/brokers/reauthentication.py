@@ -7,6 +7,7 @@ Like a Java client, it waits for the next request, so the broker still closes a 
 """
 
 import asyncio
+import math
 from typing import Final
 
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -31,6 +32,7 @@ class Reauthentication:
         self._session = first.session._replace(timeout_ms=TIMEOUT_MS)
         self._address, self._versions = first.address, first.versions
         self._timer: asyncio.TimerHandle | None = None
+        self._responses_due_s = math.inf
         self._hold_after(first.reauthenticate_after_s)
 
     def cancel(self) -> None:
@@ -38,13 +40,23 @@ class Reauthentication:
         if self._timer is not None:
             self._timer.cancel()
 
+    @property
+    def responses_are_overdue(self) -> bool:
+        """Whether `wait_for_responses` has waited for `TIMEOUT_MS`.
+
+        The wait goes on all the same, because a JoinGroup may take five minutes.
+        """
+        return asyncio.get_running_loop().time() >= self._responses_due_s
+
     async def wait_for_responses(self, connection: ClientConnection) -> None:
         """Returns when the broker has responded to all that it was sent, or the connection has ended."""
         relay = self._relay
+        self._responses_due_s = asyncio.get_running_loop().time() + TIMEOUT_MS / 1000
         while not relay.broker.ended and (  # noqa: ASYNC110 - an event would slow down every response
             relay.request_left or len(connection.upstream_in_flight) + connection.relayed.count > len(relay.behind)
         ):
             await asyncio.sleep(_POLL_S)
+        self._responses_due_s = math.inf
 
     async def authenticate(self, transport: asyncio.Transport, owner: asyncio.Protocol) -> None:
         """Borrows the transport for the login, and returns it by calling the owner's ``connection_made``.
