@@ -6,11 +6,21 @@ import pytest
 
 from tests.support.simulated_time import elapsed_s, in_simulated_time, sleep_until
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.simulated_sidecar import CREATE, METADATA, NO_BARRIER, ORDERS, instant, simulated
+from tests.unit.sidecar.net.simulated_sidecar import (
+    ACKS_ZERO,
+    CREATE,
+    METADATA,
+    NO_BARRIER,
+    ON_USE,
+    ORDERS,
+    instant,
+    simulated,
+)
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.actions import TokenRefusal
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.reads.token_requests import TokenRequest
+from tidegate.sidecar.core.routing.writes.uses import HeldUse
 from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.net.admin.timings import Timings
 
@@ -83,6 +93,23 @@ async def test_held_read(network, monkeypatch):
         assert unlucky.closed_s is not None
         assert (other.closed_s, len(other.responses)) == (None, 2)
         assert not sidecar.counters.probe_failures
+
+
+@in_simulated_time
+async def test_held_use(network, monkeypatch):
+    async with simulated(network, consistency=ON_USE) as sidecar:
+        await sidecar.create_topic()
+        producer = await sidecar.connect(2)
+        await producer.send(ACKS_ZERO)
+        asyncio.get_running_loop().set_exception_handler(sidecar.app._unexpected)
+        monkeypatch.setattr(HeldUse, "try_complete", lambda *_: 1 // 0)
+        sidecar.catch_up()
+        await sleep_until(2)
+        sidecar.app.stop()
+        await asyncio.wait([sidecar.running], timeout=40)
+        assert sidecar.running.done()
+        assert sidecar.counters.internal_errors == 1
+        assert sidecar.produced(2) == 1
 
 
 @in_simulated_time
