@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
+from concurrent import futures
 from functools import cache, wraps
 from importlib import import_module
-from types import FunctionType
+from types import MethodType
 from typing import Any, Final, Literal, Self, TypeAlias
 
 from tidegate.flushing import close_interrupted_consumer, close_producers
@@ -69,6 +70,9 @@ def create_client(
     settings[key] = bootstrap
     if library == "aiokafka":
         return client(**settings)
+    if not isinstance(client, type):
+        # The program has replaced the class by a mock or a function, which cannot have a subclass.
+        return client(settings) if library == "confluent-kafka" else client(**settings)
     client = _reporting(client, role)
     has_callbacks = any(callable(value) or name == "logger" for name, value in settings.items())
     is_polled = library == "confluent-kafka" and role == "producer"
@@ -100,7 +104,7 @@ class _Closable:
 @cache
 def _reporting(client: Any, role: Role) -> Any:
     """Return the same class, whose instances tell `_open_clients` of their end, and obey Ctrl-C in `with`."""
-    tracked = _tracked_methods(client) if role == "admin" and hasattr(client, "__len__") else {}
+    tracked = {"__getattribute__": _tracking_attribute} if role == "admin" and hasattr(client, "__len__") else {}
     described = {"__module__": client.__module__, "__doc__": client.__doc__}
     if not hasattr(client, "__exit__"):
         client = type(client.__name__, (client, _Closable), described)
@@ -112,12 +116,15 @@ def _reporting(client: Any, role: Role) -> Any:
         elif role == "consumer" and interrupted and not self._has_reported:
             close_interrupted_consumer(self)
         else:
-            client.__exit__(self, kind, error, trace)
+            _method(client, "__exit__", self)(kind, error, trace)
 
-    def reporting(close: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(close)
+    def close(self: Any, /, *args: Any, **options: Any) -> Any:
+        return _method(client, "close", self)(*args, **options)
+
+    def reporting(end: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(end)
         def close_and_report(self: Any, *args: Any, **options: Any) -> Any:
-            result = close(self, *args, **options)
+            result = end(self, *args, **options)
             self._has_reported = True
             if self._open_clients is not None:
                 self._open_clients.forget(self)
@@ -133,7 +140,7 @@ def _reporting(client: Any, role: Role) -> Any:
         if not is_kept and hasattr(client, "__del__"):
             client.__del__(self)
 
-    closing = {"close": reporting(client.close)} if hasattr(client, "close") else {}
+    closing = {"close": reporting(wraps(client.close, updated=())(close))} if hasattr(client, "close") else {}
     closing["__exit__"] = reporting(leave)
     closing["__del__"] = finalize
     # A client that cannot connect closes itself in its constructor, before it has `_open_clients`.
@@ -154,43 +161,54 @@ def _noting_callbacks(producer: Any) -> Any:
         if type(self) is noting:
             self.__class__ = producer
 
-    @wraps(producer.produce)
+    @wraps(producer.produce, updated=())
     def produce(self: Any, /, *args: Any, **options: Any) -> Any:
         self._checked_records += 1
         has_callback = len(args) > _CALLBACK_POSITION or options.get("callback") or options.get("on_delivery")
         if has_callback or self._checked_records > _CHECKED_RECORDS_MAX:
             stop_checking(self)
-        return producer.produce(self, *args, **options)
+        return _method(producer, "produce", self)(*args, **options)
 
     def produce_batch(self: Any, /, *args: Any, **options: Any) -> Any:
         stop_checking(self)
-        return producer.produce_batch(self, *args, **options)
+        return _method(producer, "produce_batch", self)(*args, **options)
 
     own = {"__module__": producer.__module__, "__doc__": producer.__doc__, "_checked_records": 0, "produce": produce}
     if hasattr(producer, "produce_batch"):
-        own["produce_batch"] = wraps(producer.produce_batch)(produce_batch)
+        own["produce_batch"] = wraps(producer.produce_batch, updated=())(produce_batch)
     noting = type(producer.__name__, (producer,), own)
     return noting
 
 
-def _tracked_methods(admin: Any) -> dict[str, Callable[..., Any]]:
-    """Return the methods of confluent-kafka's admin client, changed to keep their futures in `_pending_calls`."""
-    from concurrent.futures import Future
+def _tracking_attribute(admin: Any, name: str) -> Any:
+    """The `__getattribute__` of confluent-kafka's admin client: methods keep their futures in `_pending_calls`.
 
-    def tracking(method: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(method)
-        def call_and_track(self: Any, /, *args: Any, **options: Any) -> Any:
-            result = method(self, *args, **options)
-            if self._open_clients is None:
-                # The program has instantiated this class, or a subclass, without the factory.
-                return result
-            for each in result.values() if isinstance(result, dict) else [result]:
-                if isinstance(each, Future):
-                    self._pending_calls.add(each)
-                    each.add_done_callback(self._pending_calls.discard)
-            return result
+    A mock in the place of a method is returned as it is, so that a test can ask the mock for its calls.
+    """
+    found = object.__getattribute__(admin, name)
+    # Without `_open_clients`, the program has instantiated this class, or a subclass, without the factory.
+    if name.startswith("_") or not isinstance(found, MethodType) or admin._open_clients is None:
+        return found
 
-        return call_and_track
+    @wraps(found)
+    def call_and_track(*args: Any, **options: Any) -> Any:
+        result = found(*args, **options)
+        for each in result.values() if isinstance(result, dict) else [result]:
+            if isinstance(each, futures.Future):
+                admin._pending_calls.add(each)
+                each.add_done_callback(admin._pending_calls.discard)
+        return result
 
-    public = {name: value for name, value in vars(admin).items() if not name.startswith("_")}
-    return {name: tracking(value) for name, value in public.items() if isinstance(value, FunctionType)}
+    return call_and_track
+
+
+def _method(base: type, name: str, client: Any) -> Any:
+    """Return the method that a client inherits from `base` at this moment, since the program may patch that class.
+
+    `super` would fail for a producer that has changed its class.
+    """
+    for each in base.__mro__:
+        if (found := each.__dict__.get(name)) is not None:
+            # Unlike a function, a mock does not get the instance as its first argument.
+            return found.__get__(client, type(client)) if hasattr(type(found), "__get__") else found
+    raise AttributeError(name)
