@@ -25,6 +25,8 @@ _QUOTED: Final = re.compile(r""",?(?: but (?:found|got))? ['"](?![-:?,\[\]{}]'|<
 """Where PyYAML quotes the text, which may be a secret, and not just a token of YAML."""
 _LINE_LENGTH_MAX: Final = 5000
 """The patterns take quadratic time; no valid line is longer."""
+_STEPS_MAX: Final = 4 * _LINE_LENGTH_MAX**2
+"""The limit of that time for a whole file. It is enough for a megabyte of ordinary lines."""
 _CONTEXTS: Final = {
     "while parsing a flow sequence": "`[` is not closed, or an entry lacks the comma after it",
     "while parsing a flow mapping": "`{` is not closed, or an entry lacks the comma after it",
@@ -40,7 +42,11 @@ def explain(error: yaml.MarkedYAMLError, text: str) -> tuple[int, str]:
     mark = error.problem_mark or error.context_mark
     last = mark.line + 1 if mark else 1
     lines = [_COMMENT.sub(r"\1", line[:_LINE_LENGTH_MAX]) for line in text.splitlines()[:last]]
+    steps = 0
     for number in range(len(lines), 0, -1):
+        steps += len(lines[number - 1]) ** 2
+        if steps > _STEPS_MAX:
+            break
         for pattern, reason in _MISTAKES:
             if pattern.match(lines[number - 1]):
                 return number, reason

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Final, Literal, TypeAlias
+from typing import Any, Final, Literal, TypeAlias
 
 import yaml
 
 from tidegate.config.document import DEPTH_MAX, NODES_MAX
 from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.files import DOCUMENT_BYTES_MAX
 from tidegate.config.properties import Property
 from tidegate.config.syntax import explain
 
@@ -19,6 +20,9 @@ Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
 BUILD_TOKEN: Final = re.compile(r"(?<![^\s\[{,])@(?=[\w.-]{1,200}@)")
 """The start of `@project.version@`, which Maven replaces before the application reads the file."""
 
+_FLAT_CHARS_MAX: Final = 32 * DOCUMENT_BYTES_MAX
+"""Each alias repeats a value, and each property repeats the keys above it, so a small file could fill the memory."""
+_TOO_MANY: Final = f"must have at most {NODES_MAX} values in {DEPTH_MAX} levels"
 _AT: Final = "\ufdd0"
 """Stands for that `@` during parsing, since YAML lets no unquoted value begin with one. It is no character of text."""
 _TAG: Final = "tag:yaml.org,2002:"
@@ -34,11 +38,11 @@ def read_application_yaml(text: str, name: str, dialect: Dialect) -> list[dict[s
     """Return the properties of each document.
 
     Raises:
-        ConfigError: the syntax is invalid, or aliases make the file too large.
+        ConfigError: the syntax is invalid, or the file is too large, as it is or with its aliases written out.
     """
     flattener = _Flattener(name, dialect)
     try:
-        documents = yaml.compose_all(BUILD_TOKEN.sub(_AT, text), Loader=yaml.SafeLoader)
+        documents = _BoundedLoader(BUILD_TOKEN.sub(_AT, text), name).documents()
         return [{each.key: each for each in flattener.flatten("", document, 0, None)} for document in documents]
     except yaml.MarkedYAMLError as error:
         line, reason = explain(error, text)
@@ -49,14 +53,44 @@ def read_application_yaml(text: str, name: str, dialect: Dialect) -> list[dict[s
     raise ConfigError([fault])
 
 
+class _BoundedLoader(yaml.SafeLoader):
+    """Stops early in a file that is far too large: PyYAML needs hundreds of bytes for each node.
+
+    The limits are wider than those of `_Flattener`, because merges and repeated keys remove levels and values.
+    """
+
+    def __init__(self, text: str, name: str) -> None:
+        super().__init__(text)
+        self._name = name
+        self._values = 0
+        self._depth = 0
+
+    def documents(self) -> Iterator[yaml.Node]:
+        while self.check_node() and (document := self.get_node()) is not None:
+            yield document
+
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
+        is_key = parent is not None and index is None
+        if not is_key:
+            self._values += 1
+        if self._values > 2 * NODES_MAX or self._depth > 4 * DEPTH_MAX:
+            raise ConfigError([Fault(name=self._name, reason=_TOO_MANY)])
+        self._depth += 1
+        node = super().compose_node(parent, index)
+        self._depth -= 1
+        return node
+
+
 class _Flattener:
     def __init__(self, name: str, dialect: Dialect) -> None:
         self._name = name
         self._dialect = dialect
         self._nodes = 0
+        self._chars = 0
 
     def flatten(self, path: str, node: yaml.Node, depth: int, doubt: Fault | None) -> Iterator[Property]:
         self._count(depth)
+        self._count_chars(path, node)
         self._refuse_no_break_space(path, node)
         if isinstance(node, yaml.MappingNode):
             for key, value in self._entries(node, depth).values():
@@ -118,7 +152,12 @@ class _Flattener:
     def _count(self, depth: int) -> None:
         self._nodes += 1
         if self._nodes > 2 * NODES_MAX or depth > DEPTH_MAX:
-            reason = f"must have at most {NODES_MAX} values in {DEPTH_MAX} levels"
+            raise ConfigError([Fault(name=self._name, reason=_TOO_MANY)])
+
+    def _count_chars(self, path: str, node: yaml.Node) -> None:
+        self._chars += len(path) + (len(node.value) if isinstance(node, yaml.ScalarNode) else 0)
+        if self._chars > _FLAT_CHARS_MAX:
+            reason = f"must have at most {_FLAT_CHARS_MAX} characters when its aliases and nested keys are written out"
             raise ConfigError([Fault(name=self._name, reason=reason)])
 
     def _property(self, key: str, node: yaml.Node, value: str, doubt: Fault | None) -> Property:
