@@ -28,7 +28,8 @@ from tidegate.config.values import parse_servers
 
 log = logging.getLogger("tidegate.config")
 
-_MEANT_AS_SECURITY: Final = re.compile(r"^(ssl|sasl)[._-]|^protocol$|security[._-]?protocol", re.IGNORECASE)
+_OF_SECURITY: Final = re.compile(r"(ssl|sasl)[._-]|security\.protocol$", re.IGNORECASE)
+_LIKE_PROTOCOL: Final = re.compile(r"^protocol$|security[._-]?protocol", re.IGNORECASE)
 _MECHANISMS: Final = get_args(get_args(SaslMechanism)[0])
 _IAM_HANDLERS: Final = ("IAMClientCallbackHandler", "IAMOAuthBearerLoginCallbackHandler")
 _STRIMZI_HANDLER: Final = "JaasClientOauthLoginCallbackHandler"
@@ -93,7 +94,13 @@ def _translate(properties: Mapping[str, Property], system: SystemProperties | No
             settings.refuse("ssl.", "security.providers")
         if protocol.value.upper() in ("SASL_PLAINTEXT", "SASL_SSL"):
             _sasl(settings, protocol)
-    elif meant := next(filter(_is_meant_as_security, properties.values()), None):
+    elif misnamed := next(filter(_is_misnamed_protocol, properties.values()), None):
+        reason = (
+            "this name is not read, so nothing would be secured; "
+            "add a line with exactly the name security.protocol, without a prefix"
+        )
+        settings.faults.append(replace(misnamed, key="").fault(reason))
+    elif meant := next((each for each in properties.values() if _OF_SECURITY.match(_name(each))), None):
         reason = "security.protocol is not set, so nothing would be secured; set it, to PLAINTEXT if that is meant"
         settings.faults.append(replace(meant, key="").fault(reason))
     elif module := next((each for each in properties.values() if "LoginModule" in each.key + each.value), None):
@@ -103,9 +110,15 @@ def _translate(properties: Mapping[str, Property], system: SystemProperties | No
     return {**keys, "security": security.with_canonical_names() if _asks_for_canonical_names(settings) else security}
 
 
-def _is_meant_as_security(setting: Property) -> bool:
-    key = setting.value.partition("=")[0] if setting.key == "export" else setting.key
-    return bool(_MEANT_AS_SECURITY.search(key) or get_close_matches(key, ["security.protocol"], cutoff=0.85))
+def _name(setting: Property) -> str:
+    return setting.value.partition("=")[0] if setting.key == "export" else setting.key
+
+
+def _is_misnamed_protocol(setting: Property) -> bool:
+    if setting.key == "security.protocol":
+        return False
+    key = _name(setting)
+    return bool(_LIKE_PROTOCOL.search(key) or get_close_matches(key, ["security.protocol"], cutoff=0.85))
 
 
 def _asks_for_canonical_names(settings: Translation) -> bool:
