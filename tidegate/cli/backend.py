@@ -40,7 +40,16 @@ def backend(ctx: click.Context, config_file: str, source: str | None) -> None:
 
     \b
     Example:
-      tidegate backend --config config/examples/backend.yaml
+      tidegate backend --config backend.yaml
+
+    \b
+    A backend.yaml for one node:
+      cluster_id: my-cluster
+      nodes:
+        - id: 1
+          roles: [controller, broker]
+          listen: "127.0.0.1:9092"
+          controller_listen: "127.0.0.1:9093"
     """
     require_backend_packages(ctx)
     config = load_for_server(load_backend, config_file)

@@ -12,9 +12,10 @@ from tidegate.config.sidecar import Cluster, SidecarConfig
 
 @click.command()
 @click.option("--files", is_flag=True, help="Also open the certificates, keys, passwords and tokens that FILE names.")
-@click.argument("file")
+@click.option("--config", "config_file", metavar="FILE", help="Another way to name FILE, as for `run` and `backend`.")
+@click.argument("file", required=False)
 @click.pass_context
-def check(ctx: click.Context, file: str, files: bool) -> None:
+def check(ctx: click.Context, file: str | None, config_file: str | None, files: bool) -> None:
     """Validate a configuration file.
 
     FILE may be for the sidecar or for the backend, or a client's properties; its keys tell. If it is not
@@ -25,6 +26,12 @@ def check(ctx: click.Context, file: str, files: bool) -> None:
     Example:
       tidegate check --files sidecar.yaml
     """
+    if file is None:
+        file = config_file
+    elif config_file is not None:
+        raise click.UsageError("Give either FILE or --config FILE, not both.")
+    if file is None:
+        raise click.UsageError("Missing argument 'FILE'.")
     config = load_any(file)
     if files:
         _open_files(ctx, config)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import textwrap
 from pathlib import Path
 
 import click
@@ -33,6 +34,24 @@ def every_command(group: click.Group, path: tuple[str, ...] = ()) -> list[tuple[
 def test_valid_file() -> None:
     result = run("check", str(EXAMPLE))
     assert (result.exit_code, result.stdout, result.stderr) == (0, f"{EXAMPLE}: valid sidecar configuration\n", "")
+
+
+def test_check_takes_config_option():
+    result = run("check", "--config", str(EXAMPLE))
+    assert (result.exit_code, result.stdout) == (0, f"{EXAMPLE}: valid sidecar configuration\n")
+
+
+def test_check_refuses_two_files():
+    result = run("check", "--config", "other.yaml", str(EXAMPLE))
+    assert (result.exit_code, result.stdout) == (2, "")
+    assert "not both" in result.stderr
+
+
+def test_backend_help_has_valid_file(tmp_path):
+    shown = run("backend", "--help").stdout.partition("for one node:\n")[2].partition("\n\n")[0]
+    path = tmp_path / "backend.yaml"
+    path.write_text(textwrap.dedent(shown))
+    assert run("check", str(path)).stdout == f"{path}: valid backend configuration\n"
 
 
 def test_errors_are_printed_one_per_line(tmp_path: Path) -> None:
