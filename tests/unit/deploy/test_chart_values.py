@@ -1,6 +1,7 @@
 """What the chart renders, alone and as a dependency; tests/integration/test_kubernetes.py upgrades it."""
 
 import json
+import shutil
 
 import pytest
 import yaml
@@ -247,6 +248,28 @@ def environment(application, source, folder):
 def test_address_with_env_from(application, source, address, tmp_path):
     own = {entry["name"]: entry["value"] for entry in application.get("env") or ()}
     assert environment(application, source, tmp_path) == own | {"KAFKA_BOOTSTRAP_SERVERS": address}
+
+
+def notes(folder, values):
+    """Returns the chart's notes. `helm template` omits notes, so a copy of the chart has them in a manifest."""
+    chart = shutil.copytree(CHART, folder / "chart")
+    (chart / "templates" / "shown.yaml").write_text(
+        'kind: Notes\ntext: {{ include (print .Template.BasePath "/NOTES.txt") . | quote }}'
+    )
+    return rendered(folder, values, chart=chart)["Notes"]["text"]
+
+
+@pytest.mark.parametrize("application", [{"env": [LEVEL]}, {"env": None}, {"env": [LEVEL, SIDECAR]}, {}])
+def test_notes_warn_if_env_from_wins(application, tmp_path):
+    is_bypassed = environment(application, WITH_ADDRESS, tmp_path)["KAFKA_BOOTSTRAP_SERVERS"] == "theirs:9092"
+    text = notes(tmp_path, {"application": application | {"envFrom": [{"configMapRef": {"name": "theirs"}}]}})
+    assert ("may bypass the sidecar" in text) == is_bypassed
+    if is_bypassed:
+        assert yaml.safe_load(text.partition(", add ")[2].partition(" to application.env")[0]) == SIDECAR
+
+
+def test_no_warning_without_env_from(tmp_path):
+    assert "bypass" not in notes(tmp_path, {"application": {"env": [LEVEL]}})
 
 
 def test_new_address_replaces_the_pods(tmp_path):
