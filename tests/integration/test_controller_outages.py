@@ -17,6 +17,7 @@ from tidegate.codec.api_keys import ApiKey
 pytestmark = pytest.mark.kafka
 
 READS = 5
+JOB_TOPICS = 10
 CALL_TIMEOUT_S = 30
 PRODUCER_TIMEOUT_S = 15
 FORWARDING_TIMEOUT_S = 180
@@ -104,3 +105,36 @@ async def test_reads_wait_through_an_election(kafka, topic_name):
             direct, through, _ = await asyncio.gather(reads("direct"), reads("sidecar"), end_election())
             assert set(direct) <= {"found", "missing"}
             assert through == ["found"] * READS, sidecar.log_tail()
+
+
+async def test_outage_in_a_bulk_job(kafka, topic_name):
+    """The controllers fail when broker 1 shows the job's last topic, before the sidecar can ask for the head."""
+    topics = [f"{topic_name}-{number}" for number in range(JOB_TOPICS)]
+    acknowledged = iter(topics)
+
+    def fail_after_the_last():
+        if next(acknowledged) == topics[-1]:
+            kafka.wait_until(lambda: raw_topics.partition(kafka.brokers[1], topics[-1]) is not None, "no topic")
+            for controller_id in kafka.controllers:
+                kafka.kill(controller_id)
+
+    def run_job(sidecar):
+        for topic in topics[:-1]:
+            raw_topics.create(sidecar.nodes[1], topic, [1])
+        kafka.wait_caught_up()
+        kafka.pause_feed()
+        raw_topics.create(sidecar.nodes[1], topics[-1], [1])
+
+    def use(bootstrap):
+        return produce(bootstrap, topics[0]), read(AdminClient({"bootstrap.servers": bootstrap}), topics[0])
+
+    # A bulk job's writes are acknowledged as with `on_use`.
+    settings = {"consistency": {"write_barrier": "on_use"}}
+    async with InterruptingGateway(kafka.brokers, fail_after_the_last) as gateway:
+        with await asyncio.to_thread(SidecarProcess, gateway.bootstrap, settings=settings) as sidecar:
+            await asyncio.to_thread(run_job, sidecar)
+            assert await asyncio.to_thread(use, kafka.bootstrap) == ("delivered", "found")
+            assert await asyncio.to_thread(use, str(sidecar.bootstrap)) == ("delivered", "found"), sidecar.log_tail()
+            late = kafka.lagging_broker
+            assert await asyncio.to_thread(raw_topics.partition, kafka.brokers[late], topics[-1]) is None
+            assert await asyncio.to_thread(raw_topics.partition, sidecar.nodes[late], topics[-1]) is not None

@@ -8,7 +8,7 @@ from argparse import ArgumentParser
 from functools import partial
 from time import process_time
 
-from tests.simulation.scenario import OUTAGE
+from tests.simulation.scenario import OUTAGE, OUTAGE_AFTER_WRITE
 from tests.simulation.world import World
 
 show = partial(print, flush=True)
@@ -34,8 +34,9 @@ parser = ArgumentParser(prog="python -m tests.simulation", description=__doc__)
 parser.add_argument("seed", type=int)
 parser.add_argument("--minutes", type=float)
 parser.add_argument("--outage", action="store_true", help="take the controllers away for long")
+parser.add_argument("--outage-after-write", action="store_true", help="the same, between a write and the next head")
 arguments = parser.parse_args()
-changes = OUTAGE if arguments.outage else {}
+changes = OUTAGE_AFTER_WRITE if arguments.outage_after_write else OUTAGE if arguments.outage else {}
 if arguments.minutes is not None:
     sys.exit(1 if run_many(arguments.seed, arguments.minutes, changes) else 0)
 world = World(arguments.seed, **changes)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation.clients import Client
 from tests.simulation.requests import PlannedRequest, draw, draw_weights
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 
 if TYPE_CHECKING:
@@ -42,6 +43,8 @@ class Application:
         scenario, random = self._scenario, self._random
         for number in range(scenario.clients):
             share = draw(random, scenario.requests // scenario.clients + 1, self._weights)
+            if scenario.outage_follows_write:
+                share = list(_with_deletions(random, share))
             plan = Plan(
                 f"client-{number}", f"app-{number % 2}", self.principal(), _bursts(random, share, scenario.burst)
             )
@@ -61,7 +64,7 @@ class Application:
             self._clock.after(self._random.uniform(0, delay_ms + 1), client.leave)
 
     def visit(self, node_id: int) -> None:
-        """A new client of the application connects to a broker that has just restarted."""
+        """A new client of the application connects to a broker, just after a fault."""
         if not self._world.healed:
             bursts = draw(self._random, 2, self._weights)
             plan = Plan("visitor", f"app-{self._random.randint(0, 1)}", self.principal(), [bursts])
@@ -116,6 +119,13 @@ class Application:
         plan = self._plans.pop(client)
         if plan.bursts and not self._world.healed:
             self._clock.after(self._random.uniform(1, 60), self.open, plan)
+
+
+def _with_deletions(random, requests):
+    for planned in requests:
+        yield planned
+        if planned.api_key is ApiKey.CREATE_TOPICS and random.random() < 0.5:
+            yield PlannedRequest(api_key=ApiKey.DELETE_TOPICS, undoes=True)
 
 
 def _bursts(random: Random, bursts: list[PlannedRequest], burst: float) -> list[list[PlannedRequest]]:

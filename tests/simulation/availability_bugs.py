@@ -1,19 +1,29 @@
 """Bugs that make reads wait, fail or lose the guarantee without need, registered with those of `bugs`."""
 
 from tests.simulation.bugs import bug
-from tests.simulation.scenario import OUTAGE, Kind
+from tests.simulation.scenario import OUTAGE, OUTAGE_AFTER_WRITE, Kind
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.reads.sender import Sender
+from tidegate.sidecar.core.routing.reads.unresolved_writes import UnresolvedWrites
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.sessions.bounds import Bound
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.core.sessions.session import Sessions
 
 NEEDLESS = "only_sessions_that_have_written_wait_for_the_head"
+LOST_WRITES = OUTAGE_AFTER_WRITE | {
+    "brokers": 1,
+    "scope": "service",
+    "carries_state": False,
+    "write_barrier": Barrier.NONE,
+    "lag_ms": (50, 80),
+    "head_delay_ms": 100.0,
+}
 
 
 @bug("own", "a new session waits for controllers that are down", Kind.CALM, NEEDLESS, **OUTAGE)
@@ -24,6 +34,35 @@ def _owes(patch):
 @bug("own", "a write that timed out blocks its session throughout an outage", Kind.CALM, NEEDLESS, **OUTAGE)
 def _blocked(patch):
     patch.setattr(WriteOutcome, "is_acknowledged", True)
+
+
+@bug("own", "a write that brokers show blocks throughout an outage", Kind.CALM, NEEDLESS, **OUTAGE_AFTER_WRITE)
+def _never_checked(patch):
+    patch.setattr(UnresolvedWrites, "relax", lambda self, bound: None)
+
+
+@bug("own", "an outage ends the wait for a write that no broker shows", Kind.LAG, **LOST_WRITES)
+def _unchecked(patch):
+    verifier_for = UnresolvedWrites._verifier_for
+
+    def passed(self, write, broker):
+        verifier = verifier_for(self, write, broker)
+        verifier.result = CheckResult.SHOWN
+        return verifier
+
+    patch.setattr(UnresolvedWrites, "_verifier_for", passed)
+
+
+@bug("own", "a broker that never had a topic proves its deletion", Kind.LAG, **LOST_WRITES)
+def _only_the_last(patch):
+    add = UnresolvedWrites.add
+
+    def replace(self, write, response):
+        if write.request.note.planned.undoes:
+            self._writes.clear()
+        add(self, write, response)
+
+    patch.setattr(UnresolvedWrites, "add", replace)
 
 
 @bug("own", "a missing head is an outage at once", Kind.LAG, **OUTAGE | {"election_ms": 3000, "head_delay_ms": 600.0})

@@ -3,6 +3,8 @@
 As in `tests.simulation.invariants`, each function is one, and its name is that of the `Violation`.
 """
 
+from math import inf
+
 from tests.simulation.trace import Violation
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS
@@ -54,7 +56,7 @@ def only_sessions_that_have_written_wait_for_the_head(driver, _event):
     """While the controllers are away, a read whose own broker has everything waits only for a write without a head.
 
     A write that was not acknowledged, or an effect that only the next record can prove, blocks a read only for as long
-    as an election may take.
+    as an election may take. So do writes without a head if they only create objects, which brokers can be asked for.
     """
     world = driver.world
     scenario = world.scenario
@@ -73,8 +75,7 @@ def only_sessions_that_have_written_wait_for_the_head(driver, _event):
         if note.token is not None or process is None or not process.alive or process.effective < world.log.committed:
             continue
         writes = _writes_that_concern(driver, note)
-        if any(write.is_acknowledged and not write.has_head for write in writes):
-            continue
+        checks_ms = _time_for_checks_ms(driver, note, response_ms) if any(map(_lacks_head, writes)) else 0
         since_ms = max(unsent_ms, quiet_since_ms, process.applied_ms)
         if writes or note.planned.api_key is not ApiKey.METADATA:
             # The sidecar can tell an outage from an election only by asking for the head, as it does regularly.
@@ -86,11 +87,27 @@ def only_sessions_that_have_written_wait_for_the_head(driver, _event):
             since_ms = max(
                 since_ms, max(missing_since_ms, quiet_since_ms, driver.observer.advanced_ms) + scenario.election_ms
             )
-        world.counts["reads checked without controllers"] += 1
-        if (waits_ms := now_ms - since_ms) > limit_ms:
+        world.counts["reads checked without controllers"] += checks_ms < inf
+        if (waits_ms := now_ms - since_ms) > limit_ms + checks_ms:
             raise Violation(
                 "only_sessions_that_have_written_wait_for_the_head", f"{note} has waited {waits_ms:.0f} ms needlessly"
             )
+
+
+def _lacks_head(write):
+    return write.is_acknowledged and not write.has_head
+
+
+def _time_for_checks_ms(driver, read, response_ms):
+    """Returns how long it may take to find the objects of all writes without a head; infinite if that may fail."""
+    scenario = driver.world.scenario
+    writes = list(filter(_lacks_head, driver.observer.writes))
+    deletes = any(write.planned.api_key is ApiKey.DELETE_TOPICS for write in writes)
+    if deletes or driver.world.generation or any(write.object_name in driver.checks.untold for write in writes):
+        return inf
+    session_names = {write.client.connection.session_name for write in _writes_that_concern(driver, read)}
+    pending_ms = scenario.wait_timeout_ms if session_names != {read.client.connection.session_name} else 0
+    return pending_ms + len(writes) * (2 * response_ms + scenario.min_interval_ms)
 
 
 def _writes_that_concern(driver, read):

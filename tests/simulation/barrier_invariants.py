@@ -32,7 +32,7 @@ def live_brokers_have_the_write(driver: "Driver", note: Note) -> None:
         # Without a head, the offset of such a write is only assumed.
         return
     offset = note.response.offset
-    needs_effect = barrier in (Barrier.EFFECTIVE, Barrier.AUTO) and not note.planned.recreates
+    needs_effect = barrier in (Barrier.EFFECTIVE, Barrier.AUTO) and not (note.planned.recreates or note.planned.undoes)
     for process in world.live_since(offset):
         if process.node_id in note.skipped:
             continue

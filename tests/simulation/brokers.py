@@ -65,6 +65,12 @@ class Process:
         self._showing.append((starts_ms, offset))
         self._applying.append((self._free_ms, offset))
 
+    def lose_records(self, in_ms: float) -> None:
+        """The records that it does not show within ``in_ms`` arrive only with a later record, or with `catch_up`."""
+        while self._showing and self._showing[-1][0] > self._clock.now_ms + in_ms:
+            self._showing.pop()
+            self._applying.pop()
+
     def catch_up(self, offset: int, in_ms: float) -> None:
         """Replaces all planned records: everything up to ``offset`` arrives ``in_ms`` from now."""
         self._effective = self.visible

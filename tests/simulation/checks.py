@@ -34,17 +34,19 @@ class Checks:
 
     Attributes:
         offsets: of each object whose write was committed, by name.
+        deleted: the offset at which a topic was deleted again, by name.
         untold: the names for which a broker could not be asked.
     """
 
     def __init__(self, driver):
         self._driver = driver
         self.offsets = {}
+        self.deleted = {}
         self.untold = set()
 
     def written(self, request, name, response):
         """Records the object of a write; returns the payload of the response."""
-        if response.offset >= 0:
+        if response.offset >= 0 and request.api_key != ApiKey.DELETE_TOPICS:
             self.offsets[name] = response.offset
         return response_payload(request.api_key, request.api_version, name, response.error_code)
 
@@ -75,7 +77,7 @@ class Checks:
         if check.api_key == ApiKey.LIST_OFFSETS:
             error_code = 0 if has_effect else ErrorCode.NOT_LEADER_OR_FOLLOWER
             return {"topics": [{"name": name, "partitions": [{"partition_index": 0, "error_code": error_code}]}]}
-        if not is_shown:
+        if not is_shown or process.visible >= self.deleted.get(name, inf):
             return {"topics": [{"name": name, "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "partitions": []}]}
         # Every broker has a replica, as the leader or as a follower.
         replicas = sorted(self._driver.world.nodes)

@@ -37,6 +37,7 @@ class Observer:
         refusing: the brokers whose last response to DescribeQuorum was a refusal.
         head_ms: when the last response to DescribeQuorum arrived, whatever it was worth.
         advanced_ms: when a probe last found a new record, or a write was last acknowledged.
+        has_seen_progress: a probe has found a new record.
         positions: the last position on each open probe connection.
         listing_nobody: the brokers whose Metadata listed no broker, until a probe finds that they have moved on.
         watched: the brokers that the sidecar probes, as of the last action; the driver learns that afterwards.
@@ -50,6 +51,7 @@ class Observer:
         self.refusing = set()
         self.head_ms = -inf
         self.advanced_ms = -inf
+        self.has_seen_progress = False
         self.positions = {}
         self.listing_nobody = {}
         self.watched = {}
@@ -170,6 +172,7 @@ class Observer:
         node_id = event.node_id
         if event.offset > self.positions.get(node_id, inf):
             self.advanced_ms = self._world.clock.now_ms
+            self.has_seen_progress = True
         self.positions[node_id] = event.offset
         if event.offset > self.listing_nobody.get(node_id, inf):
             del self.listing_nobody[node_id]

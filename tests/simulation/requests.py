@@ -43,6 +43,7 @@ class PlannedRequest:
         missing: its topics do not exist.
         fails: a write whose topic exists already.
         recreates: a write that deletes or creates `RECREATED`.
+        undoes: a write that deletes the topic of the previous request.
         moved: a Produce response with a new leader.
         token_offset: the offset in its ConsistencyState, relative to what is committed on arrival; None: no state.
         other_cluster: that state has another cluster id.
@@ -54,6 +55,7 @@ class PlannedRequest:
     missing: bool = False
     fails: bool = False
     recreates: bool = False
+    undoes: bool = False
     moved: bool = False
     token_offset: int | None = None
     other_cluster: bool = False
@@ -243,7 +245,8 @@ class Note:
     @property
     def object_name(self) -> str:
         """The name of what a write changes."""
-        return RECREATED if self.planned.recreates else f"{self.client.connection.connection_id}-{self.number}"
+        number = self.number - 1 if self.planned.undoes else self.number
+        return RECREATED if self.planned.recreates else f"{self.client.connection.connection_id}-{number}"
 
     def __str__(self) -> str:
         return f"{self.client.name}#{self.number} {self.planned.api_key.name}"

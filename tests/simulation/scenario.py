@@ -39,6 +39,9 @@ OUTAGE = {
 }
 """Changes of a scenario: the controllers stay away for longer than an election, while writes time out."""
 
+OUTAGE_AFTER_WRITE = OUTAGE | {"outage_follows_write": True, "refused": "never", "burst": 0.6, "write_errors": 0.1}
+"""Changes of a scenario: the outage begins between a successful write and the next head."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
@@ -70,6 +73,8 @@ class Scenario:
         discovery_ms: how long the sidecar's discovery misses a broker that joins or is unfenced; 0: hardly at all.
         only_fault: the name of the one fault that is injected; empty: all those of the kind.
         outage_ms: for how long the controllers go away, at some moment in the first half of the run.
+        outage_follows_write: they go away just after a write instead, which brokers may never get. Clients also delete
+            the topics that they have just created, so that a late broker seems to show the deletion.
         election_ms: for how long controllers may be away before that is an outage.
         busy_timeout_ms: how long a read waits where a retry could do no better; None: no longer than other reads.
     """
@@ -119,6 +124,7 @@ class Scenario:
     discovery_ms: float
     only_fault: str = ""
     outage_ms: float = 0.0
+    outage_follows_write: bool = False
     election_ms: int = 5000
     busy_timeout_ms: int | None = None
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from tests.simulation.scenario import KINDS, OUTAGE
+from tests.simulation.scenario import KINDS, OUTAGE, OUTAGE_AFTER_WRITE
 from tests.simulation.world import World
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.net.admin.counters import CAUSES, DECISIONS, OUTCOMES
@@ -156,10 +156,11 @@ def test_rare_orders_in_outages(seed):
 @pytest.mark.no_cover
 @pytest.mark.slow
 @pytest.mark.ci
-def test_no_outage_breaks_an_invariant():
+@pytest.mark.parametrize("changes", [OUTAGE, OUTAGE_AFTER_WRITE], ids=["any time", "after a write"])
+def test_no_outage_breaks_an_invariant(changes):
     counts = Counter()
     for seed in range(CHUNK // 10):
-        world = World(seed, **OUTAGE)
+        world = World(seed, **changes)
         world.run()
         counts += world.counts
     assert counts["reads checked without controllers"] >= 100

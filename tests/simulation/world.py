@@ -150,7 +150,7 @@ class World:
             clock.after(share * scenario.duration_ms / 2, setattr, self.nodes[2], "slow_ms", scenario.slow_ms)
         if self.refused and scenario.refused == "until":
             clock.after(scenario.duration_ms / 2, self._grant)
-        if scenario.outage_ms:
+        if scenario.outage_ms and not scenario.outage_follows_write:
             clock.after(random.uniform(0, scenario.duration_ms / 2), self.log.hang, scenario.outage_ms)
         for _ in range(scenario.faults):
             clock.after(random.uniform(20, 0.8 * scenario.duration_ms), self._faults.inject)

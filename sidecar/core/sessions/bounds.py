@@ -99,8 +99,8 @@ class Bound:
     Invariants:
 
     1. The bound of a session only grows. Resolving a promise replaces it by an offset that covers all that the promise
-       stood for. The exceptions are `fall_back_to_highest_offset` and `relax_for_outage`. These change only the copy
-       of a read, and never drop an acknowledged write.
+       stood for. The exceptions are `fall_back_to_highest_offset`, `relax_for_outage` and `UnresolvedWrites.relax`.
+       These change only the copy of a read, and never drop an acknowledged write.
     2. A read `capture`s a copy. The copy resolves its promises, but gains none from later responses.
     3. Every offset is committed in the present metadata log, so every live broker reaches it. A client's token counts
        only once a head has confirmed the token.

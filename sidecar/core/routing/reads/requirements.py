@@ -17,6 +17,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.purgatory import Purgatory
+from tidegate.sidecar.core.routing.reads.unresolved_writes import UnresolvedWrites
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
@@ -27,8 +28,11 @@ from tidegate.sidecar.core.sessions.session import Session, Sessions
 class Requirements:
     """Records responses, and captures the bounds of reads."""
 
-    def __init__(self, purgatory: Purgatory, sessions: Sessions, pending: PendingWrites) -> None:
+    def __init__(
+        self, purgatory: Purgatory, sessions: Sessions, pending: PendingWrites, unresolved: UnresolvedWrites
+    ) -> None:
         self.pending = pending
+        self.unresolved = unresolved
         self._purgatory = purgatory
         self._cluster = purgatory.cluster
         self._turn = purgatory.turn
@@ -62,6 +66,9 @@ class Requirements:
         if self._cluster.head_tracker.unavailable:
             exchange.bound.fall_back_to_highest_offset(self._cluster.highest_position)
             if self._purgatory.is_outage:
+                # Pending writes of other sessions may be merged or auto-created, and those cannot be checked.
+                if exchange.session_bound is None:
+                    self.unresolved.relax(exchange.bound)
                 exchange.bound.relax_for_outage(self._cluster.highest_position)
         return exchange.bound
 
@@ -114,11 +121,13 @@ class Requirements:
         broker = self._cluster.view.brokers.get(exchange.connection.node_id)
         return broker is not None and broker.carries_state
 
-    def write_answered(self, write: Exchange, outcome: WriteOutcome) -> None:
+    def write_answered(self, write: Exchange, response: bytes, outcome: WriteOutcome) -> None:
         """Takes the response to a metadata write; `acknowledge` has to follow."""
         self.unacknowledged.setdefault(write.connection, {})[write] = self._turn.seq, outcome
         if outcome.is_acknowledged:
             self._cluster.head_tracker.log_advanced()
+            if not self._cluster.has_no_offsets:
+                self.unresolved.add(write, response)
         if write.channel is not None and not self._cluster.has_no_offsets:
             self._cluster.head_tracker.prefer(write.channel.node_id, self._turn.seq)
 

@@ -8,7 +8,7 @@ from tests.unit.sidecar.core.routing.test_busy_brokers import config_of
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
-from tidegate.sidecar.core.exchanges.events import ProgramEnded
+from tidegate.sidecar.core.exchanges.events import NoAnswer, ProgramEnded
 from tidegate.sidecar.core.routing.writes.final_wait import FinalWait
 from tidegate.sidecar.core_settings import gate_settings
 
@@ -138,7 +138,7 @@ def test_growing_log_is_no_outage():
 
 
 @pytest.mark.parametrize("codes", [(ErrorCode.NONE,), (TIMED_OUT, ErrorCode.TOPIC_ALREADY_EXISTS)])
-def test_acknowledged_write_blocks_throughout(codes):
+def test_unchecked_write_blocks_throughout(codes):
     outage = Outage(write_barrier="none")
     outage.create_topics(*codes)
     outage.create_topics(TIMED_OUT)
@@ -237,3 +237,146 @@ def test_running_client_waits_for_no_election():
     answered(outage.talk, sends(outage.talk, producer, ApiKey.PRODUCE))
     outage.create_topics(ErrorCode.NONE)
     assert outage.read(client=producer) == ("refuse", 3)
+
+
+# The controllers fail between an acknowledged write and the next head
+
+
+class OutageAfterWrite(Outage):
+    """Brokers also answer checks. ``topics`` has the topics that exist at each position; none by default."""
+
+    def __init__(self, topics, positions=(11, 11), **consistency):
+        self.topics = topics
+        self.answer = self._metadata
+        super().__init__(**consistency)
+        self.positions = dict(enumerate(positions, 1))
+
+    def create(self, name, **topic):
+        body = {"topics": [{"name": name, **topic}]}
+        self.talk.write(self.talk.client(1), ApiKey.CREATE_TOPICS, body, {"topics": [{"name": name}]})
+
+    def delete(self, name, *, by_id=False):
+        topic = {"name": None, "topic_id": b"1" * 16} if by_id else {"name": name}
+        self.talk.write(self.talk.client(1), ApiKey.DELETE_TOPICS, {"topics": [topic]}, {"responses": [{"name": name}]})
+
+    def step(self):
+        lines = []
+        for question in list(self.talk.questions):
+            lines += self.talk.answers(question.node_id, self.answer(question))
+        return lines + super().step()
+
+    def _metadata(self, question):
+        name = question.check.request["topics"][0]["name"]
+        if name in self.topics.get(self.positions[question.node_id], ()):
+            return {"topics": [{"name": name, "partitions": [{"leader_id": 1}]}]}
+        return {"topics": [{"name": name, "error_code": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}]}
+
+
+@pytest.mark.parametrize("barrier", ["auto", "on_use", "none"])
+@pytest.mark.parametrize("api_key", [ApiKey.METADATA, ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_LOG_DIRS])
+def test_shown_writes_block_only_for_an_election(api_key, barrier):
+    outage = OutageAfterWrite({11: ["a"]}, write_barrier=barrier)
+    outage.create("a")
+    outage.delete("b")
+    outage.wait(7)
+    assert outage.read(api_key) == ("send", 0)
+    outage.talk.respond(outage.talk.last[-1])
+    outage.answer = lambda _: pytest.fail("the writes are checked again")
+    assert outage.read(api_key) == ("send", 0)
+
+
+def test_read_avoids_a_broker_without_the_write():
+    outage = OutageAfterWrite({11: ["a"]}, positions=(10, 11))
+    outage.create("a")
+    outage.wait(7)
+    assert outage.read(client=outage.talk.client(1, identity=None))[0] == "refuse"
+    outage.talk.channel(2, position=11)
+    assert outage.talk.request(outage.talk.client(1), ApiKey.METADATA) == ["send Metadata to broker 2"]
+
+
+@pytest.mark.parametrize("shown", ["a", "b"])
+def test_every_write_must_be_shown(shown):
+    outage = OutageAfterWrite({11: [shown]}, write_barrier="on_use")
+    outage.create("a")
+    outage.create("b")
+    assert outage.read() == ("refuse", 20)
+
+
+def test_check_proves_no_older_position():
+    outage = OutageAfterWrite({12: ["a"]}, write_barrier="on_use")
+    outage.create("a")
+    outage.wait(7)
+    client = outage.talk.client(2, identity=None)
+    outage.wait(1.1)
+    outage.positions[1] = 12
+    assert outage.read(client=client)[0] == "refuse"
+
+
+def test_session_keeps_its_promise():
+    outage = OutageAfterWrite({11: ["a"]}, write_barrier="on_use")
+    outage.create("a")
+    assert outage.read()[0] == "send"
+    outage.head = 12
+    outage.wait(0.5)
+    assert outage.read()[0] == "refuse"
+
+
+@pytest.mark.parametrize("answer", NoAnswer)
+def test_no_blind_wait(answer):
+    outage = OutageAfterWrite({}, write_barrier="on_use")
+    outage.answer = lambda _: answer
+    outage.create("a")
+    assert outage.read() == ("refuse", 20)
+
+
+def test_write_without_an_object_blocks():
+    outage = OutageAfterWrite({}, write_barrier="on_use")
+    outage.talk.write(outage.talk.client(1), ApiKey.ELECT_LEADERS, {}, {})
+    assert outage.read() == ("refuse", 20)
+
+
+@pytest.mark.parametrize(("resource_type", "ending"), [(2, "send"), (4, "refuse")], ids=["topic", "broker"])
+def test_config_without_a_head(resource_type, ending):
+    outage = OutageAfterWrite({}, write_barrier="on_use")
+    outage.answer = lambda _: {"results": [{}]}
+    resources = [{"resource_type": resource_type, "resource_name": "2"}]
+    outage.talk.write(outage.talk.client(1), ApiKey.ALTER_CONFIGS, {"resources": resources}, {"responses": resources})
+    assert outage.read()[0] == ending
+
+
+@pytest.mark.parametrize("by_id", [False, True])
+def test_two_writes_of_one_topic_block(by_id):
+    outage = OutageAfterWrite({}, write_barrier="on_use")
+    outage.delete("a")
+    outage.delete("a", by_id=by_id)
+    assert outage.read() == ("refuse", 20)
+
+
+@pytest.mark.parametrize(("position", "ending"), [(10, "refuse"), (11, "refuse"), (12, "send")])
+def test_deletion_of_a_new_topic(position, ending):
+    """The head of the creation arrives after the deletion, so the session's bound never gets that offset."""
+    outage = OutageAfterWrite({11: ["a"]}, positions=(position, position), write_barrier="on_use")
+    outage.create("a")
+    outage.talk.wait(10)
+    outage.delete("a")
+    outage.talk.head_response(quorum(11))
+    assert outage.read()[0] == ending
+
+
+@pytest.mark.parametrize(("writes", "configs"), [(129, 0), (3, 50)], ids=["many", "large"])
+def test_untracked_writes_block_until_a_head(writes, configs):
+    outage = OutageAfterWrite({11: ["a"]}, write_barrier="none")
+    for _ in range(writes):
+        outage.create("a", configs=[{"value": "x" * 30_000}] * configs)
+    assert outage.read() == ("refuse", 20)
+    outage.head = 11
+    outage.wait(2)
+    outage.head = None
+    outage.create("a")
+    assert outage.read()[0] == "send"
+
+
+def test_shown_write_is_not_linearizable():
+    outage = OutageAfterWrite({11: ["a"]}, level="linearizable")
+    outage.create("a")
+    assert outage.read() == ("refuse", 20)

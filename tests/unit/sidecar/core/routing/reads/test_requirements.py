@@ -136,7 +136,7 @@ def test_a_write_is_recorded_once_and_with_the_first_head_that_includes_it(outco
     requirements, bound = scene.gate.requirements, scene.session.bound
     first, second = sent(scene, ApiKey.CREATE_TOPICS), sent(scene, ApiKey.CREATE_TOPICS)
     for write in (first, second):
-        requirements.write_answered(write, outcome)
+        requirements.write_answered(write, b"", outcome)
     assert not bound.head_promised
     for offset in (11, 12):
         requirements.acknowledge(first, Head(offset=offset, leader_epoch=5, probe_sent=LATER))
@@ -149,7 +149,7 @@ def test_a_write_is_recorded_once_and_with_the_first_head_that_includes_it(outco
 def test_a_read_requires_the_held_writes_of_its_connection_and_its_deadline_begins_once():
     scene = scene_at_rest()
     requirements = scene.gate.requirements
-    requirements.write_answered(sent(scene, ApiKey.CREATE_TOPICS), WriteOutcome.CHANGED)
+    requirements.write_answered(sent(scene, ApiKey.CREATE_TOPICS), b"", WriteOutcome.CHANGED)
     read = scene.exchange()
     for now_ms in (5000, 6000):
         scene.core.turn.now_ms, read.bound = now_ms, None

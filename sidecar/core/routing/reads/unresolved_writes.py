@@ -1,0 +1,152 @@
+"""Lets a session read although the controllers failed between its acknowledged write and the next head.
+
+Such a write is *unresolved*: it has no offset. In an outage, a broker at the highest position is asked for the written
+objects. If the broker shows them, that position replaces the head in a read's copy of the bound. The session keeps its
+promise, and requires the head again when the controllers return.
+
+An older state may look like the written one, as a topic does before its creation and after its deletion. So the
+position has to meet the rest of the bound. Writes that may undo each other, or cannot be checked, keep blocking reads.
+"""
+
+from typing import Final, NamedTuple
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Seq
+from tidegate.sidecar.core.cluster.view import Broker, Head, View
+from tidegate.sidecar.core.cluster.write_checks import CheckResult, Describe
+from tidegate.sidecar.core.exchanges.connection import ClientConnection
+from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
+from tidegate.sidecar.core.exchanges.names import Resource
+from tidegate.sidecar.core.routing.purgatory import NOTHING, Awaited, DelayedOperation, Probes
+from tidegate.sidecar.core.routing.writes.broker_checks import BrokerVerifier, CheckReader, CheckRequests
+from tidegate.sidecar.core.sessions.bounds import Bound
+
+WRITES_MAX: Final = 128
+BYTES_MAX: Final = 4_194_304
+_ADDITIONS: Final = frozenset({ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS, ApiKey.CREATE_ACLS})
+
+
+class _UnresolvedWrite(NamedTuple):
+    received: Seq
+    request: Request
+    writer: ClientConnection
+    reader: CheckReader
+    size: int
+
+
+class UnresolvedWrites(DelayedOperation):
+    """The unresolved writes of all sessions. Checks them one by one, the oldest first, and only once a read waits."""
+
+    def __init__(self, requests: CheckRequests) -> None:
+        super().__init__(0.0, 0.0)
+        self._requests = requests
+        self._purgatory = requests.purgatory
+        self.on_reset()
+
+    def on_reset(self) -> None:
+        """Forgets the writes and offsets of a former metadata log."""
+        self._writes: list[_UnresolvedWrite] = []
+        # The event of the latest unresolved write that exceeded the limits.
+        self._untracked = NEVER
+        # Includes the writes that are no longer listed. A session that has written since may not require it yet.
+        self._last_head = UNKNOWN_OFFSET
+        self._forget_proofs()
+
+    def _forget_proofs(self) -> None:
+        # The first `_shown` writes were found at `_position`. The verifier checks the next write.
+        self._shown = 0
+        self._position = UNKNOWN_OFFSET
+        self._verifier: BrokerVerifier | None = None
+        self._passed = NEVER
+
+    def add(self, write: Exchange, response: bytes) -> None:
+        """Keeps a write, whose acknowledgement has just arrived, until the next head."""
+        seq = self._purgatory.turn.seq
+        size = len(write.request.payload) + len(response)
+        if len(self._writes) < WRITES_MAX and size + sum(each.size for each in self._writes) <= BYTES_MAX:
+            reader = CheckReader(write.request, response)
+            self._writes.append(_UnresolvedWrite(seq, write.request, write.connection, reader, size))
+        else:
+            self._untracked = seq
+        self._forget_proofs()
+
+    def head_confirmed(self, head: Head) -> None:
+        """Drops the writes that this head includes."""
+        self._writes = [write for write in self._writes if write.received >= head.probe_sent]
+        self._last_head = max(self._last_head, head.offset)
+        if self._untracked < head.probe_sent:
+            self._untracked = NEVER
+        self._forget_proofs()
+
+    def relax(self, bound: Bound) -> None:
+        """Replaces a read's promise on the head by a position that shows the writes, or else starts their checks."""
+        purgatory = self._purgatory
+        position = purgatory.cluster.highest_position
+        required = [write.received for write in self._writes if write.received <= bound.head]
+        if bound.head not in required or self._untracked or position < max(bound.visible, self._last_head):
+            return
+        if position != self._position:
+            self._forget_proofs()
+            self._position = position
+            purgatory.wake(self)
+        if len(required) <= self._shown:
+            # A promise on a broker may still resolve to a higher position, where the writes were not checked.
+            if not bound.to_probe:
+                bound.at_least(position)
+                bound.head = NEVER
+        elif not self.is_waiting:
+            self.deadline_ms = purgatory.turn.now_ms + purgatory.settings.wait_timeout_ms
+            self._verifier = None
+            purgatory.add(self)
+
+    def try_complete(self, woken_by: View) -> None:
+        """Checks the next write. A probe afterwards confirms that the broker has answered from the same position."""
+        purgatory = self._purgatory
+        brokers = [each for each in purgatory.cluster.with_position if each.up and each.visible == self._position]
+        if not brokers or self._position == UNKNOWN_OFFSET:
+            purgatory.watch(self, NOTHING)
+            return
+        write = self._writes[self._shown]
+        if not write.reader.read_on():
+            purgatory.pause(self)
+            return
+        broker = min(brokers, key=lambda each: each.overloaded or each.throttled)
+        verifier = self._verifier_for(write, broker)
+        retry_ms = verifier.ask()
+        if verifier.result is not CheckResult.SHOWN:
+            purgatory.watch(self, NOTHING, retry_ms)
+            return
+        self._passed = self._passed or purgatory.turn.seq
+        if broker.probe_sent > self._passed:
+            self._shown += 1
+            self.on_expiration()
+        else:
+            node_ids = frozenset({broker.node_id})
+            purgatory.watch(self, Awaited(Probes(brokers=node_ids), next_probe=node_ids))
+
+    def on_expiration(self) -> None:
+        """Stops checking, and wakes the reads. A read that needs another write starts the checks again."""
+        self._purgatory.remove(self)
+        self._purgatory.wake_all()
+
+    def _verifier_for(self, write: _UnresolvedWrite, broker: Broker) -> BrokerVerifier:
+        verifier = self._verifier
+        if verifier is None or (verifier.node_id, verifier.incarnation) != (broker.node_id, broker.incarnation):
+            checks = write.reader.checks
+            # Only one broker can describe its own configs, so that check says nothing about this broker's position.
+            is_local = any(isinstance(check, Describe) and check.node_id is not None for check in checks)
+            is_ambiguous = any(may_undo(each.request, write.request) for each in self._writes if each is not write)
+            if not checks or is_local or is_ambiguous:
+                checks = [None]
+            verifier = BrokerVerifier(self._requests, self, broker, checks, write.writer, in_effect=False)
+            self._verifier = verifier
+            self._passed = NEVER
+        return verifier
+
+
+def may_undo(first: Request, second: Request) -> bool:
+    """Returns whether two writes may concern one object, unless both only add to the metadata."""
+    if first.api_key in _ADDITIONS and second.api_key in _ADDITIONS:
+        return False
+    is_unnamed = any(each.names.prefixes or each.names.has_kind([Resource.TOPIC_ID]) for each in (first, second))
+    return is_unnamed or not first.names.exact.isdisjoint(second.names.exact)
