@@ -1,6 +1,6 @@
 """How far brokers are behind. Four questions, whose answers cannot be derived from each other:
 
-    lag            how many records does a broker lack right now, and since when?    from the head
+    lag            how many records does a broker lack, and for how long?            from the head
     delays         how long after the first broker does it usually show a change?    from the first broker
     write_delay    how long did this write take to reach the last broker?            from its acknowledgement
     recent_heads   what should a broker have had a timeout ago?                      from the head

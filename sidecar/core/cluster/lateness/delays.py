@@ -17,7 +17,7 @@ from math import prod
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.lateness.timeline import NOOP_MS, Mark, Timeline
+from tidegate.sidecar.core.cluster.lateness.timeline import Mark, Timeline
 from tidegate.sidecar.core.cluster.view import Broker
 
 LATE_MS: Final = 100
@@ -32,8 +32,6 @@ SAMPLES_MAX: Final = 15
 TYPICAL_SLOTS: Final = 3
 """The typical delay is the median over the last slots that have samples, each slot with the same weight. So a pause
 counts once, however often the broker was probed during that pause."""
-CHANCE_MIN: Final = 0.01
-"""A delay has ended if rounds find the broker level so often that a late broker would have less than this chance."""
 SLOT_MS: Final = 30_000
 SLOTS: Final = 30
 """The history has this many averages; older samples count only in the histogram."""
@@ -53,9 +51,6 @@ class Delay:
         self.counts = [0] * (len(BUCKETS_MS) + 1)
         self.total_ms = 0.0
         self._recent: deque[tuple[int, deque[float]]] = deque(maxlen=TYPICAL_SLOTS)
-        # In how many rounds in a row the broker was level with the others, since the last sample.
-        self._level_rounds = 0
-        self._has_ended = False
         self._slots: deque[tuple[int, int, float]] = deque(maxlen=SLOTS)
 
     def add(self, delay_ms: float, now_ms: float) -> None:
@@ -63,36 +58,18 @@ class Delay:
         self.counts[bisect_left(BUCKETS_MS, delay_ms)] += 1
         self.total_ms += delay_ms
         slot = int(now_ms // SLOT_MS)
-        if self._has_ended and delay_ms <= LATE_MS:
-            self._recent.clear()
-        self._has_ended = False
-        self._level_rounds = 0
         if not self._recent or self._recent[-1][0] != slot:
             self._recent.append((slot, deque(maxlen=SAMPLES_MAX)))
         self._recent[-1][1].append(delay_ms)
         _, count, sum_ms = self._slots.pop() if self._slots and self._slots[-1][0] == slot else (slot, 0, 0.0)
         self._slots.append((slot, count + 1, sum_ms + delay_ms))
 
-    def compared(self, now_ms: float, *, is_level: bool) -> None:
-        """Takes the result of a round: whether the broker showed as much as the others.
+    def ended(self) -> None:
+        """The broker is no longer late, so its samples so far say nothing about its typical delay."""
+        self._recent.clear()
 
-        That is no sample, because a broker that is less late than `NOOP_MS` is level for part of the time.
-        """
-        self._level_rounds = self._level_rounds + 1 if is_level else 0
-        delay_ms = self._median_ms(now_ms, samples_min=1)
-        if not is_level or delay_ms is None or delay_ms <= LATE_MS:
-            return
-        if delay_ms >= NOOP_MS:
-            self._recent.clear()
-        elif (1 - delay_ms / NOOP_MS) ** self._level_rounds < CHANCE_MIN:
-            # That may still be chance, so the samples stay until the next sample decides.
-            self._has_ended = True
-
-    def typical_ms(self, now_ms: float) -> float | None:
-        """Returns the typical delay; None if there are too few samples, or if the delay has ended since."""
-        return None if self._has_ended else self._median_ms(now_ms, SAMPLES_MIN)
-
-    def _median_ms(self, now_ms: float, samples_min: int) -> float | None:
+    def typical_ms(self, now_ms: float, samples_min: int = SAMPLES_MIN) -> float | None:
+        """Returns the typical delay; None if there are too few samples."""
         slots = [samples for slot, samples in self._recent if slot > now_ms // SLOT_MS - SLOTS]
         # The samples of a slot share its weight. This weight can be divided without a remainder.
         slot_weight = prod(map(len, slots))

@@ -49,7 +49,7 @@ class Progress:
         lacked: the oldest mark above that position. The timeline would lose the mark after a while.
         measured: the last measurement.
         followed: the head whose arrival at the broker is being timed.
-        former_records: the measurement before that head.
+        surge: a head at which the broker lacked many more records than before, perhaps of one large write.
         is_expected: a round has ordered a probe, and no position has measured the lag since.
     """
 
@@ -60,7 +60,7 @@ class Progress:
     lacked: Mark | None = None
     measured: Lag = Lag()  # noqa: RUF009
     followed: Mark | None = None
-    former_records: int = 0
+    surge: Offset | None = None
     is_expected: bool = False
 
     def caught_up(self) -> None:
@@ -68,6 +68,7 @@ class Progress:
         self.measured = Lag(0)
         self.bound = Lag()
         self.followed = None
+        self.surge = None
 
 
 class Lags:
@@ -77,7 +78,8 @@ class Lags:
         progress: of the brokers that have a position.
         fresh_head: the end of the log when that was last found out.
         source: the broker through which `fresh_head` came.
-        unconfirmed: the brokers whose measurement may come from one pause or one large write. Rounds empty this set.
+        unconfirmed: the brokers whose measurement may come from one pause or one large write.
+        surged: the brokers with a new `Progress.surge`. `probes.rounds` empties both sets.
     """
 
     def __init__(self) -> None:
@@ -85,6 +87,7 @@ class Lags:
         self.fresh_head = Mark(UNKNOWN_OFFSET, -inf)
         self.source: NodeId | None = None
         self.unconfirmed: set[NodeId] = set()
+        self.surged: set[NodeId] = set()
         self._heads = Timeline()
         self._head = UNKNOWN_OFFSET
         # When the last heads arrived. A busy sidecar gets further heads while a probe is in flight.
@@ -135,6 +138,9 @@ class Lags:
         followed = progress.followed
         if followed is not None and broker.visible >= followed.offset:
             self._measure_time(node_id, progress, sent_ms - followed.known_ms, sent_ms - progress.sent_ms)
+        if progress.surge is not None and broker.visible >= progress.surge:
+            progress.surge = None
+            self.unconfirmed.add(node_id)
         progress.offset = broker.visible
         # Responses to reads arrive out of order.
         progress.sent_ms = max(progress.sent_ms, sent_ms)
@@ -145,6 +151,7 @@ class Lags:
         """Removes a broker."""
         self.progress.pop(node_id, None)
         self.unconfirmed.discard(node_id)
+        self.surged.discard(node_id)
 
     def of(self, broker: Broker) -> Lag:
         """Returns the lag of a broker."""
@@ -184,7 +191,9 @@ class Lags:
             return
         if progress.followed is None:
             progress.followed = Mark(Offset(progress.offset + records), head_ms)
-            progress.former_records = progress.measured.records or 0
+        if records > 1.2 * (progress.measured.records or 0) + 2:
+            progress.surge = Offset(progress.offset + records)
+            self.surged.add(node_id)
         # Even an idle log grows, so a broker that lacks only a few records is no longer far behind.
         progress.measured = Lag(records, min(progress.measured.ms, (records - 1) * NOOP_MS))
 
@@ -192,8 +201,7 @@ class Lags:
         """The broker shows the followed head, which it lacked at the last probe, ``gap_ms`` earlier."""
         records, former_ms = progress.measured
         at_least_ms = progress.bound.ms
-        is_precise = gap_ms <= at_least_ms / 2
-        if is_precise:
+        if gap_ms <= at_least_ms / 2:
             lag_ms = at_least_ms
         elif former_ms > at_most_ms:
             # The lag has fallen, to anywhere between the two probes.
@@ -202,7 +210,7 @@ class Lags:
             lag_ms = max(at_least_ms, former_ms)
         progress.measured = Lag(records, lag_ms)
         progress.followed = None
-        has_jumped = lag_ms > max(LARGE_MS, 2 * former_ms) or former_ms > max(LARGE_MS, at_most_ms)
-        includes_writes = is_precise and (records or 0) > 1.2 * progress.former_records + 2
-        if has_jumped or includes_writes:
+        has_risen = lag_ms > max(LARGE_MS, 2 * former_ms)
+        has_fallen = former_ms > max(LARGE_MS, at_most_ms)
+        if has_risen or has_fallen:
             self.unconfirmed.add(node_id)

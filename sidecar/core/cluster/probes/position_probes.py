@@ -40,12 +40,14 @@ class _Probe:
         is_requested: the next is due after the active interval.
         is_advanced: the same, but it takes the place of the next idle one.
         next_is_in_round: the next was ordered by `PositionProbes.probe_in_round`.
+        first_sent_ms: when the connection's first probe was sent.
         measured_ms: like ``sent_ms``, but reads that carry the position do not count.
         measure_ms: when a probe that `PositionProbes.measure` has ordered is due; infinite if none was ordered.
     """
 
     __slots__ = (
         "awaited_since_ms",
+        "first_sent_ms",
         "former_took_ms",
         "idle_ms",
         "in_flight",
@@ -72,6 +74,7 @@ class _Probe:
         self.in_flight = self.is_requested = self.is_advanced = False
         self.sent: Seq = NEVER
         self.sent_ms = float("-inf")
+        self.first_sent_ms = float("inf")
         self.measured_ms = float("-inf")
         self.measure_ms = float("inf")
         self.awaited_since_ms: float | None = None
@@ -259,6 +262,7 @@ class PositionProbes:
             probe.in_flight, probe.sent, probe.sent_ms = True, seq, now_ms
             probe.is_reference = probe.next_is_reference
             probe.next_is_reference = False
+            probe.first_sent_ms = min(probe.first_sent_ms, now_ms)
             probe.measured_ms = now_ms
             probe.measure_ms = float("inf")
             self._plan_idle(node_id, probe)
@@ -293,9 +297,10 @@ class PositionProbes:
 
     def _plan_idle(self, node_id: NodeId, probe: _Probe) -> None:
         """Plans the idle probe after the one that has just been sent."""
-        interval_ms = (
-            self._settings.after_round_ms if probe.next_is_in_round else self._idle_interval_ms(node_id, probe)
-        )
+        interval_ms = self._idle_interval_ms(node_id, probe)
+        # Sidecars that start together have their first round together, and a fixed interval would keep them in step.
+        if probe.next_is_in_round and probe.sent_ms > probe.first_sent_ms + IDLE_POSITION_MS / 2:
+            interval_ms = self._settings.after_round_ms
         probe.next_is_in_round = False
         is_instead = probe.is_advanced and not (probe.is_requested or self._is_active or node_id in self._wanted)
         if is_instead and self._settings.idle_interval_ms is None:

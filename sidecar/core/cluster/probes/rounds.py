@@ -8,7 +8,8 @@ A round has three steps:
 3. A broker that lacks the head is *followed*: probed at growing intervals until it shows that head. Later rounds count
    the records that the broker lacks, but do not change the head that it is followed for.
 
-To confirm a measurement, steps 1 and 2 are repeated for that broker alone.
+One pause or one large write must not be kept as the lag. So a broker whose lag has jumped is followed also between
+rounds, and once it shows the head, steps 1 and 2 are repeated for that broker alone.
 """
 
 from collections import deque
@@ -19,6 +20,7 @@ from typing import Final
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.lateness.lag import Progress
 from tidegate.sidecar.core.cluster.lateness.timeline import Mark
+from tidegate.sidecar.core.cluster.probes.recoveries import Recoveries
 from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS, IDLE_HEAD_MS, IDLE_POSITION_MS, OVERDUE_LIMIT_MS
 from tidegate.sidecar.core.cluster.state import Cluster
 
@@ -40,6 +42,7 @@ class Rounds:
         self._settings = cluster.probe_settings
         self._lags = cluster.lags
         self._following = Following(cluster)
+        self._recoveries = Recoveries(cluster)
         # The latest fresh head, whether or not a round began with it.
         self._seen = cluster.lags.fresh_head
         # When a head was last requested, and the broker whose position will stand in for that head.
@@ -82,12 +85,19 @@ class Rounds:
             request_ms = self._request_ms()
         if now_ms >= self._group_ms:
             self._probe_group(now_ms)
+        if self._lags.surged:
+            self._following.add(sorted(self._lags.surged))
+            self._lags.surged.clear()
         review_ms = inf
         if self._round is not None and not self._queue:
             if now_ms >= self._round.review_ms:
-                self._following.add(self._round.review(now_ms))
+                to_follow, level = self._round.review(now_ms)
+                self._following.add(to_follow)
+                self._recoveries.check(level, now_ms)
             review_ms = self._round.review_ms
-        return min(request_ms, self._group_ms, review_ms, self._following.order_probes(now_ms))
+        follow_ms = self._following.order_probes(now_ms)
+        recovery_ms = self._recoveries.order_probes(now_ms)
+        return min(request_ms, self._group_ms, review_ms, follow_ms, recovery_ms)
 
     def _request_ms(self) -> float:
         """Returns when a head has to be requested."""
@@ -191,14 +201,15 @@ class Round:
         progress = self._cluster.lags.progress.get(node_id)
         return progress is None or progress.offset >= self.head.offset or progress.sent_ms >= self.head.known_ms
 
-    def review(self, now_ms: float) -> list[NodeId]:
-        """Reviews the brokers that have answered since the last call; returns those that have to be followed."""
+    def review(self, now_ms: float) -> tuple[list[NodeId], list[NodeId]]:
+        """Reviews the responses since the last call; returns the brokers to follow, and those level with the first."""
         cluster = self._cluster
         known = cluster.lags.progress
         highest = cluster.highest_position
         # A record may arrive during the round. Against a later group, the earlier groups would then seem behind.
         first = max((cluster.view.brokers[node_id].visible for node_id in cluster.logged_in[:GROUP]), default=highest)
         to_follow = []
+        level = []
         for node_id in sorted(filter(self.has_answered, self._unreviewed.intersection(known))):
             progress = known[node_id]
             if node_id == self._source and self.head.offset <= progress.offset < first:
@@ -207,8 +218,8 @@ class Round:
                 _measure(cluster, node_id, first)
                 continue
             self._unreviewed.remove(node_id)
-            if self._has_log_grown:
-                cluster.delays.of(node_id).compared(now_ms, is_level=progress.offset >= min(highest, self.head.offset))
+            if self._has_log_grown and progress.offset >= min(highest, self.head.offset):
+                level.append(node_id)
             # Healthy brokers of Kafka 3.9 learn that a record is committed only along with the next record.
             is_healthy = progress.measured.records == 1 and progress.offset >= first
             if not is_healthy:
@@ -216,7 +227,7 @@ class Round:
         waited_ms = now_ms - self.head.known_ms
         is_over = not self._unreviewed or waited_ms > OVERDUE_LIMIT_MS
         self.review_ms = inf if is_over else now_ms + max(GAP_MS_MIN, waited_ms / 2)
-        return to_follow
+        return to_follow, level
 
 
 class Following:
@@ -224,7 +235,7 @@ class Following:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        # Who has configured rare probes gets longer gaps too.
+        # A long configured interval lengthens the gaps too.
         self._scale = max(1.0, (cluster.probe_settings.idle_interval_ms or 0) / IDLE_POSITION_MS)
         # For each broker, the head and the earliest time of the next probe.
         self._followed: dict[NodeId, tuple[Mark, float]] = {}
@@ -233,8 +244,9 @@ class Following:
     def add(self, node_ids: Iterable[NodeId]) -> None:
         """Follows those of these brokers that lack a head."""
         for node_id in node_ids:
-            if (head := self._cluster.lags.progress[node_id].followed) is not None:
-                self._followed[node_id] = head, -inf
+            progress = self._cluster.lags.progress.get(node_id)
+            if progress is not None and progress.followed is not None:
+                self._followed[node_id] = progress.followed, -inf
                 self._wakeup_ms = -inf
 
     def order_probes(self, now_ms: float) -> float:

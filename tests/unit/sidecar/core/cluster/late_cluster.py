@@ -50,6 +50,7 @@ class LateCluster(Conversation):
         self._trails = trails
         self._trip_ms = trip_ms
         self._written_ms = []
+        self._positions = Counter()
         self._responses = []
         self._order = count()
         for node_id in self.late_ms:
@@ -59,7 +60,13 @@ class LateCluster(Conversation):
         return 100_000 + int(at_ms // self._record_ms) + bisect_right(self._written_ms, at_ms)
 
     def position(self, node_id):
-        return self.offset_at(self.stuck_since_ms.get(node_id, self.now_ms - self.late_ms[node_id])) - self._trails
+        applied_ms = self.stuck_since_ms.get(node_id, self.now_ms - self.late_ms[node_id])
+        self._positions[node_id] = max(self._positions[node_id], self.offset_at(applied_ms) - self._trails)
+        return self._positions[node_id]
+
+    def restart(self, node_id):
+        """Lets the broker's position go back, if the broker has just become late."""
+        del self._positions[node_id]
 
     def true_records(self, node_id):
         return self.offset_at(self.now_ms) - self.position(node_id)

@@ -210,3 +210,12 @@ def test_a_sample_at_the_limit_of_a_bucket_belongs_to_it():
         delay.add(limit_ms, 0)
         delay.add(limit_ms + 0.5, 0)
     assert delay.counts == [1, 2, 2, 2, 2, 2, 2, 1]
+
+
+def test_samples_are_weighed_by_time():
+    delay = Delay()
+    for _ in range(100):
+        delay.add(4000, 0)
+    delay.add(5, SLOT_MS)
+    delay.add(5, 2 * SLOT_MS)
+    assert delay.typical_ms(2 * SLOT_MS) == 5
