@@ -132,8 +132,10 @@ class BrokerProbe:
         self._connector = connector
         self._resolved: HostPort | None = None
         self._was_tried = asyncio.Event()
-        self._members = probes.cluster.members
+        self._cluster = probes.cluster
         self._first_attempt_ended = asyncio.Event()
+        # The port is back after all brokers were down, so the cluster may have been formatted again.
+        self._may_be_new_cluster = False
         self._other_cluster: str | None = None
         self._on_other_cluster = on_other_cluster
         self._probe_connection: BrokerConnection | None = None
@@ -148,7 +150,8 @@ class BrokerProbe:
         self._connections: dict[BrokerConnection, Callable[[str], None] | None] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._lost = asyncio.Event()
-        self.start_task(self._keep_probe_connection(self._own(spare) if spare and spare.is_open else None))
+        spare = self._own(spare) if spare and spare.is_open else None
+        self._keeping = self.start_task(self._keep_probe_connection(spare))
 
     def start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Runs a task that ends with `close`."""
@@ -193,11 +196,15 @@ class BrokerProbe:
     async def client_endpoint(self) -> Endpoint:
         """The same for a client, which must not be led to another cluster.
 
-        The first check is awaited only briefly: it needs the sidecar's login, and the client may have its own.
+        The client waits for the first check of the cluster id, also after all brokers were down. Otherwise a new id
+        would close its connection in the middle of a call. The wait is brief, because the check needs the sidecar's
+        login, and the client may have its own.
 
         Raises:
             BrokerUnavailable: as `endpoint`, or the address leads to another cluster.
         """
+        if self._may_be_new_cluster:
+            self._reconnect_now()
         if not self._first_attempt_ended.is_set():
             self.idle_pause.end()
             with contextlib.suppress(TimeoutError):
@@ -210,6 +217,14 @@ class BrokerProbe:
     def accepts_at(self, address: HostPort) -> None:
         """Sends clients to an address that accepts connections, until there is a probe connection again."""
         self._resolved = self._resolved or address
+        self._may_be_new_cluster = self._probe_connection is None and not self._cluster.live
+
+    def _reconnect_now(self) -> None:
+        """Begins a new first attempt, without the backoff and the rate limit that the outage has built up."""
+        self._may_be_new_cluster = False
+        self._first_attempt_ended.clear()
+        self._keeping.cancel()
+        self._keeping = self.start_task(self._keep_probe_connection(None, Priority.CLIENT))
 
     async def connect(
         self, login: Login | None, on_lost: Callable[[str], None] | None = None, priority: Priority = Priority.NORMAL
@@ -295,8 +310,8 @@ class BrokerProbe:
         if old is not None and (self._running_trial is None or self._running_trial.done()):
             self._running_trial = self.start_task(self._trial.run(old, self.login, self._connector.timeout_ms))
 
-    async def _open_without_login(self) -> BrokerConnection:
-        return await self._connector.open(self._server, await self._addresses(), Priority.PROBE)
+    async def _open_without_login(self, priority: Priority = Priority.PROBE) -> BrokerConnection:
+        return await self._connector.open(self._server, await self._addresses(), priority)
 
     def _replace_probe_connection(self, replacement: BrokerConnection | None) -> None:
         self._replacement = replacement
@@ -327,13 +342,14 @@ class BrokerProbe:
     def _is_refused(self) -> bool:
         return self.fault is not None and self.fault.cause == "login"
 
-    async def _keep_probe_connection(self, spare: BrokerConnection | None) -> None:
+    async def _keep_probe_connection(self, spare: BrokerConnection | None, priority: Priority = Priority.PROBE) -> None:
+        """Reconnects until cancelled; both arguments apply to the first attempt only."""
         backoff, login_backoff = Backoff(), Backoff(LOGIN_BACKOFF_FACTOR)
-        if spare is None:
+        if spare is None and priority is not Priority.CLIENT:
             await self.idle_pause.take(SPREAD_S * random.random())
         while True:
             try:
-                connection = await self._open_probe_connection(spare)
+                connection = await self._open_probe_connection(spare, priority)
             except BrokerUnavailable as error:
                 self._failed(error)
                 delay_s = login_backoff.failed(self, LOGIN_BACKOFF_S_MAX) if self._is_refused else backoff.failed(self)
@@ -346,9 +362,11 @@ class BrokerProbe:
                 continue
             finally:
                 spare = None
+                priority = Priority.PROBE
             backoff.succeeded(self)
             login_backoff.succeeded(self)
             self._lost.clear()
+            self._may_be_new_cluster = False
             self._other_cluster = None
             self._first_attempt_ended.set()
             self._probe_connection, self.fault = connection, None
@@ -357,11 +375,13 @@ class BrokerProbe:
             connection.report_delays(self._probe_delayed)
             await self._lost.wait()
 
-    async def _open_probe_connection(self, spare: BrokerConnection | None, *, again: bool = False) -> BrokerConnection:
+    async def _open_probe_connection(
+        self, spare: BrokerConnection | None, priority: Priority, *, again: bool = False
+    ) -> BrokerConnection:
         connection = spare or self._replacement
         self._replacement = None
         if connection is None:
-            connection = await self._open_without_login()
+            connection = await self._open_without_login(priority)
         self._resolved = connection.address
         self._was_tried.set()
         try:
@@ -373,6 +393,9 @@ class BrokerProbe:
             await self._inspect(connection)
             connection.ensure_open()
             self._node_check.ask(connection)
+        except asyncio.CancelledError:
+            connection.close()
+            raise
         except BrokerUnavailable as error:
             connection.close(error.cause)
             if error.cause != "closed":
@@ -380,7 +403,7 @@ class BrokerProbe:
             if again:
                 # A broker that has just died would not have responded to ApiVersions once more.
                 raise BrokerUnavailable("login", str(error)) from error
-            return await self._open_probe_connection(None, again=True)
+            return await self._open_probe_connection(None, Priority.PROBE, again=True)
         return connection
 
     async def _inspect(self, connection: BrokerConnection) -> None:
@@ -402,11 +425,11 @@ class BrokerProbe:
                 # The responses before the login have not waited in the broker's request queue.
                 connection.round_trip_s = time.monotonic() - sent_s
             cluster_id = cluster_id_in(payload, version)
-            if ids_differ(cluster_id, self._members.cluster_id):
+            if ids_differ(cluster_id, self._cluster.members.cluster_id):
                 # Asked again as discovery asks, because a gateway may replace the id in only one kind of response.
                 cluster_id = (await describe(connection)).cluster_id
-        if ids_differ(cluster_id, self._members.cluster_id):
-            raise self._connector.other_cluster(self._server, cluster_id, self._members.cluster_id)
+        if ids_differ(cluster_id, self._cluster.members.cluster_id):
+            raise self._connector.other_cluster(self._server, cluster_id, self._cluster.members.cluster_id)
         self._carries_state = state_in(payload, ApiKey.METADATA, version) is not None
 
     def _start_correction(self) -> None:

@@ -39,7 +39,8 @@ class Priority(Enum):
     Attributes:
         PROBE: it is the first of those that wait; without it a broker is down.
         NORMAL: it waits.
-        CLIENT: it does not count: it follows once from a client's login, or from a password that a client has set.
+        CLIENT: it does not count: it follows once from a client's login, from a password that a client has set, or
+            from the first client after an outage of all brokers.
     """
 
     PROBE = "probe"
