@@ -6,7 +6,7 @@ import itertools
 import math
 from dataclasses import dataclass, field
 
-from tests.simulation.whole.cluster import BROKERS, CLIENT_ID
+from tests.simulation.whole.cluster import BROKERS, CLIENT_ID, PASSWORDS
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response
@@ -19,6 +19,8 @@ RECONNECT_BACKOFF_S = 0.1
 LINGER_S = 1.5
 THROUGH, DIRECT = "through", "direct"
 _VERSIONS = ApiKey.API_VERSIONS, 3, {"client_software_name": "apache-kafka-java", "client_software_version": "4.0.0"}
+_HANDSHAKE = ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"}
+_AUTHENTICATE = ApiKey.SASL_AUTHENTICATE, 1, {"auth_bytes": f"\0client\0{PASSWORDS['client']}".encode()}
 _RESULTS = ("topics", "responses", "results")
 _RETENTION = {"name": "retention.ms", "value": "1234567"}
 
@@ -73,6 +75,8 @@ class Call:
         twin: the same call of a direct client, at the same time.
         counted: the brokers that the sidecar's metrics have counted as given up during the call.
         lacking: the live brokers that lacked a write when it returned.
+        log_number: the cluster's `log_number` when the request was sent.
+        outlives_log: the call has returned after the cluster was formatted again.
     """
 
     route: str
@@ -87,6 +91,8 @@ class Call:
     twin: "Call | None" = None
     counted: frozenset = frozenset()
     lacking: tuple = ()
+    log_number: int = 0
+    outlives_log: bool = False
 
     def __str__(self):
         outcome = self.failure or ("ok" if self.value is None else self.value)
@@ -113,6 +119,7 @@ class Client:
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 await self.connect()
+            call.log_number = self._world.cluster.log_number
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 response = await self.ask(*requests)
         except (OSError, EOFError) as error:
@@ -127,6 +134,7 @@ class Client:
                 call.value = register.value_in(response)
         call.node_id = self.node_id
         call.returned_s = elapsed_s()
+        call.outlives_log = call.log_number != self._world.cluster.log_number
         call.counted = frozenset(self._world.given_up() - before)
         self._world.record(call)
         return call
@@ -144,6 +152,9 @@ class Client:
     async def open(self, address):
         self._reader, self._writer = await asyncio.open_connection(*address)
         await self.ask(_VERSIONS)
+        if self._world.cluster.has_logins:
+            await self.ask(_HANDSHAKE)
+            assert not (await self.ask(_AUTHENTICATE))["error_code"]
 
     def _is_connected(self):
         return self._writer is not None and not self._reader.at_eof()

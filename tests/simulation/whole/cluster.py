@@ -18,6 +18,7 @@ from tidegate.backend.metadata.access.client import ANONYMOUS_CLIENT
 from tidegate.backend.metadata.reads.dispatch import Reader
 from tidegate.backend.metadata.writes.dispatch import WRITES
 from tidegate.backend.net.broker.apis import BrokerApis
+from tidegate.backend.net.listener.security import Security
 from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.backend.storage.memory_disk import MemoryDisk
 from tidegate.codec import decode_request, encode_request, encode_response
@@ -28,6 +29,7 @@ BROKERS = {node_id: ("127.0.0.1", 29090 + node_id) for node_id in (1, 2, 3)}
 CONTROLLERS = (3001, 3002, 3003)
 CLIENT_ID = "application"
 """What the ids of all clients begin with."""
+PASSWORDS = {"sidecar": "secret", "client": "secret"}
 LARGE_READS = 0.05
 """The share of the reads of configs and ACLs that take a broker up to 200 ms, as large ones do."""
 
@@ -46,20 +48,18 @@ class Cluster:
     """Three brokers and three controllers, unless other addresses or another number are given.
 
     Attributes:
+        log_number: how often the cluster has been formatted again.
         write_answered: set whenever a broker responds to a write.
         last_read_at: the broker that has answered the latest read, by the client id up to its first dot.
         routed_reads: their number by channel; 1 is the oldest of the sidecar's open channels to a broker.
     """
 
-    def __init__(self, note, *, is_patched, addresses=BROKERS, controllers=3):
+    def __init__(self, note, *, is_patched, addresses=BROKERS, controllers=3, has_logins=False):
         brokers = tuple(BrokerNode(node_id=node_id, port=port) for node_id, (_, port) in addresses.items())
-        disks = defaultdict(MemoryDisk)
-
-        def lasting_storage(_backend, node_id, voters):
-            return lambda: MemoryStorage(disks[node_id], voters=voters)
-
-        with patch.object(Backend, "_storage", lasting_storage):
-            self.backend = Backend(replace(embedded(controllers=controllers), brokers=brokers))
+        security = Security(protocol="SASL_PLAINTEXT", passwords=PASSWORDS) if has_logins else None
+        self.backend = _with_empty_disks(replace(embedded(controllers=controllers, security=security), brokers=brokers))
+        self.has_logins = has_logins
+        self.log_number = 0
         self.ports = {node_id: asyncio.get_running_loop().ports[address] for node_id, address in addresses.items()}
         self.periods = []
         self.write_answered = asyncio.Event()
@@ -69,17 +69,27 @@ class Cluster:
             port.on_input = partial(self._count_routed_reads, [])
         self.note = note
         self._is_patched = is_patched
+        self._queue_s = dict.fromkeys(addresses, 0.0)
+        self._queued_until_s = dict.fromkeys(addresses, 0.0)
+
+    async def __aenter__(self):
+        await self.backend.start()
+
+    async def __aexit__(self, *_):
+        await self.backend.stop()
 
     def like_kafka(self):
-        """Returns a patch with which brokers acknowledge records, and lack KIP-1243 unless they are patched."""
+        """Returns a patch with which brokers queue requests, acknowledge records, and lack KIP-1243 if unpatched."""
         handle = BrokerApis.handle
 
-        async def respond(apis, payload, *arguments, **named):
+        async def respond(apis, payload, client, **named):
+            if not self.has_logins or client.principal != ANONYMOUS_CLIENT.principal:
+                await self._wait_in_queue(apis._node_info.node_id)
             api_key, version, correlation_id = peek_request(payload)
             if api_key == ApiKey.PRODUCE:
                 header = encode_response_header(ResponseHeader(correlation_id=correlation_id), api_key, version)
                 return header + encode_response(api_key, version, produced(version, moved=False))
-            response = await handle(apis, payload, *arguments, **named)
+            response = await handle(apis, payload, client, **named)
             if api_key in (ApiKey.DESCRIBE_CONFIGS, ApiKey.DESCRIBE_ACLS) and random.random() < LARGE_READS:
                 await asyncio.sleep(random.uniform(0, 0.2))
             if api_key in WRITES:
@@ -89,6 +99,12 @@ class Cluster:
             return response if self._is_patched else strip_response(response, api_key, version)
 
         return patch.object(BrokerApis, "handle", respond)
+
+    async def _wait_in_queue(self, node_id):
+        """No request overtakes another, also when the queue has just become shorter."""
+        self._queued_until_s[node_id] = max(self._queued_until_s[node_id], elapsed_s() + self._queue_s[node_id])
+        if (wait_s := self._queued_until_s[node_id] - elapsed_s()) > 0:
+            await asyncio.sleep(wait_s)
 
     # The truth
 
@@ -126,7 +142,7 @@ class Cluster:
             image=image,
             effective_image=image,
             node_id=node_id,
-            listener_name=memory_backend.LISTENER,
+            listener_name=self.backend.settings.security.protocol,
             client=ANONYMOUS_CLIENT,
             authorizer=None,
             tokens=None,
@@ -162,6 +178,29 @@ class Cluster:
             port.is_blocked = port.accepts_early = False
             port.resume()
 
+    async def format_again(self, cluster_id, down_s, *, opens_after_s):
+        """Kills all nodes, and starts them with empty disks. The new log grows unseen for ``opens_after_s``."""
+        old = self.backend
+        with contextlib.ExitStack() as periods:
+            for node_id, port in self.ports.items():
+                periods.enter_context(self.period("down", node_id))
+                port.is_blocked = True
+                for link in port.links:
+                    link.abort()
+            self.note(f"the log ends at offset {old.head_offset}")
+            await old.stop()
+            await asyncio.sleep(down_s)
+            self.backend = _with_empty_disks(replace(old.settings, cluster_id=cluster_id))
+            await self.backend.start()
+            for node_id, broker in self.backend.brokers.items():
+                broker.replay_delay_ms = old.broker(node_id).replay_delay_ms
+                broker.publish_delay_ms = old.broker(node_id).publish_delay_ms
+            await asyncio.sleep(opens_after_s)
+            self.note(f"the new log of cluster {cluster_id} is at offset {self.backend.head_offset}")
+            self.log_number += 1
+            for port in self.ports.values():
+                port.is_blocked = False
+
     async def restart_controllers(self, node_ids, down_s, *, resign=False):
         nodes = [self.backend.controllers[node_id] for node_id in node_ids]
         self.note(f"controllers {node_ids} stop for {down_s} s; {self.active_controller()} is active")
@@ -196,6 +235,14 @@ class Cluster:
             self.ports[node_id].delay_s = 0.0
             await asyncio.sleep(delay_s)
 
+    async def saturate(self, node_id, queue_s, duration_s):
+        """Unlike `slow_down`, this delays nothing before the end of a login."""
+        with self.period("slow", node_id):
+            self._queue_s[node_id] = queue_s
+            await asyncio.sleep(duration_s)
+            self._queue_s[node_id] = 0.0
+            await asyncio.sleep(queue_s)
+
     async def load_machine(self, lateness_s, duration_s):
         clock = asyncio.get_running_loop().clock
         with self.period("busy"):
@@ -214,6 +261,17 @@ class Cluster:
         for link in self.ports[node_id].links:
             if _is_the_sidecars_own(link):
                 link.is_silent = link.peer.is_silent = True
+
+
+def _with_empty_disks(settings):
+    """Returns a backend whose nodes keep their data through restarts."""
+    disks = defaultdict(MemoryDisk)
+
+    def lasting_storage(_backend, node_id, voters):
+        return lambda: MemoryStorage(disks[node_id], voters=voters)
+
+    with patch.object(Backend, "_storage", lasting_storage):
+        return Backend(settings)
 
 
 def _is_the_sidecars_own(link):

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 
-from tests.simulation.whole.clients import THROUGH
+from tests.simulation.whole.clients import THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS, CLIENT_ID, CONTROLLERS
 
 
@@ -57,6 +57,13 @@ async def all_slow(world, dice):
     await asyncio.gather(*(world.cluster.slow_down(node_id, delay_s, duration_s) for node_id in BROKERS))
 
 
+async def saturation(world, dice):
+    """The request handlers of all brokers are busy, but their network threads still answer logins at once."""
+    queue_s = dice.choice((0.4, 1.6, 1.6, 2))
+    duration_s = dice.choice((4, 10, 25))
+    await asyncio.gather(*(world.cluster.saturate(node_id, queue_s, duration_s) for node_id in BROKERS))
+
+
 async def one_slow(world, dice):
     world.crowd(dice, "read", 30, 1, 0.3)
     await world.cluster.slow_down(dice.choice(list(BROKERS)), dice.choice((0.1, 0.5, 1.5)), 5)
@@ -88,7 +95,41 @@ async def dropped_connections(world, dice):
         await asyncio.sleep(dice.uniform(0.1, 2))
 
 
+async def _format(world, dice, cluster_id):
+    """The new log may be shorter or longer than the old log, and its leader epoch the same or lower."""
+    cluster = world.cluster
+    if dice.random() < 0.5:
+        await cluster.restart_controllers([cluster.active_controller()], 1, resign=True)
+        await asyncio.sleep(1)
+    await cluster.format_again(cluster_id, dice.choice((0.2, 2, 6)), opens_after_s=dice.choice((0, 0, 0, 20)))
+    world.crowd(dice, "write", 5, 0, 1)
+    world.crowd(dice, "read", 10, 0, 2)
+    # A setup script creates the topic of the producers again, under its old name.
+    topic = world.registers[0]
+    world.registers.append(topic)
+    with contextlib.closing(Client(world, THROUGH, "setup", dice.choice(list(BROKERS)))) as client:
+        await client.call("write", topic, topic.write(1, 25_000), value=1)
+
+
+async def formatted_with_same_id(world, dice):
+    if dice.random() < 0.6:
+        # With so many records in the old log, no read can wait until the new log reaches the same offset.
+        topic = Register("topic", "large")
+        api_key, version, body = topic.write(1, 25_000)
+        body["topics"][0]["num_partitions"] = 1000
+        with contextlib.closing(Client(world, THROUGH, "large", 1)) as client:
+            await client.call("write", topic, (api_key, version, body), value=1)
+    await _format(world, dice, world.cluster.backend.settings.cluster_id)
+
+
+async def formatted_with_new_id(world, dice):
+    await _format(world, dice, "another-cluster")
+
+
 OF_CONTROLLERS = (controllers_down, failover)
 OF_BROKERS = (broker_restart, all_slow, one_slow, pause, hang, dropped_connections)
 FAULTS = (*OF_BROKERS, *OF_CONTROLLERS, rolling_restart, broker_restart)
 """Seeds take their first fault from here in turn."""
+EXTENDED_OF_BROKERS = (*OF_BROKERS, saturation)
+EXTENDED_FAULTS = (*FAULTS, saturation, formatted_with_same_id, formatted_with_new_id)
+"""The same for the seeds from `world.EXTENDED_FROM` on."""

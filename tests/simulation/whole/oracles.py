@@ -15,13 +15,15 @@ ELECTION_WAIT_S = 20
 
 
 def freshness(world):
-    """No client of the sidecar reads older metadata than any of them has written or read."""
+    """No client of the sidecar reads older metadata than any of them has written or read in the same log."""
     history = {}
     for call in world.calls:
         if call.kind == "write" or (call.kind == "read" and not call.failure):
+            # A read that was held while the cluster was formatted may be answered from the new, empty log.
+            is_of_next_log = call.kind == "read" and call.outlives_log and not call.value
             operation = Operation(
                 session=call.route,
-                register=str(call.register),
+                register=f"{call.register} in log {call.log_number + is_of_next_log}",
                 is_write=call.kind == "write",
                 value=call.value,
                 called_s=call.called_s,

@@ -5,8 +5,9 @@ from collections import Counter
 
 import pytest
 
-from tests.simulation.whole.faults import FAULTS
-from tests.simulation.whole.world import World
+from tests.simulation.whole.faults import EXTENDED_FAULTS
+from tests.simulation.whole.world import EXTENDED_FROM, World
+from tidegate.sidecar.core.routing.cluster_updates import ClusterUpdates
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.net.admin import reports
 
@@ -14,7 +15,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(900)]
 
 ONCE_FAILED = {"late broker": 69, "write in an outage": 46, "failover": 127, "slow brokers": 1}
 """Seeds that fail with release 0.5.0."""
-CHUNK = 2 * len(FAULTS)
+ONCE_FAILED |= {"saturated with logins": 1310, "new cluster id": 1390}
+"""Seeds that fail with release 0.6.0."""
+CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""
 CHUNKS = 20 if os.environ.get("TIDEGATE_NIGHTLY") else 1
 QUICK_SEED = 22
@@ -29,7 +32,7 @@ def test_seed_that_once_failed(seed):
 @pytest.mark.parametrize("chunk", range(CHUNKS))
 def test_no_seed_breaks_the_guarantee(chunk):
     routed_reads = Counter()
-    for seed in range(chunk * CHUNK, (chunk + 1) * CHUNK):
+    for seed in range(EXTENDED_FROM + chunk * CHUNK, EXTENDED_FROM + (chunk + 1) * CHUNK):
         world = World(seed).run()
         assert world.violations == [], f"python -m tests.simulation.whole {seed}"
         routed_reads += world.cluster.routed_reads
@@ -58,6 +61,12 @@ def tripped(seed=QUICK_SEED, **consistency):
 )
 def test_oracle_notices_a_weaker_setting(oracle, seed, consistency):
     assert oracle in tripped(seed, **consistency)
+
+
+def test_oracle_notices_sessions_of_a_former_log(monkeypatch):
+    assert tripped(1311) == set()
+    monkeypatch.setattr(ClusterUpdates, "reset_bounds", lambda _updates: None)
+    assert "availability" in tripped(1311)
 
 
 def test_oracle_notices_an_exception(monkeypatch):

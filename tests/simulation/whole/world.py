@@ -16,11 +16,14 @@ from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.oracles import ORACLES
 from tests.support.simulated_time import STARTS_S
+from tests.unit.sidecar.net.brokers.network import plain_login
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
 
 RUN_S_MAX = 600
 RECOVERY_S = 60
+EXTENDED_FROM = 1300
+"""Seeds from here on may have logins, and have more kinds of faults. Lower seeds keep the faults that tests need."""
 
 
 class World(logging.Handler):
@@ -47,6 +50,7 @@ class World(logging.Handler):
             replay_delays_ms=dice.sample((0, 0, 0, 0, 0, 30, 30, 400), len(BROKERS)),
             publish_delay_ms=dice.choice((0, 0, 40)),
             write_pause_s=dice.choice((0.05, 0.3, 2)),
+            has_logins=seed >= EXTENDED_FROM and dice.random() < 0.5,
         )
         self.noise_s = 8 * self.weather.latency_s + 30 * self.weather.lateness_s
         self.addresses = {DIRECT: BROKERS}
@@ -101,9 +105,10 @@ class World(logging.Handler):
         return random.Random(f"{self.seed} {purpose}")
 
     async def _run(self):
-        self.cluster = Cluster(self.note, is_patched=self.weather.is_patched)
+        self.cluster = Cluster(self.note, is_patched=self.weather.is_patched, has_logins=self.weather.has_logins)
         with self.cluster.like_kafka():
-            async with self.cluster.backend as backend, self._sidecar():
+            async with self.cluster, self._sidecar():
+                backend = self.cluster.backend
                 for broker, delay_ms in zip(backend.brokers.values(), self.weather.replay_delays_ms, strict=True):
                     broker.replay_delay_ms = delay_ms
                 backend.broker(1).publish_delay_ms = self.weather.publish_delay_ms
@@ -120,8 +125,10 @@ class World(logging.Handler):
 
     @contextlib.asynccontextmanager
     async def _sidecar(self):
-        servers = [f"{host}:{port}" for host, port in BROKERS.values()]
-        config = SidecarConfig.model_validate({"cluster": {"bootstrap_servers": servers}, **self._sections})
+        cluster = {"bootstrap_servers": [f"{host}:{port}" for host, port in BROKERS.values()]}
+        if self.weather.has_logins:
+            cluster["security"] = plain_login("sidecar")
+        config = SidecarConfig.model_validate({"cluster": cluster, **self._sections})
         ready = asyncio.Event()
         self.app = App(config, lambda _line: ready.set())
         running = asyncio.create_task(self.app.run())
@@ -146,11 +153,14 @@ class World(logging.Handler):
         yield clients.in_pairs(self, self._dice("producer"), "producer", "produce", 0.1)
 
     async def _faults(self):
-        """Runs one fault; then, if the seed's tens are odd, a fault of brokers and one of controllers together."""
+        """Runs one fault; then, in every other pass over the list, faults of brokers and controllers together."""
         dice = self._dice("faults")
-        rounds = [[faults.FAULTS[self.seed % len(faults.FAULTS)]]]
-        if self.seed // len(faults.FAULTS) % 2:
-            rounds.append([dice.choice(faults.OF_BROKERS), dice.choice(faults.OF_CONTROLLERS)])
+        is_extended = self.seed >= EXTENDED_FROM
+        first_faults = faults.EXTENDED_FAULTS if is_extended else faults.FAULTS
+        of_brokers = faults.EXTENDED_OF_BROKERS if is_extended else faults.OF_BROKERS
+        rounds = [[first_faults[self.seed % len(first_faults)]]]
+        if self.seed // len(first_faults) % 2:
+            rounds.append([dice.choice(of_brokers), dice.choice(faults.OF_CONTROLLERS)])
         self.weather.faults = [[fault.__name__ for fault in together] for together in rounds]
 
         async def start(fault, after_s):
