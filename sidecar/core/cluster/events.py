@@ -47,7 +47,7 @@ class ProbeOpened:
     """The probe connection of a broker is open, and its API versions are known.
 
     Attributes:
-        round_trip_ms: how long the broker took to tell them.
+        round_trip_ms: how long the broker took for a request; with SASL, for a request after the login.
     """
 
     node_id: NodeId
