@@ -14,6 +14,7 @@ from tidegate.config.faults import printable
 
 _MISTAKES: Final = (
     (re.compile(r" *\t"), "indent with spaces, not tabs"),
+    (re.compile(r"```"), "is the fence of a Markdown code block; remove both fences"),
     (re.compile(r" *(?:- +)?(?:[\w.-]+:)?\xa0"), "has a no-break space, as web pages do; type a plain one"),
     (re.compile(r"""(?:.*[:,\[{-])? *(["'])(?:(?!\1).)*$"""), "a quote is opened and not closed"),
     (re.compile(r"(?:.*[^$])?[\[{][^\"']*\$\{"), "within `{...}` and `[...]`, put `${NAME}` in quotes"),

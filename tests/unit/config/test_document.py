@@ -115,6 +115,7 @@ def test_invalid_variables_are_reported_once() -> None:
         ("a: 1\n---\nb: 2\n", "f.yaml:2: must be a single document; remove the line `---` and all below it"),
         ("a: [1\nb: 2\n", "f.yaml:1: not YAML: `[` is not closed, or an entry lacks the comma after it"),
         ("a:\n\t- 1\n", "f.yaml:2: not YAML: indent with spaces, not tabs"),
+        ("```yaml\na: 1\n```\n", "f.yaml:1: not YAML: is the fence of a Markdown code block; remove both fences"),
         ("a: 1\nb: \x07\n", "f.yaml:2: not YAML: character U+0007 is not allowed"),
         ("a: *gone\n", "f.yaml:1: a: aliases (`*name`) are not accepted; write the value out"),
     ],
