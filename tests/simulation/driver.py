@@ -429,9 +429,7 @@ class Driver:
         self.channels.forget(node_id)
         # The clients of a broker that is only fenced stay.
         for client in list(self.clients.values()):
-            if client.connection.node_id == node_id and (
-                node_id not in self.world.fenced or client.connection.end_cause
-            ):
+            if client.connection.node_id == node_id and node_id not in self.world.fenced:
                 client.upstream_gone()
 
     def end(self) -> None:

@@ -307,7 +307,13 @@ def test_response_leaves_when_its_broker_does() -> None:
     client = written(talk)
     talk(UpstreamClosed(client))
     talk.down(1)
-    assert talk.described(2) == ["unwatch 1", "CreateTopics gives up 2: stalled", *GIVEN_UP]
+    assert talk.described(2) == [
+        "unwatch 1",
+        "CreateTopics gives up 2: stalled",
+        *GIVEN_UP,
+        "deliver",
+        "close: broker_closed",
+    ]
     assert talk.delivered(client) == ["CreateTopics"]
 
 
