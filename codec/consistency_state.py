@@ -9,6 +9,11 @@ from tidegate.codec.primitives import read_compact_string, slice_end, write_comp
 from tidegate.codec.tags import TagSection, skip_tag_section
 
 CONSISTENCY_STATE_TAG: Final = 0
+STALE_METADATA: Final = 10_000
+"""The error code of a broker that is behind a request's token.
+
+The KIP assigns no code yet; this code is Tidegate's own, far above Kafka's (136 in 4.4).
+"""
 
 _INT64: Final = struct.Struct(">q")
 _STATE: Final = "consistency_state"

@@ -27,14 +27,7 @@ from tidegate.backend.metadata.reads.records import NO_RECORDS, final_error
 from tidegate.backend.metadata.writes.write import WriteRequest
 from tidegate.backend.net.broker.missing_topics import MissingTopics
 from tidegate.backend.net.broker.publication import Publication
-from tidegate.backend.net.broker.state_check import (
-    EFFECTIVE_APIS,
-    GATED_APIS,
-    MESSAGES,
-    STALE_METADATA,
-    StateCheck,
-    check_state,
-)
+from tidegate.backend.net.broker.state_check import EFFECTIVE_APIS, GATED_APIS, MESSAGES, StateCheck, check_state
 from tidegate.backend.net.controller.active_controller import ActiveController
 from tidegate.backend.net.controller.channel import ControllerUnavailable
 from tidegate.backend.net.listener.api_versions import api_versions, unsupported_api_versions
@@ -47,7 +40,7 @@ from tidegate.backend.net.quorum.describe_quorum import describe_quorum
 from tidegate.backend.net.quorum.turns import in_turns
 from tidegate.backend.raft.interfaces import HighWatermarkUnconfirmed, Observer
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.consistency_state import STALE_METADATA, ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import (
     RequestHeader,

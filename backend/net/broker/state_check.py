@@ -15,11 +15,8 @@ from enum import Enum
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.consistency_state import STALE_METADATA, ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
-
-STALE_METADATA: Final = 10_000
-"""Private error code of Tidegate, because the proposal assigns none; Kafka 4.4's highest is 136."""
 
 GATED_APIS: Final = frozenset(
     {

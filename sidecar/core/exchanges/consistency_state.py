@@ -12,7 +12,7 @@ from typing import Final
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.codec.consistency_state import STALE_METADATA, ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.error_scan import first_error
 from tidegate.codec.headers import response_body_offset, response_state
@@ -20,9 +20,6 @@ from tidegate.codec.registry import request_header_version, response_header_vers
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.sessions.bounds import Bound
-
-STALE_METADATA: Final = 10_000
-"""The KIP assigns no error code yet; this one is Tidegate's own, far above Kafka's (136 in 4.4)."""
 
 UNASKED: Final = ConsistencyState()
 """An empty state, which requires nothing; a broker that implements the KIP responds with its own."""
