@@ -15,7 +15,7 @@ from typing import Final, TypeAlias, final
 
 import yaml
 
-from tidegate.config.faults import UNKNOWN_KEY, Fault, KeyPath, dotted, printable
+from tidegate.config.faults import Fault, KeyPath, UnknownKeyReason, dotted, printable
 from tidegate.config.files import DOCUMENT_BYTES_MAX
 from tidegate.config.redaction import shown_key, shown_variable
 from tidegate.config.syntax import explain
@@ -71,7 +71,7 @@ class Document:
 
     def fault(self, path: KeyPath, reason: str) -> Fault:
         """Return a fault of the key at `path`."""
-        shown = _shown(path, is_suspect=path in self.suspects and reason.startswith(UNKNOWN_KEY))
+        shown = _shown(path, is_suspect=path in self.suspects and isinstance(reason, UnknownKeyReason))
         return Fault(name=self.name, line=self.line(path), path=shown, reason=reason)
 
     def invalid(self, path: KeyPath, reason: str) -> Fault:

@@ -16,6 +16,12 @@ KeyPath: TypeAlias = tuple[str | int, ...]
 """A key's place in a document: `("listeners", 0, "bind")`."""
 
 
+class UnknownKeyReason(str):
+    """The reason for a key that the models do not have. Such a key may be a misplaced secret."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fault:
     """One error in a configuration.

@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
 from tidegate.config import rules
-from tidegate.config.faults import UNKNOWN_KEY, KeyPath
+from tidegate.config.faults import UNKNOWN_KEY, KeyPath, UnknownKeyReason
 from tidegate.config.keys import ANY, Pattern, format_pattern, key_at, keys_of
 from tidegate.config.rules import Violation
 
@@ -78,23 +78,27 @@ def _reason(model: type[BaseModel], path: KeyPath, kind: str, context: dict[str,
             raise AssertionError(f"the models report nothing else, but {kind} at {path}")
 
 
-def _unknown(model: type[BaseModel], path: KeyPath) -> str:
-    """Return the reason for an unknown key, and what may have been meant: the same name elsewhere, or a similar one."""
+def _unknown(model: type[BaseModel], path: KeyPath) -> UnknownKeyReason:
+    return UnknownKeyReason(f"{UNKNOWN_KEY}; {_advice_for_unknown(model, path)}")
+
+
+def _advice_for_unknown(model: type[BaseModel], path: KeyPath) -> str:
+    """Return what an unknown key may have meant: the same name elsewhere, or a similar one."""
     # Imported here: a sidecar with a valid configuration does without it.
     from difflib import get_close_matches
 
     name, section = str(path[-1]), key_at(model, path[:-1])
     assert section is not None, "only sections have keys"
     if re.match(r"\w+[:=]", name):
-        return f"{UNKNOWN_KEY}; write `key: value`, with a space after the colon"
+        return "write `key: value`, with a space after the colon"
     if f"{name}_file" in section.entry_names and name in SECRETS:
-        return f"{UNKNOWN_KEY}; secrets are read from files: use `{name}_file`"
+        return f"secrets are read from files: use `{name}_file`"
     named = _keys_by_letters(model).get(_letters(name), [])
     below = [pattern for pattern in named if pattern[: len(section.pattern)] == section.pattern]
     similar = [(*section.pattern, close) for close in get_close_matches(name, section.entry_names, n=1)]
     if meant := [f"`{format_pattern(pattern)}`" for pattern in below or named or similar]:
-        return f"{UNKNOWN_KEY}; did you mean {_listed(meant, 'or')}?"
-    return f"{UNKNOWN_KEY}; there are {_listed(section.entry_names, 'and')}"
+        return f"did you mean {_listed(meant, 'or')}?"
+    return f"there are {_listed(section.entry_names, 'and')}"
 
 
 @cache

@@ -96,11 +96,6 @@ def connect_error(
             return BrokerUnavailable("connect", f"cannot connect: {reason}")
 
 
-def mentions_silence(faults: str) -> bool:
-    """Returns whether one of these messages, each behind the name of its server, is that of a timeout."""
-    return ": no response " in faults
-
-
 def closed_error(
     cause: str, responses: int, *, is_tls: bool = False, unauthenticated: bool = False
 ) -> BrokerUnavailable:

@@ -84,12 +84,14 @@ class Discovery:
 
     Attributes:
         fault: why the last attempt of `run` failed; None if it succeeded.
+        has_timed_out: the last attempt failed, and one of its servers did not respond in time.
         described: set once there are brokers to serve.
         rounds: the number of attempts.
     """
 
     def __init__(self, monitor: BrokerMonitor, bootstrap: Sequence[HostPort], timeout_ms: int) -> None:
         self.fault: str | None = "no server has responded yet"
+        self.has_timed_out = False
         self.described = asyncio.Event()
         self.rounds = 0
         self.idle_pause = IdlePause(monitor.probes)
@@ -173,10 +175,12 @@ class Discovery:
             if listing is not None:
                 self._bootstrap_comes_first &= listing.server not in self._bootstrap
                 self._inherited = []
+                self.has_timed_out = False
                 described = replace(listing.cluster, position=listing.position)
                 self._monitor.described(described, listing.server, listing.connection)
                 return listing
             faults |= {server: failures[server] for server in servers}
+        self.has_timed_out = any(error.cause == "timeout" for error in faults.values())
         raise ClusterUnreachable(
             "\n".join(f"{server}: {error}" for server, error in faults.items()),
             is_lasting=all(error.cause in _LASTING_CAUSES for error in faults.values()),

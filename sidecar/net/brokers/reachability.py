@@ -28,7 +28,7 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, mentions_silence
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.discovery import INTERVAL_S as DISCOVERY_INTERVAL_S
 
 INTERVAL_S: Final = 0.25
@@ -212,7 +212,7 @@ class Reachability:
 
     async def _check_bootstrap(self) -> None:
         """Discovery has failed. Clients meet the servers' silence or refusal; else they are accepted and closed."""
-        if mentions_silence(self._pool.discovery.fault or ""):
+        if self._pool.discovery.has_timed_out:
             self._set(None, PortState.QUEUES)
             return
         states = await asyncio.gather(*map(_try, await self._addresses(self._bootstrap())))

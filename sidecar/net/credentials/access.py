@@ -33,6 +33,7 @@ log = logging.getLogger("tidegate.access")
 
 CHECK_CERTIFICATE: Final = "check ssl.keystore.location, or in YAML cluster.security.ssl.cert_file"
 _STRONGER: Final = "give the broker a certificate with a longer key and SHA-256, from such an authority"
+_WRONG_NAME: Final = (62, 64)  # HOSTNAME_MISMATCH, IP_ADDRESS_MISMATCH
 _REMEDIES: Final = {
     3: "add the list of the broker's authority to cluster.security.ssl.crl_file",  # UNABLE_TO_GET_CRL
     9: "check the clock of this machine",  # CERT_NOT_YET_VALID
@@ -259,7 +260,7 @@ def explain_tls(error: ssl.SSLError, host: str) -> str:
     """Returns why TLS with a broker failed, and what to do about it."""
     if isinstance(error, ssl.SSLCertVerificationError):
         what = error.verify_message or "not valid"
-        if "mismatch" in what:
+        if error.verify_code in _WRONG_NAME:
             keys = "an empty ssl.endpoint.identification.algorithm, or in YAML verify_hostname: false"
             return f"the certificate is not for {host}: {what}; connect to a name in it, or set {keys}"
         if remedy := _REMEDIES.get(error.verify_code):

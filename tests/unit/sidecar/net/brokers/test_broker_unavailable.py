@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import failure
-from tidegate.sidecar.net.brokers.broker_unavailable import closed_error, connect_error, in_time, mentions_silence
+from tidegate.sidecar.net.brokers.broker_unavailable import closed_error, connect_error, in_time
 from tidegate.sidecar.net.credentials.access import ClientTls
 
 TLS = ClientTls(context=None, server_hostname="kafka")
@@ -18,6 +18,7 @@ TLS = ClientTls(context=None, server_hostname="kafka")
 def mismatch():
     error = ssl.SSLCertVerificationError()
     error.verify_message = "Hostname mismatch"
+    error.verify_code = 62
     return error
 
 
@@ -36,7 +37,6 @@ def mismatch():
 def test_a_failure_to_connect_is_named(error, tls, cause, beginning):
     found = connect_error(error, "10.0.0.1", tls, 70)
     assert (found.cause, str(found)[: len(beginning)]) == (cause, beginning)
-    assert mentions_silence(f"kafka:9092: {found}") is (cause == "timeout")
 
 
 @pytest.mark.parametrize(

@@ -416,6 +416,18 @@ async def test_bootstrap_follows_servers(network, has_tried, listed, hangs, stat
 
 
 @in_simulated_time
+async def test_bootstrap_queues_for_a_late_description(network):
+    """A saturated broker with SASL answers ApiVersions at once, but not the request for the brokers."""
+    scene = Scene(network, shown=None)
+    ignore(await start_broker(network, SECOND), ApiKey.DESCRIBE_CLUSTER)
+    scene.start_discovery()
+    await wait(2.1)
+    scene.ports.review()
+    await wait(0.1)
+    assert [state for _, state in scene.changes] == [QUEUES]
+
+
+@in_simulated_time
 async def test_the_bootstrap_port_refuses_with_all_servers_and_then_queues_for_a_whole_round(network):
     scene = Scene(network, shown=None)
     discovery = scene.pool.discovery

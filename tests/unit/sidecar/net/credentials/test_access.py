@@ -169,7 +169,6 @@ def test_the_resolved_address_is_that_of_the_peer(peer, address):
 @pytest.mark.parametrize(
     ("kind", "said", "explanation"),
     [
-        (ssl.SSLCertVerificationError, "Hostname mismatch", "the certificate is not for host: Hostname mismatch; conn"),
         (
             ssl.SSLCertVerificationError,
             "self-signed",
@@ -190,6 +189,21 @@ def test_a_failure_of_tls_is_explained(kind, said, explanation):
     error.verify_code = 18
     error.reason = error.verify_message = said
     assert explain_tls(error, "host").startswith(explanation)
+
+
+@pytest.mark.parametrize(
+    ("code", "said", "verdict"),
+    [
+        (62, "Hostname mismatch", "not for host"),
+        (64, "IP address mismatch", "not for host"),
+        (30, "authority and subject key identifier mismatch", "not trusted"),
+    ],
+)
+def test_wrong_name_is_told_by_its_code(code, said, verdict):
+    error = ssl.SSLCertVerificationError()
+    error.verify_code = code
+    error.verify_message = said
+    assert explain_tls(error, "host").startswith(f"the certificate is {verdict}: {said}; ")
 
 
 def test_gssapi_without_its_extra_says_what_to_install(monkeypatch):
