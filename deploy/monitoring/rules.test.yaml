@@ -47,19 +47,23 @@ tests:
       # Kafka 3.9 fenced this broker between two scrapes. The sidecar app-2 has gone, which says nothing about brokers.
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "1 1 stale"}
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-2:9464", node_id="3"}', values: "1 1 stale"}
+      # Unregistered, in a cluster that lists fenced brokers.
+      - {series: 'tidegate_build_info{job="kafka-sidecar", instance="app-3:9464"}', values: "1x90"}
+      - {series: 'tidegate_lists_fenced_brokers{job="kafka-sidecar", instance="app-3:9464"}', values: "1x90"}
+      - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-3:9464", node_id="3"}', values: "1 0 stale"}
       # Restarted within four minutes, with Kafka 4 and 3.9; crashing again and again.
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="4"}', values: "1 0x3 1x85"}
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="5"}', values: "1 stale _x3 1x85"}
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="6"}', values: "1 1 0 1 0 1 0 1 0 1x80"}
     promql_expr_test:
-      - {eval_time: 6m, expr: 'ALERTS{alertstate="firing"}'}
+      - {eval_time: 6m, expr: 'ALERTS{alertstate="firing", alertname!="TidegateBrokerFlapping"}'}
       - eval_time: 7m
-        expr: ALERTS{alertstate="firing"}
+        expr: ALERTS{alertstate="firing", alertname!="TidegateBrokerFlapping"}
         exp_samples:
           - labels: 'ALERTS{alertname="TidegateBrokerDown", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="2"}'
             value: 1
       - eval_time: 8m
-        expr: ALERTS{alertstate="firing"}
+        expr: ALERTS{alertstate="firing", alertname!="TidegateBrokerFlapping"}
         exp_samples:
           - labels: 'ALERTS{alertname="TidegateBrokerDown", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="2"}'
             value: 1
@@ -68,6 +72,38 @@ tests:
           - labels: 'ALERTS{alertname="TidegateBrokerDown", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="6"}'
             value: 1
       - {eval_time: 80m, expr: 'ALERTS{alertstate="firing"}'}
+
+  - name: TidegateBrokerFlapping
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "1 0x2 1x4 0x2 1x4 0x2 1x10"}
+      # Restarted twice.
+      - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "1 0x2 1x4 0x2 1x18"}
+    promql_expr_test:
+      - {eval_time: 16m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 17m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBrokerFlapping", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="2"}'
+            value: 1
+      - {eval_time: 29m, expr: 'ALERTS{alertstate="firing"}'}
+
+  - name: TidegateBrokerFenced
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_broker_fenced{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 1x6 0"}
+      - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "1x8"}
+      # Restarted; an idle sidecar learns later that it is unfenced.
+      - {series: 'tidegate_broker_fenced{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0 1x5 0 0"}
+      - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "1 0x3 1x3"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 6m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBrokerFenced", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="2"}'
+            value: 1
+      - {eval_time: 8m, expr: 'ALERTS{alertstate="firing"}'}
 
   - name: TidegateBrokerBehind
     interval: 1m
@@ -82,6 +118,24 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="TidegateBrokerBehind", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="2"}'
             value: 1
+
+  - name: TidegateAllBrokersBehind
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_lag_relative{job="kafka-sidecar", instance="app-1:9464"}', values: "0x8"}
+      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "0 11x6 0"}
+      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 15x6 0"}
+      # A healthy Kafka 3.9.
+      - {series: 'tidegate_lag_relative{job="kafka-sidecar", instance="app-2:9464"}', values: "0x8"}
+      - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-2:9464", node_id="1"}', values: "0.5x8"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 5m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateAllBrokersBehind", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464"}'
+            value: 1
+      - {eval_time: 8m, expr: 'ALERTS{alertstate="firing"}'}
 
   - name: TidegateBrokerLate
     interval: 1m

@@ -18,23 +18,45 @@ groups:
 
   - name: tidegate
     rules:
-      # These two series are recorded in the alerts' group, so that they are evaluated before the alerts.
-      # Kafka 3.9 does not list fenced brokers: the series of a dead one ends within seconds.
+      # These series are recorded in the alerts' group, so that they are evaluated before the alerts.
+      # Where the cluster lists fenced brokers, a broker whose series has ended was unregistered. Elsewhere, as with
+      # Kafka 3.9, the broker may be dead. Sidecars up to 0.6.0 do not say which kind of cluster they have.
       - record: instance_node:tidegate_broker_down:bool
         expr: >-
           1 - tidegate_broker_up or clamp_min(last_over_time(tidegate_broker_up[1h]), 1)
-          and on (job, instance) tidegate_build_info
-      # Above 0 while brokers or controllers are being restarted.
+          and on (job, instance) tidegate_build_info unless on (job, instance) tidegate_lists_fenced_brokers == 1
+      # 1 from a broker's third outage within half an hour. An upgrade of Kafka may take two restarts.
+      - record: instance_node:tidegate_broker_flapping:bool
+        expr: changes(instance_node:tidegate_broker_down:bool[30m]) > bool 4
+      # Above 0 while this broker is being restarted.
+      - record: instance_node:tidegate_broker_restart:changes10m
+        expr: changes(instance_node:tidegate_broker_down:bool[10m]) * (1 - instance_node:tidegate_broker_flapping:bool)
+      # Above 0 while brokers or controllers are being restarted. More than six elections in an hour are no restart.
       - record: instance:tidegate_cluster_nodes:changes10m
         expr: >-
-          max by (job, instance) (
-          changes(instance_node:tidegate_broker_down:bool[10m]) or changes(tidegate_head_leader_epoch[10m]))
+          max by (job, instance) (instance_node:tidegate_broker_restart:changes10m
+          or changes(tidegate_head_leader_epoch[10m]) * (changes(tidegate_head_leader_epoch[1h]) <= bool 6))
+      # The lag of the most current broker. Sidecars up to 0.6.0 lack tidegate_lag_relative, and are left out: while
+      # they are idle, only some of their scrapes show a lag.
+      - record: instance:tidegate_broker_lag:min_seconds
+        expr: min by (job, instance) (tidegate_broker_lag_seconds) and on (job, instance) tidegate_lag_relative
+      # A broker's delay: the median of the sidecars that know the delay.
+      - record: job_node:tidegate_broker_typical_delay:seconds
+        expr: quantile by (job, node_id) (0.5, tidegate_broker_typical_delay_seconds)
+      # The share of changes that a broker showed more than 100 ms late, by all sidecars together. It takes three
+      # changes to exceed 0.7.
+      - record: job_node:tidegate_broker_late_changes:ratio15m
+        expr: >-
+          (sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m]))
+          - sum by (job, node_id) (increase(tidegate_broker_delay_seconds_bucket{le="0.1"}[15m])))
+          / clamp_min(sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m])), 4)
 
       - alert: TidegateDown
         # A sidecar that has never started is known only by the name of its container, which a PodMonitor adds.
+        # A sidecar that has been down for more than a day is known by this alert.
         expr: >-
-          max by (job, instance) (
-          up{container="tidegate"} or up and on (job, instance) last_over_time(tidegate_build_info[1d])) == 0
+          max by (job, instance) (up{container="tidegate"} or up and on (job, instance) (
+          last_over_time(tidegate_build_info[1d]) or last_over_time(ALERTS{alertname="TidegateDown"}[1h]))) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -73,11 +95,37 @@ groups:
           description: >-
             Metadata reads go to other brokers; partitions that this one leads wait for a new leader. The sidecar's log
             has the address and the cause. If only one sidecar reports it, check the network between the two. A broker that
-            was removed for good is reported until it is unregistered, with Kafka 3.9 for an hour.
+            was removed for good is reported until it is unregistered. With Kafka 3.9, or a sidecar up to 0.6.0, a broker
+            that the cluster no longer lists is reported for an hour.
+
+      - alert: TidegateBrokerFlapping
+        expr: >-
+          instance_node:tidegate_broker_flapping:bool > 0
+          and changes(instance_node:tidegate_broker_down:bool[8m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node_id }} keeps going down, as seen from {{ $labels.instance }}."
+          description: >-
+            It was away three times or more within half an hour. Unless you restarted it, look for crashes, a memory limit
+            or a failing liveness probe. If only one sidecar reports it, check the network between the two.
+
+      - alert: TidegateBrokerFenced
+        expr: tidegate_broker_fenced * tidegate_broker_up > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node_id }} is fenced, but still responds."
+          description: >-
+            The controllers get no heartbeats from it, and clients without a sidecar that are still connected to it may get
+            old metadata. Check its network to the controllers.
 
       - alert: TidegateBrokerBehind
-        # The lag is a lower bound, and an idle sidecar probes so seldom that only some probes show most of it.
-        expr: max_over_time(tidegate_broker_lag_seconds[3m]) > 10
+        # The range bridges scrapes that show too little of the lag. A broker is exempt once it has caught up, or if
+        # there are other brokers, and all have at least a third of its lag.
+        expr: >-
+          max_over_time(tidegate_broker_lag_seconds[3m]) > 10 and tidegate_broker_lag_seconds
+          unless tidegate_broker_lag_seconds < on (job, instance) group_left () clamp_min(
+          3 * instance:tidegate_broker_lag:min_seconds * (count by (job, instance) (tidegate_broker_lag_seconds) > bool 1), 1)
         for: 4m
         labels: {severity: warning}
         annotations:
@@ -86,14 +134,28 @@ groups:
             Sidecars send reads to other brokers, but clients without a sidecar get old metadata from this one. Look for
             long garbage collections, a full disk or a lost connection to the controllers; if it stays behind, restart it.
 
+      - alert: TidegateAllBrokersBehind
+        # Healthy brokers of Kafka 3.9 and 4.0 are half a second behind.
+        expr: instance:tidegate_broker_lag:min_seconds > 1
+        for: 4m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata of all brokers is at least {{ $value | humanizeDuration }} behind."
+          description: >-
+            Metadata writes through a sidecar are slow, and reads wait or time out. Look for a cause that the brokers share:
+            the load of the active controller, the network to it, or a flood of metadata changes.
+
       - alert: TidegateBrokerLate
-        # The share of changes that it showed more than 100 ms late, by all sidecars together; it takes three at least.
-        # `for` is longer than the range, so that a single pause of the broker does not fire.
+        # A delay has to last for longer than a sidecar needs to notice its end. Together with `for`, that is four
+        # minutes above half a second, and eleven minutes above 100 ms. If no sidecar knows the delay, because all have
+        # too few samples or are 0.6.0 or older, it is twenty minutes by their histograms.
         expr: >-
-          (sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m]))
-          - sum by (job, node_id) (increase(tidegate_broker_delay_seconds_bucket{le="0.1"}[15m])))
-          / clamp_min(sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m])), 4) > 0.7
-        for: 20m
+          job_node:tidegate_broker_typical_delay:seconds > 0.5
+          or count_over_time((job_node:tidegate_broker_typical_delay:seconds > 0.1)[8m:1m]) > 7
+          and job_node:tidegate_broker_typical_delay:seconds > 0.1
+          or count_over_time((job_node:tidegate_broker_late_changes:ratio15m > 0.7)[17m:1m]) > 16
+          unless last_over_time(job_node:tidegate_broker_typical_delay:seconds[30m])
+        for: 4m
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.node_id }} delays metadata writes."
@@ -147,13 +209,15 @@ groups:
             consistency.stall_limit_ms at most. Check which brokers lag, or lower that limit.
 
       - alert: TidegateWriteBarrierGivenUp
-        # One write that found a broker late is enough, unless that broker was just stopping or starting. The other causes
-        # also come with a short pause or an election, so they have to occur in half of the last ten minutes, outside restarts.
+        # One write that found a broker late is enough, unless that broker was just stopping or starting, and the alert
+        # lasts while the broker is given up. The other causes also come with a short pause or an election, so they have
+        # to occur in half of the last ten minutes, outside restarts.
         expr: >-
           (sum by (job, instance, node_id) (tidegate_write_barrier_given_up_total{cause="late"}
           and on (job, instance) instance:tidegate_uptime:seconds < 300
-          or increase(tidegate_write_barrier_given_up_total{cause="late"}[5m]))
-          unless on (job, instance, node_id) changes(instance_node:tidegate_broker_down:bool[10m]) > 0) > 0
+          or increase(tidegate_write_barrier_given_up_total{cause="late"}[5m])
+          or tidegate_broker_given_up * tidegate_broker_up)
+          unless on (job, instance, node_id) instance_node:tidegate_broker_restart:changes10m > 0) > 0
           or count_over_time(
           (sum by (job, instance, node_id) (increase(tidegate_write_barrier_given_up_total[2m])) > 0)[10m:1m]) > 4
           unless on (job, instance) instance:tidegate_cluster_nodes:changes10m > 0
@@ -191,7 +255,9 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate {{ $labels.file }} expires in {{ $value | humanizeDuration }}."
+          summary: >-
+            The certificate {{ $labels.file }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
           description: >-
             Replace the file; the sidecar reloads it by itself. If your certificates are valid for only hours or days,
             lower the limit of this alert.
@@ -241,7 +307,9 @@ groups:
   - name: tidegate-backend
     rules:
       - alert: TidegateBackendDown
-        expr: max by (job, instance) (up and on (job, instance) last_over_time(tidegate_backend_head_offset[1d])) == 0
+        expr: >-
+          max by (job, instance) (up and on (job, instance) (last_over_time(tidegate_backend_head_offset[1d])
+          or last_over_time(ALERTS{alertname="TidegateBackendDown"}[1h]))) == 0
         for: 1m
         labels: {severity: critical}
         annotations:

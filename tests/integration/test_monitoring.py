@@ -42,11 +42,25 @@ FETCH: Final = request(
 )
 THRESHOLD: Final = re.compile(r" (==|<|>) [\d.* ]+?(?= or |$)")
 """The limit in an alert's expression, without which it has a value while all is well."""
+RULES_OF_INCIDENTS: Final = (
+    "TidegateBrokerFlapping",
+    "TidegateBrokerBehind",
+    "TidegateBrokerLate",
+    "job_node:tidegate_broker_typical_delay:seconds",
+)
+QUERIES_OF_INCIDENTS: Final = (
+    *queries("Their average wait"),
+    *queries("Brokers that are given up or fenced"),
+    queries("Metadata lag of brokers")[1],
+    queries("Metadata lag in records")[1],
+)
+"""These rules and queries have values only in the incidents of `tests/simulation/monitoring`."""
 
 
 def expressions() -> set[str]:
     """Returns the expressions of rules and board, as they are while all is well."""
-    return set(queries()) | {THRESHOLD.sub("", rule["expr"]) for rule in rules()}
+    usual = (rule for rule in rules() if rule.get("alert", rule.get("record")) not in RULES_OF_INCIDENTS)
+    return set(queries()).difference(QUERIES_OF_INCIDENTS) | {THRESHOLD.sub("", rule["expr"]) for rule in usual}
 
 
 class Prometheus:

@@ -15,7 +15,7 @@ from tests.support.programs import program
 from tests.support.recipes import ROOT
 
 MONITORING = ROOT / "deploy/monitoring"
-VARIABLES = {"$__rate_interval": "5m", "$__range": "5m"}
+VARIABLES = {"$__rate_interval": "5m", "$__range_s": "300", "$__range": "5m"}
 PACKAGE = "Debian's package prometheus"
 STARTED = "process_start_time_seconds"
 EVER_FIRED = 'group by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1d]))'

@@ -28,10 +28,13 @@ INCIDENTS = {
     "NotReady": ("tidegate_ready", "0x40", 2),
     "GuaranteeReduced": ("tidegate_guarantee", "0.5x40", 6),
     "BrokerDown": ("tidegate_broker_up", "0x40", 7),
-    "BrokerBehind": ("tidegate_broker_lag_seconds", "60x40", 5),
+    "BrokerFlapping": ("tidegate_broker_up", "0 1 0 1 0 1x35", 5),
+    "BrokerFenced": ("tidegate_broker_fenced", ONCE, 6),
+    "BrokerBehind": ('tidegate_broker_lag_seconds.node_id="1"', "60x40", 5),
+    "AllBrokersBehind": ("tidegate_broker_lag_seconds", "60x40", 5),
     "BrokerLate": ("tidegate_broker_delay_seconds_count", "10+10x40", 22),
     "ReadsTimeOut": ('tidegate_holds_total.*"DescribeAcls".*"error"', ONCE, 1),
-    "ReadsMayBeStale": ('tidegate_requests_total.*"unproven"|tidegate_broker_lag_seconds', "2x40", 1),
+    "ReadsMayBeStale": ('tidegate_requests_total.*"unproven"|tidegate_broker_lag_seconds.node_id="1"', "2x40", 1),
     "DataDelayed": ('tidegate_head_of_line_seconds_sum.*"ShareFetch"', "60+60x40", 7),
     "WriteBarrierGivenUp": ('tidegate_write_barrier_given_up_total.*"late"', ONCE, 1),
     "BrokerWithoutPort": ("tidegate_brokers_without_port", ONCE, 2),
@@ -150,7 +153,8 @@ def test_slow_rolling_restart_fires_nothing(down, new_sidecar, expect):
     minutes = 5 * len(brokers) - 1
     counts = f"0+100x{minutes} {100 * minutes}x40"
     stalls = [(pattern, counts) for pattern in (UNPROVEN, STALLED_WRITES, DATA_WAITS)]
-    expect(EVER_FIRED, 40, {}, with_changes(new_sidecar, *restarts, *stalls))
+    lists_fenced = ("tidegate_lists_fenced_brokers", "0x40" if "stale" in down else "1x40")
+    expect(EVER_FIRED, 40, {}, with_changes(new_sidecar, *restarts, *stalls, lists_fenced))
 
 
 @pytest.mark.parametrize(("late_node", "fired"), [(1, []), (2, ["WriteBarrierGivenUp"])], ids=["same", "other"])
@@ -158,6 +162,33 @@ def test_late_broker_beside_a_restart(late_node, fired, new_sidecar, expect):
     restart = ('tidegate_broker_up.node_id="1"', "1 0 1x38")
     late = (f'tidegate_write_barrier_given_up_total.*"late".*"{late_node}"', "0 2x39")
     expect(EVER_FIRED, 20, alerts(*fired), with_changes(new_sidecar, restart, late))
+
+
+@pytest.mark.parametrize(
+    ("restarts", "others"),
+    [
+        (('tidegate_broker_up.node_id="1"', " ".join(["1x4 0x2"] * 5)), ["BrokerFlapping"]),
+        (("tidegate_head_leader_epoch", " ".join(f"{epoch}x3" for epoch in range(10))), []),
+    ],
+    ids=["broker", "controller"],
+)
+def test_endless_restarts_are_not_exempt(restarts, others, new_sidecar, expect):
+    stalls = [(pattern, "0+100x40") for pattern in (UNPROVEN, STALLED_WRITES, DATA_WAITS)]
+    fired = alerts("ReadsMayBeStale", "WriteBarrierGivenUp", "DataDelayed", *others)
+    expect(FIRING, 35, fired, with_changes(new_sidecar, restarts, *stalls))
+
+
+@pytest.mark.parametrize("others", ["15x40", "_"], ids=["among late brokers", "single broker"])
+def test_stuck_broker_is_named(others, new_sidecar, expect):
+    lags = ("tidegate_broker_lag_seconds", others), ('tidegate_broker_lag_seconds.node_id="1"', "60+60x40")
+    behind = 'group by (node_id) (ALERTS{alertname="TidegateBrokerBehind", alertstate="firing"})'
+    expect(behind, 5, {'{node_id="1"}': 1}, with_changes(new_sidecar, *lags))
+
+
+def test_down_for_days(new_sidecar, new_backend, expect):
+    targets = ended(new_sidecar, "0x60"), ended(new_backend, "0x60")
+    expect(FIRING, 26 * 60, alerts("Down", "BackendDown"), *targets, interval="30m")
+    expect(*queries("Ready"), 26 * 60, {"{}": 0}, *targets, interval="30m")
 
 
 def test_lasting_stalls_fire(new_sidecar, expect):
