@@ -1,6 +1,6 @@
 """Actions that concern the sidecar's own connections to brokers."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from tidegate.sidecar.core.cluster.events import Address
@@ -108,10 +108,15 @@ class IdleEnded:
 
 @dataclass(frozen=True, slots=True)
 class LogMessage:
-    """Write this to the log."""
+    """Write this to the log.
+
+    Attributes:
+        subject: whose state has changed, such as a broker's name. Throttling and filters use this, never the message.
+    """
 
     level: str
     message: str
+    subject: str = field(default="", compare=False)
 
 
 ClusterAction = (

@@ -6,7 +6,7 @@ Discovery decides that; a response to a client can only add to it. Knows nothing
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.actions import ClusterTurn, LogMessage, Rediscover, Unwatch, Watch
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
-from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
+from tidegate.sidecar.core.cluster.ids import NodeId, broker_name, is_bootstrap
 
 
 class Membership:
@@ -47,10 +47,12 @@ class Membership:
         """Logs the watched brokers that were fenced or unfenced since the last list."""
         for address in event.fenced:
             if address.node_id in self.addresses and address.node_id not in self.fenced:
-                self._turn.add(LogMessage("warning", f"broker {address.node_id} was fenced by the controllers"))
+                name = broker_name(address.node_id)
+                self._turn.add(LogMessage("warning", f"{name} was fenced by the controllers", name))
         for address in event.brokers:
             if address.node_id in self.addresses and address.node_id in self.fenced:
-                self._turn.add(LogMessage("info", f"broker {address.node_id} is no longer fenced"))
+                name = broker_name(address.node_id)
+                self._turn.add(LogMessage("info", f"{name} is no longer fenced", name))
 
     def missing_from(self, listed: tuple[Address, ...]) -> list[NodeId]:
         """Returns the brokers that a list no longer has."""

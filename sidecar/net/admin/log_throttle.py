@@ -30,6 +30,7 @@ class _Line:
     logger: logging.Logger
     level: int
     text: str
+    subject: str
     repeats: int = 0
 
     def log_repeats(self) -> None:
@@ -59,19 +60,20 @@ class LogThrottle:
         self._changes = 0
         self._client_lines: Counter[str] = Counter()
 
-    def log(self, logger: logging.Logger, level: int, text: str, cause: Hashable = None) -> None:
+    def log(self, logger: logging.Logger, level: int, text: str, cause: Hashable = None, subject: str = "") -> None:
         """Writes a line, or counts it as a repeat if one with the same cause was written recently.
 
         Args:
             cause: identifies lines that differ only in details such as a client's port; by default the text.
+            subject: whose state the line is about; also an attribute of the log record, for filters.
         """
         if not logger.isEnabledFor(level):
             return
         cause = logger.name, text if cause is None else cause
         line = self._lines.pop(cause, None)
         if line is None:
-            logger.log(level, "%s", text)
-            line = _Line(logger, level, text)
+            logger.log(level, "%s", text, extra={"subject": subject})
+            line = _Line(logger, level, text, subject)
         else:
             line.text = text
             line.repeats += 1
@@ -81,19 +83,16 @@ class LogThrottle:
         if self._timer is None:
             self._timer = self._call_later(REPEAT_S, self._flush_on_timer)
 
-    def log_change(self, logger: logging.Logger, level: int, text: str, cause: Hashable, outdates: str = "") -> None:
+    def log_change(self, logger: logging.Logger, level: int, text: str, cause: Hashable, subject: str = "") -> None:
         """Writes a line about a change of state, even a repeated one, up to `CHANGES_MAX` times.
 
-        The outstanding counts of the former state are written first, so that no line says "down" after "up".
-
-        Args:
-            outdates: how the lines of the former state begin; by default with the subject of "SUBJECT is STATE".
+        The outstanding counts of the same ``subject`` are written first, so that no line says "down" after "up".
         """
         self._changes = min(self._changes + 1, CHANGES_MAX)
         cause = cause, self._changes
-        if (logger.name, cause) not in self._lines:
-            self._log_repeats_of(outdates or f"{text.partition(' is ')[0]} ")
-        self.log(logger, level, text, cause)
+        if subject and (logger.name, cause) not in self._lines:
+            self._log_repeats_of(subject)
+        self.log(logger, level, text, cause, subject)
 
     def log_state(self, logger: logging.Logger, level: int, subject: str, state: str) -> None:
         """Writes ``subject`` and ``state`` as one line, or counts a repeat if the subject was recently in that state.
@@ -103,7 +102,7 @@ class LogThrottle:
         text = f"{subject} {state}"
         if (logger.name, text) not in self._lines:
             self._log_repeats_of(subject)
-        self.log(logger, level, text)
+        self.log(logger, level, text, subject=subject)
 
     def warn(self, peer: str, text: str) -> None:
         """Logs a warning about a client's connection; those of the same host count as repeats."""
@@ -124,9 +123,9 @@ class LogThrottle:
             self._timer.cancel()
         self._flush()
 
-    def _log_repeats_of(self, prefix: str) -> None:
+    def _log_repeats_of(self, subject: str) -> None:
         for line in self._lines.values():
-            if line.text.startswith(prefix):
+            if line.subject == subject:
                 line.log_repeats()
 
     def _flush_on_timer(self) -> None:

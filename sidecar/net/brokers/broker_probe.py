@@ -128,6 +128,7 @@ class BrokerProbe:
         self.is_closed = False
         self._server = HostPort(address.host, address.port)
         self.name = f"{broker_name(address.node_id)} at {self._server}"
+        self._subject = broker_name(address.node_id)
         self._owner = owner
         self._connector = connector
         self._resolved: HostPort | None = None
@@ -254,7 +255,7 @@ class BrokerProbe:
                 raise BrokerUnavailable("connect", f"{why}; correct the broker's advertised.listeners")
         except BrokerUnavailable as error:
             if error.cause == "connect" and (throttle := self._owner.log_throttle) is not None:
-                throttle.log(log, logging.WARNING, f"{broker_name(self.node_id)} is not used: {error}")
+                throttle.log(log, logging.WARNING, f"{self._subject} is not used: {error}", subject=self._subject)
             raise
         return sorted(addresses, key=lambda address: address != self._resolved)
 
@@ -467,7 +468,7 @@ class BrokerProbe:
             return
         self._resolved = None
         if (throttle := self._owner.log_throttle) is not None:
-            throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause))
+            throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause), self._subject)
         self._owner.handle(ProbeClosed(self.node_id, error.cause))
         if error.cause == OTHER_CLUSTER:
             self._other_cluster = str(error)
@@ -501,7 +502,7 @@ class BrokerProbe:
         self._owner.counters.probe_failures[self.node_id, cause] += 1
         if (throttle := self._owner.log_throttle) is not None:
             why = "it did not respond to a probe in time" if cause == "timeout" else "it closed the connection"
-            throttle.log_change(log, logging.WARNING, f"{self.name} is down: {why}", self.name)
+            throttle.log_change(log, logging.WARNING, f"{self.name} is down: {why}", self.name, self._subject)
 
     # The head
 

@@ -40,7 +40,7 @@ IDLE_FACTOR: Final = 24
 NEXT_SERVER_S: Final = 1.0
 _FIRST_STAND_IN: Final = -2
 """The node id of the first bootstrap server; -1 means no node."""
-_CANNOT_DESCRIBE: Final = "cannot describe the cluster"
+_LOG_SUBJECT: Final = "discovery"
 _LASTING_CAUSES: Final = frozenset({"http", "login", "tls_alert", "tls_hello", "versions"})
 
 
@@ -257,9 +257,9 @@ class Discovery:
 
     def _log_fault(self) -> None:
         if (throttle := self._monitor.owner.log_throttle) is not None:
-            throttle.log(log, logging.WARNING, f"{_CANNOT_DESCRIBE}: {self.fault}")
+            throttle.log(log, logging.WARNING, f"cannot describe the cluster: {self.fault}", subject=_LOG_SUBJECT)
 
     def _log_success(self, found: ClusterDescribed) -> None:
         if (throttle := self._monitor.owner.log_throttle) is not None:
             text = f"cluster {found.cluster_id} has {len(found.brokers)} brokers"
-            throttle.log_change(log, logging.INFO, text, text, outdates=_CANNOT_DESCRIBE)
+            throttle.log_change(log, logging.INFO, text, text, _LOG_SUBJECT)

@@ -260,3 +260,11 @@ def test_new_guarantee_is_written_at_once_and_last(caplog):
     ]
     throttled.minute_passes()
     assert len(caplog.messages) == 4
+
+
+def test_change_writes_the_counts_of_its_subject_first(caplog):
+    throttle = ThrottledLog().log_throttle
+    for name in ("broker 1", "broker 10") * 2:
+        throttle.log(log, logging.WARNING, f"no route to {name}", subject=name)
+    throttle.log_change(log, logging.WARNING, "reached again", "up", "broker 1")
+    assert caplog.messages[2:] == ["no route to broker 1 (1 more in the last minute)", "reached again"]
