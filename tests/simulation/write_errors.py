@@ -52,7 +52,9 @@ class Writes:
             return
         world.log.hang(world.scenario.outage_ms)
         for node_id in world.members:
-            if (process := world.nodes[node_id].process) is not None:
+            process = world.nodes[node_id].process
+            # A restarted broker finishes its replay. Otherwise its new position would never move either.
+            if process is not None and process.visible >= process.started_at:
                 process.lose_records(self._random.choice((0, 0, 20, 1000)))
             # The present clients may be stuck behind their next write.
             world.clock.after(self._random.uniform(0, 2 * world.scenario.election_ms), world.application.visit, node_id)
