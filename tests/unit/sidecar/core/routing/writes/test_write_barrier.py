@@ -312,7 +312,7 @@ def test_response_leaves_when_its_broker_does() -> None:
         "CreateTopics gives up 2: stalled",
         *GIVEN_UP,
         "deliver",
-        "close: broker_closed",
+        "close client: broker_closed",
     ]
     assert talk.delivered(client) == ["CreateTopics"]
 
