@@ -8,6 +8,7 @@ reach the broker in different ways, so one kind may be late while the others are
 """
 
 from collections.abc import Iterable
+from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
@@ -16,6 +17,9 @@ from tidegate.sidecar.core.cluster.lateness.recent_heads import RecentHeads
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.sessions.bounds import Bound
+
+GIVEN_UP_SUBJECT: Final = "given-up brokers"
+"""The subject of the log lines about skipped brokers; one such line may name several brokers."""
 
 
 class GivenUpBrokers:
@@ -108,7 +112,8 @@ class GivenUpBrokers:
             due = self._heads.before(self.wait_timeout_ms / 2)
             if broker.visible >= due or not broker.positions:
                 self.node_ids.remove(broker.node_id)
-                self._purgatory.turn.add(LogMessage("info", f"writes wait for {broker_name(broker.node_id)} again"))
+                text = f"writes wait for {broker_name(broker.node_id)} again"
+                self._purgatory.turn.add(LogMessage("info", text, GIVEN_UP_SUBJECT))
 
     def forget(self, node_id: NodeId) -> None:
         """Drops a broker that has left, so that a new broker with the same id is waited for."""

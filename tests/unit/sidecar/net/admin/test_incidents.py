@@ -38,10 +38,13 @@ async def test_given_up_until_caught_up(network, caplog):
         await wait(60)
         assert scrape(sidecar)['broker_given_up{node_id="2"}'] == 1
         assert sidecar.app.readiness().guarantee == "full"
+        await sidecar.create_topic()
+        await sidecar.create_topic()
         sidecar.catch_up()
         await wait(31)
         assert scrape(sidecar)['broker_given_up{node_id="2"}'] == 0
-        assert "writes wait for broker 2 again" in caplog.messages
+        await wait(30)
+        assert [line for line in caplog.messages if "broker 2" in line][-1] == "writes wait for broker 2 again"
 
 
 @in_simulated_time
