@@ -1,10 +1,14 @@
 """The page at `/` of the admin listener in a real browser."""
 
+import asyncio
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
 from kio.schema.metadata.v12 import MetadataResponse
 
+from tests.support import raw_topics
+from tests.support.address import Address
 from tests.support.browser import Browser
 from tests.support.fake_broker import FakeCluster
 from tests.support.programs import program
@@ -13,8 +17,9 @@ from tests.support.sidecar import PATIENT
 from tests.support.slow_brokers import SlowBrokers
 from tests.support.state_client import StateClient
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
+from tidegate.backend.cluster import Backend
+from tidegate.backend.cluster_settings import embedded
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.lateness.delays import Delay
 
 pytestmark = pytest.mark.slow
 
@@ -83,18 +88,14 @@ async def test_the_page_asks_for_the_token(tmp_path: Path) -> None:
             assert all("401" in error for error in browser.errors), browser.errors
 
 
-async def test_a_broker_that_is_always_late_is_not_up_to_date(monkeypatch) -> None:
-    async with FakeCluster(2) as cluster, Browser.start() as browser:
-        config = settings(cluster.brokers[1].address)
+async def test_a_broker_that_is_always_late_is_not_up_to_date() -> None:
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        backend.broker(3).replay_delay_ms = 700
+        config = settings(cluster={"bootstrap_servers": backend.bootstrap_servers.split(",")})
         async with running(config) as sidecar:
             await sidecar.ready()
-            driver, delays = sidecar.app.driver, {1: Delay(), 2: Delay()}
-            for _ in range(3):
-                delays[1].add(2, driver.now_ms())
-                delays[2].add(500, driver.now_ms())
-            monkeypatch.setattr(driver.core.cluster.delays, "of", delays.get)
             await browser.open(f"http://{config.admin.bind}/")
-            await browser.until(rf"/up to date[^]*500\sms late/.test({TEXT})")
+            await browser.until(rf"/up to date[^]*\d{{3}}\sms late/.test({TEXT})")
             bars = "[...document.querySelectorAll('.history i')].filter((bar) => bar.offsetHeight)"
             assert await browser.evaluate(f"{bars}.map((bar) => bar.dataset.tone).at(-1)") == "warn"
             assert browser.errors == []
@@ -137,4 +138,54 @@ async def test_a_held_write_on_a_narrow_screen() -> None:
                 cluster.commit()
                 await client.receive()
             await browser.until(rf"/late broker\s+1\s+of 1 held write/.test({TEXT})")
+            await browser.send("Emulation.setDeviceMetricsOverride", **size | {"width": 320})
+            assert await browser.evaluate("document.documentElement.scrollWidth") <= 320
             assert browser.errors == []
+
+
+async def test_given_up_broker_and_recovery():
+    last_tone = "document.querySelector('#recent b').dataset.tone"
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        config = settings(cluster={"bootstrap_servers": backend.bootstrap_servers.split(",")})
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            first = Address(sidecar.bootstrap.host, sidecar.first_port)
+            await browser.open(f"http://{config.admin.bind}/")
+            await asyncio.to_thread(raw_topics.create, first, "everywhere", [1])
+            await asyncio.to_thread(raw_topics.partition, first, "everywhere")
+            await browser.until(f"{TEXT}.includes('left no stale read to prevent')")
+            await browser.until(rf"/\n1\s+requests stamped\s+2\s+tokens read/.test({TEXT})")
+            assert await browser.evaluate(last_tone) == "good"
+
+            backend.broker(3).paused = True
+            for number in range(4):
+                await asyncio.to_thread(raw_topics.create, first, f"missing-{number}", [1])
+            await browser.until(f"{STATE} === 'Broker 3 given up'")
+            await browser.until(f"{TEXT}.includes('4 writes returned before')")
+            assert await browser.evaluate(last_tone) == "warn"
+            assert "no stale read" not in await browser.evaluate(TEXT)
+
+            backend.broker(3).paused = False
+            await browser.until(f"{STATE} === 'Guarantee full' && !{TEXT}.includes('given up')")
+            assert browser.errors == []
+
+
+async def test_fenced_broker_and_outage():
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        config = settings(cluster.brokers[1].address)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            await browser.until(f"{TEXT}.includes('up to date')")
+            assert f"Tidegate {version('tidegate')}" in await browser.evaluate("document.body.innerText")
+            cluster.fenced = {2}
+            cluster.commit(seen_by=(1,))
+            await browser.until(f"{STATE} === 'Broker 2 fenced' && {TEXT}.includes('fenced, 1 record')")
+            cluster.refuses_quorum = True
+            await browser.until(f"{STATE} === 'Guarantee degraded' && {TEXT}.includes('Lags are relative')")
+            for broker in cluster.brokers.values():
+                await broker.stop()
+            await browser.until(f"{STATE} === 'Not ready'")
+        async with running(config):
+            await browser.until(f"{TEXT}.includes('is not known yet')")
+        assert [error for error in browser.errors if AWAY not in error and "503" not in error] == []

@@ -124,6 +124,8 @@ class Browser:
         async for message in self._socket:
             event = json.loads(message.data)
             if (reply := self._replies.pop(event.get("id"), None)) is not None:
+                if reply.cancelled():
+                    continue
                 if "error" in event:
                     reply.set_exception(AssertionError(event["error"]["message"]))
                 else:

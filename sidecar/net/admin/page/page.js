@@ -147,7 +147,7 @@ function showWaits(metrics) {
   const late = sum(metrics, "tidegate_write_barrier_late_seconds_count");
   at("late-writes").textContent = number(late);
   at("late-writes-detail").textContent = `of ${count(writes, "held write")}.`
-    + (late ? ` They waited ${average(sum(metrics, "tidegate_write_barrier_late_seconds_sum"), late)} for it on average.` : "")
+    + (late ? ` That broker cost ${average(sum(metrics, "tidegate_write_barrier_late_seconds_sum"), late)} on average.` : "")
     + (early ? ` ${count(early, "write")} returned before all brokers were known to have the change.` : "");
   at("write-wait").textContent = average(sum(metrics, "tidegate_held_seconds_sum", sameApi(holds)), writes);
 
@@ -159,6 +159,7 @@ function showWaits(metrics) {
   const allWrites = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "write");
   const isNeedless = !prevented && !unproven && !early && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
   at("prevented").textContent = isNeedless ? "None needed" : number(prevented);
+  at("prevented").classList.toggle("words", isNeedless);
   at("prevented-detail").textContent = (isNeedless
     ? `in ${count(reads, "metadata read")}. Writes waited until all brokers had them, which left no stale read to prevent.`
     : `of ${count(reads, "metadata read")}.`)
