@@ -67,14 +67,13 @@ class Rounds:
 
     def is_measuring(self, now_ms: float) -> bool:
         """Returns whether a round waits for its head, or for the response of a live broker."""
-        if self._round is None:
+        if self._round is None or not self._has_offsets:
             return False
         return now_ms >= self._deadline_ms or not all(map(self._round.has_answered, self._cluster.logged_in))
 
     def order_probes(self, now_ms: float) -> float:
         """Orders the probes that are due; returns when it has to be called again at the latest."""
-        cluster = self._cluster
-        if cluster.view.head is None or cluster.has_no_offsets:
+        if not self._has_offsets:
             return inf
         if self._stand_in is not None:
             self._take_stand_in(self._stand_in, now_ms)
@@ -98,6 +97,10 @@ class Rounds:
         follow_ms = self._following.order_probes(now_ms)
         recovery_ms = self._recoveries.order_probes(now_ms)
         return min(request_ms, self._group_ms, review_ms, follow_ms, recovery_ms)
+
+    @property
+    def _has_offsets(self) -> bool:
+        return self._cluster.view.head is not None and not self._cluster.has_no_offsets
 
     def _request_ms(self) -> float:
         """Returns when a head has to be requested."""
