@@ -4,10 +4,14 @@
                   *located*, and the barrier goes on as with a head
     no position   such a broker has to show the object itself
 
+One broker is enough to locate a write, and each Metadata response lists all brokers and partitions. So only a few
+brokers with positions are asked at first, the most advanced ones. In case those hang or lag, others join one by one.
+
 A search may continue after the response has left, until the write's deadline. The session then still gets the offset,
 and a broker that was given up is waited for again if the broker shows the object within half of the timeout.
 """
 
+from heapq import nlargest
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
@@ -24,6 +28,10 @@ from tidegate.sidecar.core.sessions.bounds import AfterBroker
 
 BLIND_WAIT_MS_MAX: Final = 1000
 """The wait for a write that cannot be checked: twice what a healthy broker of Kafka 3.9 takes to show a write."""
+FIRST_ASKED: Final = 3
+"""So many brokers with positions are asked at once."""
+NEXT_ASKED_MS: Final = 100
+"""The time after which one more is asked."""
 
 
 class WriteSearch(DelayedOperation):
@@ -47,6 +55,7 @@ class WriteSearch(DelayedOperation):
         self._floor: Offset | None = None
         self._shown_by: dict[NodeId, AfterBroker] = {}
         self._asking: dict[NodeId, BrokerVerifier] = {}
+        self._next_asked_ms = self.since_ms
 
     def try_complete(self, woken_by: View) -> None:
         """Records the results of finished checks, and sends the checks that are due."""
@@ -57,7 +66,10 @@ class WriteSearch(DelayedOperation):
         head = self._cluster.view.head
         if self._floor is None and head is not None and head.probe_sent > self._write.received:
             self._floor = head.offset
-        retry_ms = min((self._ask(node_id) for node_id in self._to_ask()), default=NEVER_MS)
+        locating, retry_ms = self._choose_locating()
+        for node_id in self._cluster.without_position + locating:
+            if node_id not in self._write.found:
+                retry_ms = min(retry_ms, self._ask(node_id))
         # Keep searching while the write has no offset, even if the cluster reveals its head again:
         # the next probe for the head (DescribeQuorum) may be refused.
         if self._write.not_found or (self._write.bound.head_promised and not self._cluster.has_no_offsets):
@@ -76,14 +88,25 @@ class WriteSearch(DelayedOperation):
         self._purgatory.remove(self)
         self._asking.clear()
 
-    def _to_ask(self) -> list[NodeId]:
-        """Returns the brokers to check now. Skips lagging brokers, where an older object could pass the check."""
+    def _choose_locating(self) -> tuple[list[NodeId], float]:
+        """Returns the brokers with positions to check now, and when to add another broker.
+
+        Skips lagging brokers, where an older object could pass the check.
+        """
         cluster = self._cluster
-        node_ids = cluster.without_position
-        if self._write.bound.head_promised and cluster.lacks_head and self._floor is not None:
-            floor = min(self._floor, cluster.highest_position)
-            node_ids += [b.node_id for b in self._cluster.with_position if b.up and b.visible >= floor]
-        return [node_id for node_id in node_ids if node_id not in self._write.found]
+        if not (self._write.bound.head_promised and cluster.lacks_head) or self._floor is None:
+            return [], NEVER_MS
+        now_ms = self._purgatory.turn.now_ms
+        floor = min(self._floor, cluster.highest_position)
+        eligible = [broker for broker in cluster.with_position if broker.up and broker.visible >= floor]
+        asked = [broker for broker in eligible if broker.node_id in self._asking]
+        others = [broker for broker in eligible if broker.node_id not in self._asking]
+        count = max(FIRST_ASKED - len(asked), 1 if now_ms >= self._next_asked_ms else 0)
+        added = nlargest(count, others, key=lambda broker: (broker.responds, broker.visible))
+        if added:
+            self._next_asked_ms = now_ms + NEXT_ASKED_MS
+        retry_ms = self._next_asked_ms if len(others) > len(added) else NEVER_MS
+        return [broker.node_id for broker in asked + added], retry_ms
 
     def _ask(self, node_id: NodeId) -> float:
         """Sends a broker's due checks, or records their result; returns when to call again."""
