@@ -76,12 +76,14 @@ class Use:
         before: only writes that were acknowledged before this event delay the request.
         is_metadata: the request is Metadata. Any other request also waits when it repeats the use of a topic that
             has since been created, extended or deleted.
+        needs_coordinator_image: a group coordinator looks up the topics in its own copy of the metadata.
     """
 
     since: Mapping[Name, Seq]
     unnamed: frozenset[Resource] = frozenset()
     before: Seq
     is_metadata: bool = False
+    needs_coordinator_image: bool = False
 
     def is_first(self, name: Name, written: Seq, *, changes_partitions: bool) -> bool:
         """Returns whether this use of a name counts as the client's first since the write at the event ``written``."""

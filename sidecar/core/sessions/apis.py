@@ -203,6 +203,10 @@ RECORDS: Final = frozenset({ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH, Ap
 """Produce and fetch, which the relay forwards without the core once a connection has had one."""
 COORDINATED: Final = DATA - RECORDS | {ApiKey.OFFSET_COMMIT, ApiKey.ADD_OFFSETS_TO_TXN}
 """What a running consumer or a transactional producer keeps sending to its coordinator."""
+FROM_COORDINATOR_IMAGE: Final = frozenset(
+    {ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.SHARE_GROUP_HEARTBEAT, ApiKey.ALTER_SHARE_GROUP_OFFSETS}
+)
+"""These miss a new topic until the broker has passed its image to the group coordinator, which the broker does last."""
 LOGINS: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 
 _NO_USES: Final = frozenset(

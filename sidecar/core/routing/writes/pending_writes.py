@@ -13,6 +13,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.names import Names, Resource, Use
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory, awaited_at
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
+from tidegate.sidecar.core.routing.writes.overlapping_writes import OverlappingWrites
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions.bounds import Bound
 
@@ -28,6 +29,7 @@ class PendingWrites(DelayedOperation):
     Attributes:
         writes: the pending writes, in the order of their acknowledgements.
         expired: the unproven writes that no use waits for any more, merged into one record.
+        overlapping: the writes that only requests to a group coordinator still wait for.
         is_silent: a timeout is not logged, because the final wait goes on for the same writes.
     """
 
@@ -35,6 +37,7 @@ class PendingWrites(DelayedOperation):
         super().__init__(0.0, 0.0)
         self.writes: list[Write] = []
         self.expired: Write | None = None
+        self.overlapping = OverlappingWrites(purgatory)
         self.is_silent = False
         self.given_up = given_up
         self.cluster = purgatory.cluster
@@ -64,6 +67,9 @@ class PendingWrites(DelayedOperation):
             # For a pattern subscription, a check is no proof. A check can pass once a new topic's logs exist,
             # but the group coordinator matches patterns against the topic only later.
             writes = [write.without_checks() for write in writes]
+        if use.needs_coordinator_image:
+            earlier = [write for write in self.overlapping.writes if write.delays(use)]
+            writes = earlier + [write.without_checks() if write.overlaps else write for write in writes]
         return [write for write in writes if write.lacking(brokers)]
 
     def required_of_reads(self, connection: ClientConnection, *, names_them: bool) -> Bound | None:
@@ -133,6 +139,7 @@ class PendingWrites(DelayedOperation):
     def on_reset(self) -> None:
         """Forgets the offsets of a former metadata log."""
         self.expired = None
+        self.overlapping.clear()
         for write in self.writes:
             write.on_reset()
 
@@ -165,7 +172,9 @@ class PendingWrites(DelayedOperation):
             if self.writes[0].lacks_list:
                 self.writes[0].request_list()
                 return
-            self.add_expired(self.writes.pop(0))
+            write = self.writes.pop(0)
+            self.overlapping.add(write)
+            self.add_expired(write)
 
 
 def lacking(writes: Sequence[Write], brokers: Iterable[Broker]) -> list[Broker]:

@@ -39,6 +39,8 @@ class Write(DelayedOperation):
         names: the topics, groups, transactional ids and users that the write concerns.
         deleted: the topics that the write has deleted.
         changes_partitions: the write creates, extends or deletes topics, which affects their present clients too.
+        creates_logs: the write has created or extended topics, and brokers have to apply the write.
+        overlaps: another write that creates logs was unproven at the same time, see `overlapping_writes`.
         delays_metadata: False for auto-created topics, whose Metadata responses wait only for the leaders.
         is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
         needs_effect: a broker has to apply the write; otherwise showing the write is enough.
@@ -61,6 +63,8 @@ class Write(DelayedOperation):
         self.names = _bounded(names)
         self.deleted = Names()
         self.changes_partitions = True
+        self.creates_logs = False
+        self.overlaps = False
         self.delays_metadata = True
         self.is_access = False
         self.needs_effect = needs_effect
@@ -97,6 +101,7 @@ class Write(DelayedOperation):
             requests, names, needs_effect=awaits_effect and not deletes, has_failed=outcome is WriteOutcome.FAILED
         )
         write.changes_partitions = request.api_key in CHANGES_PARTITIONS
+        write.creates_logs = write.changes_partitions and write.needs_effect and outcome is not WriteOutcome.ALREADY_SO
         write.is_access = request.session_effect is SessionEffect.HEAD_EFFECTIVE
         write.session_name = exchange.connection.session_name
         write._writer = exchange.connection
@@ -118,6 +123,11 @@ class Write(DelayedOperation):
     def is_proven_at(self, broker: Broker) -> bool:
         """Returns whether the present process of a broker is known to have the write."""
         return not self.lacking([broker])
+
+    @property
+    def has_passed_checks(self) -> bool:
+        """Whether the checks have proven the write at any broker."""
+        return bool(self._passed)
 
     @property
     def may_not_exist(self) -> bool:

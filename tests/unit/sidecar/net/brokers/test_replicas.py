@@ -19,6 +19,11 @@ PARTITIONS = 12
 EPOCH = 4
 NEXT_RECORD_S = 0.5
 EXTEND = request(ApiKey.CREATE_PARTITIONS, 3, 3, {"topics": [{"name": "orders", "count": PARTITIONS}]})
+DELETE = request(ApiKey.DELETE_TOPICS, 5, 3, {"topic_names": ["orders"]})
+
+
+def heartbeat(*topics):
+    return request(ApiKey.CONSUMER_GROUP_HEARTBEAT, 1, 4, {"group_id": "g", "subscribed_topic_names": topics or None})
 
 
 class Publisher:
@@ -44,6 +49,8 @@ class Publisher:
             broker.handlers |= {
                 ApiKey.CREATE_TOPICS: self._write,
                 ApiKey.CREATE_PARTITIONS: self._write,
+                ApiKey.DELETE_TOPICS: self._write,
+                ApiKey.CONSUMER_GROUP_HEARTBEAT: lambda asked: {},
                 ApiKey.METADATA: partial(self._metadata, node_id),
                 ApiKey.LIST_OFFSETS: partial(self._offsets, node_id),
             }
@@ -58,10 +65,12 @@ class Publisher:
         return {n for n in brokers if any(each.body["topics"] for each in brokers[n].asked_for(api_key))}
 
     def _write(self, asked):
-        self.sidecar.cluster.commit()
-        self._written_s = elapsed_s()
-        asyncio.get_running_loop().call_later(NEXT_RECORD_S, self.sidecar.catch_up)
-        return ORDERS | {"results": ORDERS["topics"]}
+        """Writes that come together share one position, as if the brokers applied them in one step."""
+        if self._written_s == inf:
+            self.sidecar.cluster.commit()
+            self._written_s = elapsed_s()
+            asyncio.get_running_loop().call_later(NEXT_RECORD_S, self.sidecar.catch_up)
+        return ORDERS | {"results": ORDERS["topics"], "responses": ORDERS["topics"]}
 
     def _replicas(self, index):
         return [(index + step) % len(self.sidecar.brokers) + 1 for step in range(2)]
@@ -168,3 +177,30 @@ async def test_replicas_are_asked_as_the_writer(network):
         await admin.log_in("bob")
         await admin.ask(CREATE)
         assert kafka.age_s == about(kafka.followers_s, 0.04)
+
+
+@pytest.mark.parametrize("barrier", ["auto", "on_use"])
+@pytest.mark.parametrize("pause_s", [0, 0.3], ids=["at once", "after the checks"])
+@pytest.mark.parametrize(("writes", "topic", "waits"), [(2, "orders", True), (2, "old", False), (1, "orders", False)])
+@in_simulated_time
+async def test_subscription_waits_for_overlap(network, barrier, pause_s, writes, topic, waits):
+    async with publishing(network, consistency={"write_barrier": barrier}) as (kafka, admin):
+        consumer = await kafka.sidecar.connect(2, first=heartbeat())
+        other = await kafka.sidecar.connect(1)
+        if writes == 2:
+            await other.send(CREATE)
+        await admin.ask(CREATE)
+        assert kafka.age_s < 0.15, "the writers do not wait for the next record"
+        await wait(pause_s)
+        await consumer.ask(heartbeat())
+        assert kafka.age_s < NEXT_RECORD_S
+        await consumer.ask(heartbeat(topic))
+        assert (kafka.age_s == about(NEXT_RECORD_S, 0.1)) if waits else (kafka.age_s < NEXT_RECORD_S)
+
+
+@in_simulated_time
+async def test_recreation_waits_for_next_record(network):
+    async with publishing(network, consistency={"write_barrier": "on_use"}) as (kafka, admin):
+        await admin.ask(DELETE)
+        await admin.ask(CREATE)
+        assert kafka.age_s == about(NEXT_RECORD_S, 0.1)
