@@ -51,7 +51,7 @@ def _log_to(console: Console) -> None:
     else:
         handler = logging.StreamHandler(sys.stderr)
     # The workload writes one change after the other on purpose.
-    handler.addFilter(lambda record: "Bulk provisioning is faster" not in record.getMessage())
+    handler.addFilter(lambda record: getattr(record, "subject", "") != "bulk_job")
     logging.basicConfig(level=logging.WARNING, handlers=[handler], format="%(message)s", force=True)
 
 

@@ -135,7 +135,7 @@ def hints_after(rounds, *, at_once=1, pause_ms=0, name=lambda number: "terraform
             talk.wait(1000)
             talk.shows(1, 11 + number)
             talk.shows(2, 11 + number)
-    return [each.message for each in messages if "Bulk" in each.message]
+    return [each.message for each in messages if each.subject == "bulk_job" and "Bulk" in each.message]
 
 
 @pytest.mark.logs("Bulk provisioning is faster")
