@@ -153,7 +153,8 @@ groups:
           job_node:tidegate_broker_typical_delay:seconds > 0.5
           or count_over_time((job_node:tidegate_broker_typical_delay:seconds > 0.1)[8m:1m]) > 7
           and job_node:tidegate_broker_typical_delay:seconds > 0.1
-          or count_over_time((job_node:tidegate_broker_late_changes:ratio15m > 0.7)[17m:1m]) > 16
+          or min_over_time(job_node:tidegate_broker_late_changes:ratio15m[16m]) > 0.7
+          and job_node:tidegate_broker_late_changes:ratio15m offset 16m
           unless last_over_time(job_node:tidegate_broker_typical_delay:seconds[30m])
         for: 4m
         labels: {severity: warning}

@@ -171,10 +171,10 @@ def steadily_late(delay_s, *scripts, **cluster):
 
 
 INCIDENTS = {
-    "healthy": Incident(20, []),
     "healthy-3.9": Incident(20, [], kafka="3.9"),
     "healthy-3.9-busy": Incident(15, BUSY, kafka="3.9"),
-    **{f"late-{delay_s}s": steadily_late(delay_s) for delay_s in (2, 5, 8, 30, 120)},
+    "briefly-late": Incident(7, [late(2, 7, since=0)]),
+    **{f"late-{delay_s}s": steadily_late(delay_s) for delay_s in (2, 8, 30, 120)},
     **{f"late-{delay_s}s-busy": steadily_late(delay_s, *BUSY) for delay_s in (2, 8, 120)},
     "late-2s-3.9": steadily_late(2, kafka="3.9"),
     "late-2s-linearizable": steadily_late(2, consistency={"level": "linearizable"}),
@@ -183,13 +183,13 @@ INCIDENTS = {
     "late-with-one-write": Incident(26, [late(5, 10), writes(1, 4)]),
     "late-with-many-writes": Incident(20, [late(0.5, 3), writes(50, 2.1)]),
     "all-late": Incident(29, [late(15, LATE_UNTIL, node_ids=(1, 2, 3))]),
+    "all-late-2s": Incident(22, [late(2, LATE_UNTIL, node_ids=(1, 2, 3))]),
     "given-up": Incident(20, [stuck(12), writes(4, 3)]),
     "fenced": Incident(20, [cut_off(12)], controllers=1),
     "fenced-3.9": Incident(20, [cut_off(12)], controllers=1, kafka="3.9"),
     "down": Incident(18, [away(10, BEGIN)]),
     "down-3.9": Incident(18, [away(10, BEGIN)], kafka="3.9"),
     "often-away": Incident(50, [away(3, 2, 10, 18, 26, 34)]),
-    "often-away-3.9": Incident(50, [away(3, 2, 10, 18, 26, 34)], kafka="3.9"),
     "unregistered": Incident(12, [unregistered(3)]),
     "unregistered-later": Incident(18, [unregistered(12)]),
     "unregistered-3.9": Incident(68, [unregistered(3)], kafka="3.9"),
@@ -210,3 +210,8 @@ INCIDENTS = {
 @functools.cache
 def scrapes_of(name):
     return World(INCIDENTS[name]).run().scrapes
+
+
+def metrics_of(name):
+    """Returns the sidecar's part of the scrapes."""
+    return [scrape.sidecar for scrape in scrapes_of(name)]

@@ -1,0 +1,92 @@
+"""The lag and the delay that a sidecar reports agree with the backend's real offsets."""
+
+import pytest
+
+from tests.simulation.monitoring.incidents import BEGIN, LATE_UNTIL, VICTIM, scrapes_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.xdist_group("monitoring")]
+
+DELAYS_S = {
+    "late-2s": 2,
+    "late-8s": 8,
+    "late-30s": 30,
+    "late-120s": 120,
+    "late-2s-busy": 2,
+    "late-8s-busy": 8,
+    "late-120s-busy": 120,
+    "late-2s-3.9": 2,
+    "late-2s-linearizable": 2,
+}
+RECOVERIES = dict.fromkeys([*DELAYS_S, "all-late"], LATE_UNTIL) | {
+    "late-with-one-write": 10,
+    "given-up": 12,
+    "fenced": 12,
+    "down": 12,
+    "no-controller": 12,
+}
+NOTICE = 2
+"""The minutes that a sidecar may take to notice a change."""
+
+
+def between(name, since, until=1000):
+    scrapes = [scrape for scrape in scrapes_of(name) if since <= scrape.minute < until]
+    assert scrapes
+    return scrapes
+
+
+def is_true(scrape, node_id):
+    """A lag below the half second between two records may be reported as 0, and the reverse."""
+    truth = scrape.lags[node_id]
+    records = scrape.gauge("lag_records", node_id)
+    seconds = scrape.gauge("lag_seconds", node_id)
+    if records is None or abs(records - truth.records) > max(2, truth.records / 5):
+        return False
+    return max(seconds, truth.seconds) < 0.6 or truth.seconds / 2 <= seconds <= truth.seconds * 2
+
+
+def assert_mostly_true(scrapes):
+    for node_id in scrapes[0].lags:
+        wrong = [scrape.minute for scrape in scrapes if not is_true(scrape, node_id)]
+        assert len(wrong) <= len(scrapes) / 10, f"broker {node_id}"
+
+
+@pytest.mark.ci
+def test_idle_sidecar_shows_lag():
+    assert_mostly_true(between("briefly-late", NOTICE))
+
+
+@pytest.mark.parametrize("name", [*DELAYS_S, "all-late", "healthy-3.9", "healthy-3.9-busy"])
+def test_steady_lag(name):
+    # The true lag takes as long as the delay to build up.
+    assert_mostly_true(between(name, BEGIN + NOTICE + DELAYS_S.get(name, 0) / 60, LATE_UNTIL))
+
+
+@pytest.mark.parametrize("name", ["given-up", "fenced"])
+def test_growing_lag(name):
+    assert_mostly_true(between(name, 7, 12))
+
+
+@pytest.mark.parametrize("name", DELAYS_S)
+def test_steady_delay(name):
+    for scrape in between(name, BEGIN + 12, LATE_UNTIL):
+        delays_s = {node_id: (row["delay_ms"] or 0) / 1000 for node_id, row in scrape.rows.items()}
+        assert DELAYS_S[name] / 2 <= delays_s.pop(VICTIM) <= DELAYS_S[name] * 2
+        assert max(delays_s.values()) <= 0.1
+
+
+@pytest.mark.parametrize("name", RECOVERIES)
+def test_recovery(name):
+    for scrape in between(name, RECOVERIES[name] + NOTICE):
+        for node_id in scrape.lags:
+            assert is_true(scrape, node_id), scrape.minute
+            assert (scrape.rows[node_id]["delay_ms"] or 0) <= 100, scrape.minute
+            assert scrape.gauge("up", node_id) == 1
+            assert not scrape.gauge("given_up", node_id)
+
+
+@pytest.mark.parametrize("name", ["down", "all-down"])
+def test_stopped_broker_has_no_lag(name):
+    for scrape in between(name, BEGIN + NOTICE, 12):
+        assert scrape.gauge("up", VICTIM) == 0
+        for gauge in ("lag_records", "lag_seconds", "typical_delay_seconds"):
+            assert scrape.gauge(gauge, VICTIM) is None
