@@ -66,8 +66,8 @@ def _name(path: KeyPath) -> str:
 def _keys_of(security: Mapping[str, Any]) -> dict[str, Any]:
     if not any("." in key for key in security) or not {"protocol", "ssl", "sasl"}.isdisjoint(security):
         return {"security": _with_inline_secrets(security)}
-    from tidegate.config.client_settings import cluster_keys
-    from tidegate.config.properties import Property
+    from tidegate.config.clients.client_settings import cluster_keys
+    from tidegate.config.clients.properties import Property
 
     texts = {key: _text(value) for key, value in security.items() if value is not None}
     return cluster_keys({key: Property(source="security", line=None, key=key, value=texts[key]) for key in texts})

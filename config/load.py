@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from pydantic import BaseModel
 
 from tidegate.config import retired
+from tidegate.config.clients.system_properties import system_properties
 from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import file_error, read_bytes, read_text, text_of
 from tidegate.config.rules import leads_to
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
-from tidegate.config.system_properties import system_properties
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
 
@@ -72,7 +72,7 @@ def load_sidecar(path: str | Path, command: Sequence[str] = ()) -> SidecarConfig
     try:
         return _parse(SidecarConfig, _document(text, str(path)), command)
     except ConfigError:
-        from tidegate.config.properties import are_properties
+        from tidegate.config.clients.properties import are_properties
 
         if are_properties(text.encode()):
             raise file_error(
@@ -150,9 +150,9 @@ def _from_properties(
 ) -> dict[str, Any] | None:
     """Return the keys of `cluster` for a client's properties; None if the file has something else."""
     # Imported here: a sidecar without such a file starts sooner.
-    from tidegate.config.client_settings import cluster_keys
+    from tidegate.config.clients.client_settings import cluster_keys
+    from tidegate.config.clients.properties import are_properties, read_properties
     from tidegate.config.frameworks import client_properties
-    from tidegate.config.properties import are_properties, read_properties
 
     if not are_properties(content, Path(path).name):
         return None

@@ -22,12 +22,12 @@ from typing import Final, NamedTuple, Protocol
 from pydantic import BaseModel
 
 from tidegate.config.changes import Changes, RestartRequired, changes
+from tidegate.config.clients.system_properties import jaas_file, system_properties
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import file_error, read_token
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.config.system_properties import jaas_file, system_properties
 from tidegate.config.tls import TlsContext, files_of, server_context
 from tidegate.daemon_thread import DaemonThread, run_in_daemon_thread
 from tidegate.sidecar.net.audit.audit_file import AuditFile

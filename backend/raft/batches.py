@@ -1,7 +1,7 @@
 """A record batch of the log with its offsets and epoch, and the ids of epochs and snapshots.
 
-The encoded bytes are a Kafka record batch (`codec.batches`), the same in memory, on disk and on the network. The quorum
-does not decode them. Uses nothing else of `backend.raft`.
+The encoded bytes are a Kafka record batch (`codec.log.batches`), the same in memory, on disk and on the network. The
+quorum does not decode them. Uses nothing else of `backend.raft`.
 """
 
 from dataclasses import dataclass

@@ -30,8 +30,8 @@ from tidegate.backend.raft.messages import (
 from tidegate.backend.raft.node import Node, TruncationBelowHighWatermark
 from tidegate.backend.raft.snapshots import Download
 from tidegate.backend.raft.states import Follower, Unattached
-from tidegate.codec.batches import read_batch_header
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.log.batches import read_batch_header
 
 _DOUBLINGS_MAX: Final = 16
 """Limits the shift; the maximum backoff is reached long before."""

@@ -19,10 +19,10 @@ from operator import attrgetter
 from typing import Any, Final, Self, final
 
 from tidegate.backend.raft.batches import EpochStart, LogBatch
-from tidegate.codec.batches import read_batch, read_batch_header
-from tidegate.codec.control_records import decode_control_record
 from tidegate.codec.decoding import UNKNOWN_TAGS
 from tidegate.codec.errors import CodecError
+from tidegate.codec.log.batches import read_batch, read_batch_header
+from tidegate.codec.log.control_records import decode_control_record
 
 EPOCHS_MAX: Final = 10_000
 """A history forgets its oldest epochs beyond this number."""

@@ -36,9 +36,9 @@ from tidegate.backend.raft.pending_peers import NEVER_MS
 from tidegate.backend.raft.reads import NO_ROUND
 from tidegate.backend.raft.replication import NEVER, OBSERVER_SESSION_MS, OBSERVERS_MAX, DelayedFetch, Progress
 from tidegate.backend.raft.states import Leader
-from tidegate.codec.batches import encode_control_batch, with_offset_and_epoch
-from tidegate.codec.control_records import ControlRecord, ControlType
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.log.batches import encode_control_batch, with_offset_and_epoch
+from tidegate.codec.log.control_records import ControlRecord, ControlType
 
 _LEADER_CHANGE_VERSION: Final = 0
 

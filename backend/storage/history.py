@@ -2,7 +2,7 @@
 
 from tidegate.backend.raft.history import SNAPSHOT_HEAD_BYTES, History
 from tidegate.backend.raft.storage import ReplicaStorage
-from tidegate.codec.batches import read_batch_header
+from tidegate.codec.log.batches import read_batch_header
 
 
 def read_history(storage: ReplicaStorage) -> History:

@@ -20,7 +20,7 @@ from tidegate.backend.storage.leader_epochs import load_epochs, save_epochs, wit
 from tidegate.backend.storage.recovery import judge
 from tidegate.backend.storage.recovery_point import RecoveryPoint
 from tidegate.backend.storage.segments import Segment, segment_name, segment_offsets
-from tidegate.codec.batches import BatchSpan, read_batch_span
+from tidegate.codec.log.batches import BatchSpan, read_batch_span
 
 log = logging.getLogger("tidegate.storage")
 

@@ -16,7 +16,7 @@ from typing import Any, Final
 from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.storage.disk import Disk, read_file, replace_file
 from tidegate.backend.storage.errors import CorruptFile
-from tidegate.codec.checksum import crc32c
+from tidegate.codec.log.checksum import crc32c
 
 FILE_NAME: Final = "quorum-state"
 SIZE_MAX: Final = 1 << 20

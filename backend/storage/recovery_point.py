@@ -18,7 +18,7 @@ from typing import Final, final
 
 from tidegate.backend.storage.disk import Disk, File, replace_file
 from tidegate.backend.storage.errors import CorruptLog
-from tidegate.codec.checksum import crc32c
+from tidegate.codec.log.checksum import crc32c
 
 FILE_NAME: Final = "recovery-point"
 HIGH_WATERMARK_FILE_NAME: Final = "high-watermark"

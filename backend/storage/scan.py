@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
 from tidegate.backend.storage.disk import File
-from tidegate.codec.batches import HEADER_BYTES, BatchSpan, batch_size, read_batch_span
 from tidegate.codec.errors import CodecError, Truncated
+from tidegate.codec.log.batches import HEADER_BYTES, BatchSpan, batch_size, read_batch_span
 
 WINDOW_BYTES: Final = 4 << 20
 

@@ -16,9 +16,9 @@ from tidegate.backend.raft.batches import SnapshotId
 from tidegate.backend.storage.disk import Disk, File
 from tidegate.backend.storage.errors import CorruptSnapshot
 from tidegate.backend.storage.scan import Found, walk
-from tidegate.codec.batches import read_batch, read_batch_header
-from tidegate.codec.control_records import ControlType, control_type_of
 from tidegate.codec.errors import CodecError
+from tidegate.codec.log.batches import read_batch, read_batch_header
+from tidegate.codec.log.control_records import ControlType, control_type_of
 
 PART: Final = ".part"
 

@@ -11,12 +11,12 @@ from typing import Final, NamedTuple
 
 import construct as c
 
-from tidegate.codec.batches import COMPRESSIONS, HEADER_BYTES, PREFIX_BYTES
-from tidegate.codec.checksum import crc32c
 from tidegate.codec.errors import CodecError
 from tidegate.codec.inspect.compression import EXPANDED_BYTES_MAX, expand
 from tidegate.codec.inspect.model import Entry
 from tidegate.codec.inspect.records import ValueKind, record_entries
+from tidegate.codec.log.batches import COMPRESSIONS, HEADER_BYTES, PREFIX_BYTES
+from tidegate.codec.log.checksum import crc32c
 
 MAGIC_AT: Final = 16
 _CRC_AT: Final = 17

@@ -6,8 +6,8 @@ from typing import Final
 
 import cramjam
 
-from tidegate.codec.batches import Compression
 from tidegate.codec.errors import CodecError
+from tidegate.codec.log.batches import Compression
 
 EXPANDED_BYTES_MAX: Final = 64 << 20
 _XERIAL: Final = b"\x82SNAPPY\0"

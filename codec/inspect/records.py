@@ -9,15 +9,15 @@ from collections.abc import Generator
 from dataclasses import replace
 from typing import Final, Literal
 
-from tidegate.codec.control_records import CONTROL_TABLES, MARKERS, ControlType, control_type_of
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.inspect.body import BodyReader, Entries
 from tidegate.codec.inspect.model import SECRET, Entry
 from tidegate.codec.inspect.secrets import SECRET_RECORD_FIELDS
-from tidegate.codec.metadata_records import FRAME_VERSION, METADATA_TABLES
+from tidegate.codec.log.control_records import CONTROL_TABLES, MARKERS, ControlType, control_type_of
+from tidegate.codec.log.metadata_records import FRAME_VERSION, METADATA_TABLES
+from tidegate.codec.log.varints import read_varint, read_varlong
 from tidegate.codec.primitives import read_unsigned_varint
 from tidegate.codec.schema import Record
-from tidegate.codec.varints import read_varint, read_varlong
 
 ValueKind = Literal["plain", "metadata", "control"]
 """The content of the values of a batch's records."""

@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from tidegate.config.properties import PropertiesFile, Property
+from tidegate.config.clients.properties import PropertiesFile, Property
 
 
 def client_properties(

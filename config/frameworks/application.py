@@ -10,6 +10,7 @@ from itertools import chain, combinations
 from pathlib import Path
 from typing import Final
 
+from tidegate.config.clients.properties import PropertiesFile, Property, is_yaml
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
@@ -18,7 +19,6 @@ from tidegate.config.frameworks.clients import OF_LOGIN, PLAIN_FILE, PROTOCOL, S
 from tidegate.config.frameworks.command_line import assignments
 from tidegate.config.frameworks.own_prefixes import is_secure, own_protocol
 from tidegate.config.frameworks.sources import FILES_MAX, Application, first, has_usual_name, listed
-from tidegate.config.properties import PropertiesFile, Property, is_yaml
 
 log = logging.getLogger("tidegate.config")
 

@@ -8,10 +8,10 @@ from typing import Any, Final, Literal, TypeAlias
 
 import yaml
 
+from tidegate.config.clients.properties import Property
 from tidegate.config.document import DEPTH_MAX, NODES_MAX
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import DOCUMENT_BYTES_MAX
-from tidegate.config.properties import Property
 from tidegate.config.syntax import explain
 
 Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]

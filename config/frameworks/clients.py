@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
-from tidegate.config.client_options import CANONICAL_LOOKUP, OF_LIBRDKAFKA, why_not_followed
+from tidegate.config.clients.client_options import CANONICAL_LOOKUP, OF_LIBRDKAFKA, why_not_followed
+from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.frameworks.sources import place, split, with_doubt
-from tidegate.config.properties import Property
 from tidegate.config.values import parse_servers
 
 log = logging.getLogger("tidegate.config")

@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from tidegate.config.clients.properties import Property
 from tidegate.config.frameworks.clients import PROTOCOL, SERVERS, Client
 from tidegate.config.frameworks.sources import split
-from tidegate.config.properties import Property
 
 _PROTOCOL: Final = re.compile(
     r"(?!mp\.messaging\.)(?=.*(kafka|consumer|producer|streams)).*security[._-]?protocol\]?", re.IGNORECASE

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError
-from tidegate.config.properties import Property
 from tidegate.config.redaction import shown_variable
 
 _DOLLAR: Final = {True: re.compile(r"\\\$\{|\$\{"), False: re.compile(r"\\\$|\$\$|\$\{")}

@@ -13,6 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.frameworks.placeholders import resolved
 from tidegate.config.frameworks.sources import (
@@ -32,7 +33,6 @@ from tidegate.config.frameworks.sources import (
     split,
     with_doubt,
 )
-from tidegate.config.properties import Property
 
 _PROFILES_MAX: Final = 100
 _OF_SERVER: Final = re.compile(r"quarkus\.(kubernetes-config|spring-cloud-config|consul-config)\.enabled")

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from tidegate.config.clients.properties import Property, is_yaml, java_documents, java_options
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
 from tidegate.config.frameworks.command_line import COMMAND, assignments
-from tidegate.config.properties import Property, is_yaml, java_documents, java_options
 
 log = logging.getLogger("tidegate.config")
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from tidegate.config.clients.properties import Property
 from tidegate.config.frameworks.placeholders import resolved
 from tidegate.config.frameworks.sources import Document, ambiguous, first, with_doubt
-from tidegate.config.properties import Property
 
 CONDITIONAL: Final = "selects profiles, from a document that has a condition itself; Spring Boot 3 refuses that too"
 EMPTY_ENTRY: Final = "is an empty entry of a list; remove it"

@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.frameworks.application_yaml import BUILD_TOKEN, read_application_yaml
 from tidegate.config.frameworks.sources import (
@@ -29,7 +30,6 @@ from tidegate.config.frameworks.sources import (
 )
 from tidegate.config.frameworks.spring_binding import CONDITIONAL, EMPTY_ENTRY, Binder, Source, Variables
 from tidegate.config.frameworks.spring_profiles import PROFILE, matches
-from tidegate.config.properties import Property
 
 _ACTIVE: Final = "spring.profiles.active"
 _INCLUDE: Final = "spring.profiles.include"

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from tidegate.config.clients.properties import Property
 from tidegate.config.frameworks.clients import JAAS_CONFIG, OF_LOGIN, PROTOCOL, SERVERS, Client, Settings
 from tidegate.config.frameworks.sources import place, split, with_doubt
 from tidegate.config.frameworks.spring_binding import Binder
-from tidegate.config.properties import Property
 
 _KAFKA: Final = "spring.kafka"
 _BINDERS: Final = ("spring.cloud.stream.kafka.binder", "spring.cloud.stream.kafka.streams.binder")

@@ -38,8 +38,8 @@ from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.raft.settings import QuorumSettings
 from tidegate.backend.storage.files import FileStorage
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.batches import with_offset_and_epoch
-from tidegate.codec.checksum import crc32c
+from tidegate.codec.log.batches import with_offset_and_epoch
+from tidegate.codec.log.checksum import crc32c
 from tidegate.sidecar import memory
 
 CLUSTER: Final = "cluster-a"

@@ -12,8 +12,8 @@ import pytest
 
 from tests.support.kafka.jars import VERSIONS
 from tests.support.kafka.java import Java
-from tidegate.config.jaas import JaasError, parse_jaas, parse_jaas_file
-from tidegate.config.system_properties import expand, system_properties
+from tidegate.config.clients.jaas import JaasError, parse_jaas, parse_jaas_file
+from tidegate.config.clients.system_properties import expand, system_properties
 
 pytestmark = pytest.mark.slow
 

@@ -18,9 +18,7 @@ from hypothesis import strategies as st
 from tests.differential.definitions import snake_case
 from tests.differential.java_oracle import JavaError, Oracle
 from tests.support.message_values import values
-from tidegate.codec import batches
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.batches import encode_batch, read_batch
 from tidegate.codec.compiled import decoder, encoder
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.errors import CodecError
@@ -33,8 +31,10 @@ from tidegate.codec.headers import (
     read_request_header,
     read_response_header,
 )
-from tidegate.codec.metadata_records import METADATA_TABLES
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log import batches
+from tidegate.codec.log.batches import encode_batch, read_batch
+from tidegate.codec.log.metadata_records import METADATA_TABLES
+from tidegate.codec.log.records import LogRecord
 from tidegate.codec.registry import known_versions, request_table, response_table
 from tidegate.codec.schema import Array, Struct, Table
 from tidegate.codec.walk import node_endpoints, walk_tail

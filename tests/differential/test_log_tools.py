@@ -20,10 +20,10 @@ from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.raft.history import History
 from tidegate.backend.storage.files import LOG_FOLDER, FileStorage
 from tidegate.backend.storage.history import read_history
-from tidegate.codec.batches import encode_batch, encode_control_batch, read_batch
-from tidegate.codec.control_records import ControlRecord, ControlType
-from tidegate.codec.metadata_records import METADATA_TABLES, encode_metadata_record
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import encode_batch, encode_control_batch, read_batch
+from tidegate.codec.log.control_records import ControlRecord, ControlType
+from tidegate.codec.log.metadata_records import METADATA_TABLES, encode_metadata_record
+from tidegate.codec.log.records import LogRecord
 
 pytestmark = pytest.mark.kafka
 

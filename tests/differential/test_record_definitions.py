@@ -8,8 +8,8 @@ import pytest
 
 from tests.differential.definitions import Definition, definitions, metadata_definitions, versions_of
 from tests.differential.shapes import kafkas_shapes, our_shapes
-from tidegate.codec.control_records import CONTROL_TABLES, ControlType
-from tidegate.codec.metadata_records import METADATA_TABLES
+from tidegate.codec.log.control_records import CONTROL_TABLES, ControlType
+from tidegate.codec.log.metadata_records import METADATA_TABLES
 from tidegate.codec.schema import Record
 
 pytestmark = pytest.mark.kafka

@@ -12,12 +12,12 @@ import pytest
 from tests.support.message_values import every_record, every_table
 from tests.support.steps import steps_of
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.batches import encode_batch, read_batch
 from tidegate.codec.compiled import decoder, encoder
 from tidegate.codec.errors import CodecError
 from tidegate.codec.headers import read_request_header
+from tidegate.codec.log.batches import encode_batch, read_batch
+from tidegate.codec.log.records import LogRecord
 from tidegate.codec.primitives import write_unsigned_varint
-from tidegate.codec.records import LogRecord
 from tidegate.codec.schema import Array, Struct, Table
 from tidegate.codec.walk import node_endpoints
 

@@ -2,9 +2,9 @@
 
 from tests.simulation.bugs import bug
 from tests.simulation.scenario import OUTAGE, OUTAGE_AFTER_WRITE, Kind
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.cluster.state import Cluster
-from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.reads.fallback import Fallback
 from tidegate.sidecar.core.routing.reads.requirements import Requirements

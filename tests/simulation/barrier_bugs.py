@@ -6,7 +6,7 @@ import pytest
 
 from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
-from tidegate.sidecar.core.cluster.write_checks import CheckResult
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 from tidegate.sidecar.core.exchanges.actions import Outcome
 from tidegate.sidecar.core.exchanges.events import NoAnswer
 from tidegate.sidecar.core.routing.purgatory import Awaited, Purgatory

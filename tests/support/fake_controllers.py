@@ -16,11 +16,11 @@ from typing import Any, NamedTuple, Self
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
 from tests.support.fake_login import FakeSasl
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.batches import encode_batch, encode_control_batch
-from tidegate.codec.control_records import ControlRecord, ControlType
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.metadata_records import METADATA_TABLES, encode_metadata_record
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import encode_batch, encode_control_batch
+from tidegate.codec.log.control_records import ControlRecord, ControlType
+from tidegate.codec.log.metadata_records import METADATA_TABLES, encode_metadata_record
+from tidegate.codec.log.records import LogRecord
 
 TIMESTAMP_MS = 1_000_000_000_000
 POLL_S = 0.02

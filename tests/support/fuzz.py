@@ -14,10 +14,7 @@ from typing import Any, Final, final
 
 from tests.support.message_values import every_record, every_table
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.batches import encode_batch, encode_control_batch, read_batch, read_batch_header, read_batches
-from tidegate.codec.checksum import crc32c
 from tidegate.codec.compiled import decoder, encoder
-from tidegate.codec.control_records import CONTROL_TABLES, ControlRecord, ControlType, control_type_of
 from tidegate.codec.errors import CodecError
 from tidegate.codec.frames import FrameReader, frame
 from tidegate.codec.headers import (
@@ -29,9 +26,12 @@ from tidegate.codec.headers import (
     request_body_offset,
     response_body_offset,
 )
-from tidegate.codec.metadata_records import decode_metadata_record, encode_metadata_record
+from tidegate.codec.log.batches import encode_batch, encode_control_batch, read_batch, read_batch_header, read_batches
+from tidegate.codec.log.checksum import crc32c
+from tidegate.codec.log.control_records import CONTROL_TABLES, ControlRecord, ControlType, control_type_of
+from tidegate.codec.log.metadata_records import decode_metadata_record, encode_metadata_record
+from tidegate.codec.log.records import LogRecord
 from tidegate.codec.pausing import finish
-from tidegate.codec.records import LogRecord
 from tidegate.codec.schema import Array, Field, Record, Scalar, Struct, Table
 from tidegate.codec.skipper import Skipper
 from tidegate.codec.splice import replace_brokers, replace_coordinators

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from hypothesis import strategies as st
 
-from tidegate.codec.control_records import CONTROL_TABLES
-from tidegate.codec.metadata_records import METADATA_TABLES
+from tidegate.codec.log.control_records import CONTROL_TABLES
+from tidegate.codec.log.metadata_records import METADATA_TABLES
 from tidegate.codec.registry import known_versions, request_table, response_table
 from tidegate.codec.schema import Array, Field, Message, Scalar, Struct, Table
 

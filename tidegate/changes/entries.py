@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping
 from typing import Any, NamedTuple, final
 
-from tidegate.codec.batches import RecordBatch
-from tidegate.codec.control_records import CONTROL_TABLES, control_type_of, decode_control_record
 from tidegate.codec.errors import CodecError
-from tidegate.codec.metadata_records import METADATA_TABLES, decode_metadata_record, read_record_type
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import RecordBatch
+from tidegate.codec.log.control_records import CONTROL_TABLES, control_type_of, decode_control_record
+from tidegate.codec.log.metadata_records import METADATA_TABLES, decode_metadata_record, read_record_type
+from tidegate.codec.log.records import LogRecord
 
 
 @final

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Final, final
 
-from tidegate.codec.batches import RecordBatch, read_batches
+from tidegate.codec.log.batches import RecordBatch, read_batches
 from tidegate.config.values import PORT_MAX, HostPort
 
 Body = dict[str, Any]

@@ -24,8 +24,8 @@ from tidegate.changes.metadata_log import (
     snapshot_request,
 )
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.batches import RecordBatch, read_batches
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.log.batches import RecordBatch, read_batches
 from tidegate.config.values import HostPort
 from tidegate.sidecar.connections import BrokerConnection, BrokerUnavailable, Connector, error_name
 

@@ -1,8 +1,8 @@
 """Encodes and decodes the records of the metadata log (Kafka's MetadataRecordSerde).
 
-A record class has the name and the fields of its table in `codec.metadata_records`, so one pair of functions serves all
-of them. Records are written in the latest version, which Kafka 4.4 reads, and read in any version. Knows no batches and
-no offsets.
+A record class has the name and the fields of its table in `codec.log.metadata_records`, so one pair of functions serves
+all of them. Records are written in the latest version, which Kafka 4.4 reads, and read in any version. Knows no batches
+and no offsets.
 
 Nearly all records of a large cluster describe partitions, and differ only in the partition id and topic id at their
 start. So the rest of such a record, its state, is encoded and decoded through a cache.
@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, get_args, get_type_hints
 
 from tidegate.backend.metadata.image.errors import ReplayError
 from tidegate.backend.metadata.image.records import UUID_ZERO, PartitionChangeRecord, PartitionRecord, Record
-from tidegate.codec.metadata_records import (
+from tidegate.codec.log.metadata_records import (
     FRAME_VERSION,
     METADATA_TABLES,
     decode_metadata_record,

@@ -17,7 +17,8 @@ from tidegate.backend.metadata.image.serde import decode_record, encode_record
 from tidegate.backend.metadata.image.snapshots import load, records_of
 from tidegate.backend.raft.batches import LogBatch, SnapshotId
 from tidegate.backend.raft.history import History
-from tidegate.codec.batches import (
+from tidegate.codec.errors import CodecError, Truncated
+from tidegate.codec.log.batches import (
     HEADER_BYTES,
     PREFIX_BYTES,
     RecordBatch,
@@ -27,10 +28,9 @@ from tidegate.codec.batches import (
     read_batch,
     read_batch_span,
 )
-from tidegate.codec.control_records import ControlRecord, ControlType
-from tidegate.codec.errors import CodecError, Truncated
+from tidegate.codec.log.control_records import ControlRecord, ControlType
+from tidegate.codec.log.records import LogRecord
 from tidegate.codec.pausing import Pausing
-from tidegate.codec.records import LogRecord
 
 SNAPSHOT_BATCH_RECORDS: Final = 100
 """Records per snapshot batch. A batch is encoded in one turn of the event loop, in a few milliseconds."""

@@ -30,7 +30,7 @@ from tidegate.backend.raft.interfaces import (
     Snapshot,
 )
 from tidegate.backend.raft.storage import ReplicaStorage
-from tidegate.codec.batches import read_batch_header
+from tidegate.codec.log.batches import read_batch_header
 
 HEAD_TIMEOUT_MS: Final = 3000
 """Timeout of `confirmed_high_watermark`, long enough for an election with default timeouts."""

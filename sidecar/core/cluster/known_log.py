@@ -1,7 +1,7 @@
 """What the sidecar knows of one metadata log, and has to forget with that log."""
 
+from tidegate.sidecar.core.cluster.checks.known_topics import KnownTopics
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset, Seq
-from tidegate.sidecar.core.cluster.known_topics import KnownTopics
 
 
 class KnownLog:

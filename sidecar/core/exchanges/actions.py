@@ -4,9 +4,9 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum
 
 from tidegate.sidecar.core.cluster.actions import ClusterAction
+from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin, Describe
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Channel
-from tidegate.sidecar.core.cluster.write_checks import BeginLogin, Describe
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import TokenRequested
 from tidegate.sidecar.core.exchanges.exchange import Exchange

@@ -6,9 +6,9 @@ from enum import Enum
 from typing import Any
 
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.sidecar.core.cluster.checks.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened, ClusterEvent
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, Offset
-from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection

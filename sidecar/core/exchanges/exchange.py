@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
+from tidegate.sidecar.core.cluster.checks.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
-from tidegate.sidecar.core.cluster.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use

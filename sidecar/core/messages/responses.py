@@ -22,9 +22,9 @@ from tidegate.codec.splice import replace_brokers, replace_coordinators
 from tidegate.codec.timeouts import ClusterFacts, needs_request_body, timeout_response
 from tidegate.codec.topics import any_has_error, listed_topics, without_leaders
 from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
+from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NewTopics
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.known_topics import NAME_CHARS_MAX, NewTopics
 from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.addresses import NodePorts, rewrite_brokers, rewrite_coordinators, rewrite_endpoints

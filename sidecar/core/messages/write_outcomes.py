@@ -9,7 +9,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import response_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES
-from tidegate.sidecar.core.cluster.write_checks import BROKER_LOGGER
+from tidegate.sidecar.core.cluster.checks.write_checks import BROKER_LOGGER
 from tidegate.sidecar.core.exchanges.exchange import Request
 
 

@@ -14,8 +14,8 @@ from tidegate.sidecar.core.cluster.actions import (
     Unwatch,
     Watch,
 )
+from tidegate.sidecar.core.cluster.checks.write_checks import Describe
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
-from tidegate.sidecar.core.cluster.write_checks import Describe
 from tidegate.sidecar.core.exchanges.actions import Action, AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster import topic_checks
 from tidegate.sidecar.core.cluster.catching_up import CatchingUp
+from tidegate.sidecar.core.cluster.checks import topic_checks
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.cluster_client import ClusterClient

@@ -18,10 +18,10 @@ from functools import partial
 from typing import Final
 from weakref import WeakValueDictionary
 
+from tidegate.config.clients.system_properties import system_properties
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import file_error, read_bytes
 from tidegate.config.sidecar import Sasl
-from tidegate.config.system_properties import system_properties
 from tidegate.sidecar.net.credentials import gss
 from tidegate.sidecar.net.credentials.sasl import LoginFailed
 from tidegate.sidecar.net.credentials.token_renewal import NoToken, Retries, Token, TokenRenewal, in_thread

@@ -9,9 +9,9 @@ from typing import Final
 
 from tidegate.backend.raft.batches import LogBatch, SnapshotId
 from tidegate.backend.raft.history import History
-from tidegate.codec.batches import encode_batch, encode_control_batch, read_batches
-from tidegate.codec.control_records import ControlRecord, ControlType
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import encode_batch, encode_control_batch, read_batches
+from tidegate.codec.log.control_records import ControlRecord, ControlType
+from tidegate.codec.log.records import LogRecord
 
 _HEAD: Final = struct.Struct(">qq")
 _HEADER: Final = ControlRecord(

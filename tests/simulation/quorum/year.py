@@ -27,8 +27,8 @@ from tidegate.backend.raft.interfaces import Snapshot
 from tidegate.backend.raft.replica import QuorumSettings, Replica
 from tidegate.backend.storage.log import SEGMENT_BYTES
 from tidegate.backend.storage.memory import MemoryStorage
-from tidegate.codec.batches import encode_batch
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import encode_batch
+from tidegate.codec.log.records import LogRecord
 
 VOTERS: Final = (1, 2, 3)
 NOOPS_A_DAY: Final = 2 * 86_400

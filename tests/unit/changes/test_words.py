@@ -13,10 +13,10 @@ from tidegate.changes.change import Change, describe
 from tidegate.changes.entries import Entry, read_entries
 from tidegate.changes.names import Names
 from tidegate.changes.words import WORDS
-from tidegate.codec.batches import encode_batch, read_batch
-from tidegate.codec.control_records import CONTROL_TABLES
-from tidegate.codec.metadata_records import METADATA_TABLES, encode_metadata_record
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import encode_batch, read_batch
+from tidegate.codec.log.control_records import CONTROL_TABLES
+from tidegate.codec.log.metadata_records import METADATA_TABLES, encode_metadata_record
+from tidegate.codec.log.records import LogRecord
 
 TABLES = {table.title: table for table in (*METADATA_TABLES.values(), *CONTROL_TABLES.values())}
 VERSIONED = [

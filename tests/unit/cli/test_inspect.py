@@ -11,8 +11,8 @@ from click.testing import CliRunner, Result
 import tidegate.cli.inspect as command
 from tests.support.recipes import ROOT, blocks
 from tidegate.cli.group import tidegate
-from tidegate.codec.log_records.settings import CONFIG
-from tidegate.codec.metadata_records import encode_metadata_record
+from tidegate.codec.log.metadata_records import encode_metadata_record
+from tidegate.codec.log.tables.settings import CONFIG
 
 GOOD = "request 0000000f0012000000000007000568656c6c6f"
 

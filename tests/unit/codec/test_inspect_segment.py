@@ -10,16 +10,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tidegate.codec import encode_response
-from tidegate.codec.batches import read_batch
-from tidegate.codec.checksum import crc32c
-from tidegate.codec.control_records import ControlType, encode_control_record
 from tidegate.codec.errors import CodecError
 from tidegate.codec.headers import ResponseHeader, encode_response_header
 from tidegate.codec.inspect import Api, Entry, Fault, Section, compression, response_section, sections, segment_sections
 from tidegate.codec.inspect.render import line
-from tidegate.codec.log_records.access import USER_SCRAM_CREDENTIAL
-from tidegate.codec.log_records.settings import CONFIG
-from tidegate.codec.metadata_records import encode_metadata_record
+from tidegate.codec.log.batches import read_batch
+from tidegate.codec.log.checksum import crc32c
+from tidegate.codec.log.control_records import ControlType, encode_control_record
+from tidegate.codec.log.metadata_records import encode_metadata_record
+from tidegate.codec.log.tables.access import USER_SCRAM_CREDENTIAL
+from tidegate.codec.log.tables.settings import CONFIG
 
 Record = tuple[bytes | None, bytes | None, list[tuple[str, bytes | None]]]
 

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from tidegate.config.clients.properties import read_properties
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.frameworks import client_properties
 from tidegate.config.load import from_arguments, load_sidecar, parse_sidecar
-from tidegate.config.properties import read_properties
 
 YML, PROPERTIES = "application.yml", "application.properties"
 SERVERS = "spring.kafka.bootstrap-servers"

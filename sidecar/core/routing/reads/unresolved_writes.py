@@ -11,9 +11,9 @@ position has to meet the rest of the bound. Writes that may undo each other, or 
 from typing import Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult, Describe
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Seq
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
-from tidegate.sidecar.core.cluster.write_checks import CheckResult, Describe
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.exchanges.names import Resource

@@ -1,6 +1,6 @@
 """Sends checks to a broker until the broker has passed them all.
 
-A check is a request that changes nothing, with a function that evaluates the response (`cluster.write_checks`). The
+A check is a request that changes nothing, with a function that evaluates the response (`cluster.checks`). The
 driver only sends the request (`AskBroker`) and reports what came back (`BrokerAnswered`).
 
 Checks are sent as the sidecar's principal. Refused checks are retried as the client, if the sidecar can repeat that
@@ -16,9 +16,16 @@ from tidegate.codec.headers import request_body_offset, response_body_offset
 from tidegate.codec.pausing import Pausing
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table, response_table
+from tidegate.sidecar.core.cluster.checks.write_checks import (
+    WRITES,
+    BeginLogin,
+    Check,
+    CheckResult,
+    Describe,
+    FurtherChecks,
+)
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.cluster.view import Broker
-from tidegate.sidecar.core.cluster.write_checks import WRITES, BeginLogin, Check, CheckResult, Describe, FurtherChecks
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer

@@ -26,9 +26,9 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import response_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES, finish
 from tidegate.codec.splice import replace_coordinators
+from tidegate.sidecar.core.cluster.checks.write_checks import Check, CheckResult, Describe
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import Broker, View
-from tidegate.sidecar.core.cluster.write_checks import Check, CheckResult, Describe
 from tidegate.sidecar.core.exchanges.actions import Outcome, Send
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.requests import request_body

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final, Self
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.checks.write_checks import WRITES, CheckResult
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
-from tidegate.sidecar.core.cluster.write_checks import WRITES, CheckResult
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use

@@ -14,9 +14,9 @@ and a broker that was given up is waited for again if the broker shows the objec
 from heapq import nlargest
 from typing import Final
 
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
 from tidegate.sidecar.core.cluster.view import View
-from tidegate.sidecar.core.cluster.write_checks import CheckResult
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation
 from tidegate.sidecar.core.routing.reads.requirements import raises_applied

@@ -22,8 +22,8 @@ from tidegate.backend.storage.errors import CorruptLog
 from tidegate.backend.storage.log import Log
 from tidegate.backend.storage.segments import Segment
 from tidegate.backend.storage.storage import DiskStorage
-from tidegate.codec.batches import read_batch_span
 from tidegate.codec.errors import CodecError
+from tidegate.codec.log.batches import read_batch_span
 
 # Snapshots
 

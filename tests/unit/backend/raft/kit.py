@@ -28,9 +28,9 @@ from tidegate.backend.raft.messages import (
     VoteResponse,
 )
 from tidegate.backend.raft.replica import QuorumSettings, RecoveredState, Replica
-from tidegate.codec.batches import encode_batch, read_batch_header
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import encode_batch, read_batch_header
+from tidegate.codec.log.records import LogRecord
 
 NODE: Final = 1
 """The replica under test. The other voters are 2, 3 and so on; observers have ids from 100."""

@@ -12,9 +12,9 @@ from tidegate.backend.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
-from tidegate.codec.batches import read_batch
-from tidegate.codec.control_records import ControlType, decode_control_record
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.log.batches import read_batch
+from tidegate.codec.log.control_records import ControlType, decode_control_record
 
 # With this jitter, the election timeout is 1500 ms; the fetch timeout is 2000 ms.
 

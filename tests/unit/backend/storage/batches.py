@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 from tidegate.backend.raft.batches import LogBatch, SnapshotId
 from tidegate.backend.storage.storage import DiskStorage
-from tidegate.codec.batches import encode_batch, encode_control_batch
-from tidegate.codec.control_records import ControlRecord, ControlType
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.batches import encode_batch, encode_control_batch
+from tidegate.codec.log.control_records import ControlRecord, ControlType
+from tidegate.codec.log.records import LogRecord
 
 EVERYTHING = 1 << 40
 

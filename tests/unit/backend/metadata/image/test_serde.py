@@ -34,8 +34,8 @@ from tidegate.backend.metadata.image.records import (
 from tidegate.backend.metadata.image.serde import decode_record, encode_record
 from tidegate.backend.metadata.image.snapshots import PARTS, load, records_of
 from tidegate.codec import CodecError
-from tidegate.codec.log_records.transactions import TABLES as TRANSACTIONS
-from tidegate.codec.metadata_records import METADATA_TABLES, encode_metadata_record
+from tidegate.codec.log.metadata_records import METADATA_TABLES, encode_metadata_record
+from tidegate.codec.log.tables.transactions import TABLES as TRANSACTIONS
 from tidegate.codec.pausing import finish
 
 ID: Final = bytes(range(16))

@@ -40,9 +40,9 @@ from tidegate.backend.raft.messages import (
 )
 from tidegate.codec import CodecError, decode_request, decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.batches import encode_control_batch, with_offset_and_epoch
-from tidegate.codec.control_records import ControlRecord, ControlType
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.log.batches import encode_control_batch, with_offset_and_epoch
+from tidegate.codec.log.control_records import ControlRecord, ControlType
 from tidegate.codec.pausing import finish
 
 CLUSTER: Final = "cluster-a"

@@ -31,6 +31,7 @@ from tidegate.sidecar.core.cluster.actions import (
     Unwatch,
     Watch,
 )
+from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin, Describe
 from tidegate.sidecar.core.cluster.events import (
     Address,
     ChannelClosed,
@@ -42,7 +43,6 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeOpened,
 )
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
-from tidegate.sidecar.core.cluster.write_checks import BeginLogin, Describe
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, Event, NoAnswer, Tick
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool

@@ -9,8 +9,8 @@ from tests.unit.sidecar.core.conversation import quorum, response_of
 from tests.unit.sidecar.core.messages.test_write_outcomes import request
 from tests.unit.sidecar.core.routing.writes.test_write_barrier import patient, wait_until
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin, CheckResult, Describe
 from tidegate.sidecar.core.cluster.ids import OWN
-from tidegate.sidecar.core.cluster.write_checks import BeginLogin, CheckResult, Describe
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation
 from tidegate.sidecar.core.routing.writes.broker_checks import (

@@ -4,7 +4,7 @@
     value   version int16, then the fields of the table
 
 In the control records of the metadata log the version is the first field of the table; for the markers that end a
-transaction it precedes the table. Control records are in control batches of their own (`codec.records`). Sources:
+transaction it precedes the table. Control records are in control batches of their own (`codec.log.records`). Sources:
 Kafka's ControlRecordType, EndTransactionMarker and ControlRecordUtils, KIP-595, KIP-630, KIP-853, KIP-98.
 """
 
@@ -16,7 +16,7 @@ from typing import Any, Final, final
 
 from tidegate.codec.compiled import decode_whole, encoder
 from tidegate.codec.errors import CodecError, Truncated
-from tidegate.codec.log_records import control
+from tidegate.codec.log.tables import control
 from tidegate.codec.schema import Record
 
 _KEY: Final = struct.Struct(">hh")

@@ -14,8 +14,8 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import response_body_offset
 from tidegate.codec.pausing import Pace, Pausing
 from tidegate.codec.topics import ListedTopic, checksum_of_topics, leaders_of, listed_topics
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult, Describe
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.write_checks import CheckResult, Describe
 
 TOPICS_MAX: Final = 100_000
 DELETED_MAX: Final = 256

@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tidegate.codec.batches import (
+from tidegate.codec.errors import CodecError, Truncated
+from tidegate.codec.log.batches import (
     HEADER_BYTES,
     BatchSpan,
     encode_batch,
@@ -18,10 +19,9 @@ from tidegate.codec.batches import (
     read_batches,
     with_offset_and_epoch,
 )
-from tidegate.codec.checksum import crc32c
-from tidegate.codec.control_records import ControlRecord, ControlType, decode_control_record
-from tidegate.codec.errors import CodecError, Truncated
-from tidegate.codec.records import LogRecord
+from tidegate.codec.log.checksum import crc32c
+from tidegate.codec.log.control_records import ControlRecord, ControlType, decode_control_record
+from tidegate.codec.log.records import LogRecord
 
 RECORDS: Final = st.builds(
     LogRecord,

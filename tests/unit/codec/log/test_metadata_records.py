@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from tests.support.message_values import values
 from tidegate.codec.errors import CodecError
-from tidegate.codec.log_records import settings as setting_tables
-from tidegate.codec.log_records import topics
-from tidegate.codec.metadata_records import METADATA_TABLES, decode_metadata_record, encode_metadata_record
+from tidegate.codec.log.metadata_records import METADATA_TABLES, decode_metadata_record, encode_metadata_record
+from tidegate.codec.log.tables import settings as setting_tables
+from tidegate.codec.log.tables import topics
 from tidegate.codec.schema import Record
 
 TOPIC_ID = bytes(range(16))

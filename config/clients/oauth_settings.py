@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import quote_plus, unquote, unquote_plus
 
-from tidegate.config.client_options import OTHER_TOKENS
+from tidegate.config.clients.client_options import OTHER_TOKENS
+from tidegate.config.clients.properties import Property
+from tidegate.config.clients.translation import JAAS, Translation, as_text
 from tidegate.config.faults import ConfigError
-from tidegate.config.properties import Property
 from tidegate.config.sidecar import HOUR_MS, Sasl
-from tidegate.config.translation import JAAS, Translation, as_text
 
 OAUTH: Final = "sasl.oauthbearer."
 _STRIMZI: Final = f"{JAAS}oauth."

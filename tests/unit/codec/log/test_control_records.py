@@ -7,14 +7,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.message_values import values
-from tidegate.codec.control_records import (
+from tidegate.codec.errors import CodecError
+from tidegate.codec.log.control_records import (
     CONTROL_TABLES,
     ControlType,
     control_type_of,
     decode_control_record,
     encode_control_record,
 )
-from tidegate.codec.errors import CodecError
 
 VERSIONED = [
     (ControlType(type_id), version)

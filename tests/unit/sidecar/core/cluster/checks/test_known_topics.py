@@ -6,9 +6,9 @@ from tests.unit.sidecar.core.conversation import response_of
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.pausing import PAUSE_BYTES, finish
-from tidegate.sidecar.core.cluster import known_topics
-from tidegate.sidecar.core.cluster.known_topics import KnownTopic, KnownTopics, LedPartitions, NewTopics, serves
-from tidegate.sidecar.core.cluster.write_checks import CheckResult
+from tidegate.sidecar.core.cluster.checks import known_topics
+from tidegate.sidecar.core.cluster.checks.known_topics import KnownTopic, KnownTopics, LedPartitions, NewTopics, serves
+from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 
 
 @pytest.mark.parametrize(("count", "is_asked"), [(374, True), (375, False)])

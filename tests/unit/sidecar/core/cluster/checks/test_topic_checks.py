@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.cluster import topic_checks
+from tidegate.sidecar.core.cluster.checks import topic_checks
+from tidegate.sidecar.core.cluster.checks.topic_checks import Partition
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.core.cluster.topic_checks import Partition
 
 ONE = NodeId(1)
 

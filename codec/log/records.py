@@ -7,15 +7,15 @@
     key, value       varint length, -1 for null, then the bytes
     headers          varint count, then for each a key (varint length, UTF-8) and a value (as above)
 
-For batches see `codec.batches`; for the content of values, `codec.metadata_records` and `codec.control_records`.
-Source: Kafka's DefaultRecord.
+For batches see `codec.log.batches`; for the content of values, `codec.log.metadata_records` and
+`codec.log.control_records`. Source: Kafka's DefaultRecord.
 """
 
 from typing import Final, NamedTuple, final
 
 from tidegate.codec.errors import CodecError
+from tidegate.codec.log.varints import read_varint, read_varlong, write_varint, write_varlong
 from tidegate.codec.primitives import slice_end
-from tidegate.codec.varints import read_varint, read_varlong, write_varint, write_varlong
 
 RECORD_BYTES_MIN: Final = 7
 """Size of a record without key, value and headers."""

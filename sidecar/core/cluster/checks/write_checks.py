@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.sidecar.core.cluster import topic_checks
+from tidegate.sidecar.core.cluster.checks import topic_checks
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import Broker
 

@@ -9,8 +9,8 @@ import os
 import re
 from typing import Final
 
-from tidegate.config.properties import Property
-from tidegate.config.translation import JAAS, Translation, as_path
+from tidegate.config.clients.properties import Property
+from tidegate.config.clients.translation import JAAS, Translation, as_path
 
 KERBEROS: Final = "sasl.kerberos."
 _KEYTAB_KEY: Final = "sasl.kerberos_keytab_file"

@@ -15,15 +15,15 @@ from difflib import get_close_matches
 from typing import Any, Final, get_args
 
 from tidegate.config.cipher_suites import OF_TLS_1_3, openssl_name
-from tidegate.config.client_options import CANONICAL_LOOKUP, OF_LIBRDKAFKA, OTHER_TOKENS
+from tidegate.config.clients.client_options import CANONICAL_LOOKUP, OF_LIBRDKAFKA, OTHER_TOKENS
+from tidegate.config.clients.kerberos_settings import KERBEROS, translate_kerberos
+from tidegate.config.clients.login_module import KERBEROS_MODULE, take_login_module
+from tidegate.config.clients.oauth_settings import OAUTH, add_strimzi_variables, translate_oauth
+from tidegate.config.clients.properties import Property
+from tidegate.config.clients.system_properties import JAAS_FILE, SECONDARY_VARIABLES, SystemProperties
+from tidegate.config.clients.translation import JAAS, Translation, as_path
 from tidegate.config.faults import ConfigError
-from tidegate.config.kerberos_settings import KERBEROS, translate_kerberos
-from tidegate.config.login_module import KERBEROS_MODULE, take_login_module
-from tidegate.config.oauth_settings import OAUTH, add_strimzi_variables, translate_oauth
-from tidegate.config.properties import Property
 from tidegate.config.sidecar import SaslMechanism
-from tidegate.config.system_properties import JAAS_FILE, SECONDARY_VARIABLES, SystemProperties
-from tidegate.config.translation import JAAS, Translation, as_path
 from tidegate.config.values import parse_servers
 
 log = logging.getLogger("tidegate.config")

@@ -5,7 +5,7 @@
     version         unsigned varint
     body            as defined by the table
 
-The records are in ordinary batches of the metadata log and its snapshots (`codec.records`), without keys.
+The records are in ordinary batches of the metadata log and its snapshots (`codec.log.records`), without keys.
 `backend.metadata` applies them. Source: Kafka's MetadataRecordSerde and the definitions of its metadata module.
 """
 
@@ -15,7 +15,7 @@ from typing import Any, Final, final
 
 from tidegate.codec.compiled import decode_whole, encoder
 from tidegate.codec.errors import CodecError
-from tidegate.codec.log_records import access, nodes, settings, topics, transactions
+from tidegate.codec.log.tables import access, nodes, settings, topics, transactions
 from tidegate.codec.primitives import read_unsigned_varint, write_unsigned_varint
 from tidegate.codec.schema import Record
 

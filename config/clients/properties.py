@@ -16,10 +16,10 @@ from typing import Final
 
 import javaproperties
 
+from tidegate.config.clients.system_properties import properties_in
 from tidegate.config.faults import ConfigError, Fault, printable
 from tidegate.config.files import Inline, decode, read_bytes, read_text
 from tidegate.config.redaction import HIDDEN, is_file_name, shown_key, shown_variable
-from tidegate.config.system_properties import properties_in
 
 _LINE_END: Final = re.compile(r"\r\n?|\n")
 _BLANKS: Final = " \t\f\r\n"

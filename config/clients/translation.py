@@ -9,12 +9,12 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from tidegate.config.client_options import is_option_of, is_without_effect, why_not_followed
+from tidegate.config.clients.client_options import is_option_of, is_without_effect, why_not_followed
+from tidegate.config.clients.properties import Property, provided
+from tidegate.config.clients.system_properties import SystemProperties, SystemProperty
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.files import DefaultTrustStore
-from tidegate.config.properties import Property, provided
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.config.system_properties import SystemProperties, SystemProperty
 from tidegate.config.validation import validate
 
 log = logging.getLogger("tidegate.config")

@@ -17,10 +17,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple, final
 
-from tidegate.codec.checksum import crc32c
-from tidegate.codec.control_records import ControlRecord, encode_control_record
 from tidegate.codec.errors import CodecError, Truncated
-from tidegate.codec.records import RECORD_BYTES_MIN, LogRecord, encode_record, read_record
+from tidegate.codec.log.checksum import crc32c
+from tidegate.codec.log.control_records import ControlRecord, encode_control_record
+from tidegate.codec.log.records import RECORD_BYTES_MIN, LogRecord, encode_record, read_record
 
 HEADER_BYTES: Final = 61
 PREFIX_BYTES: Final = 12

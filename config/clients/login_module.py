@@ -6,12 +6,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from tidegate.config.clients.jaas import JaasError, LoginModule, parse_jaas, parse_jaas_file
+from tidegate.config.clients.properties import Property
+from tidegate.config.clients.system_properties import JAAS_FILE, SystemProperty, expand, jaas_file
+from tidegate.config.clients.translation import JAAS, Translation
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import decode, read_bytes
-from tidegate.config.jaas import JaasError, LoginModule, parse_jaas, parse_jaas_file
-from tidegate.config.properties import Property
-from tidegate.config.system_properties import JAAS_FILE, SystemProperty, expand, jaas_file
-from tidegate.config.translation import JAAS, Translation
 
 KERBEROS_MODULE: Final = "Krb5LoginModule"
 

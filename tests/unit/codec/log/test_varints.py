@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tidegate.codec.errors import CodecError, Truncated
-from tidegate.codec.varints import read_varint, read_varlong, write_varint, write_varlong
+from tidegate.codec.log.varints import read_varint, read_varlong, write_varint, write_varlong
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,5 @@
+"""Kafka's log format: record batches, and the records of the metadata log. Pure, like the rest of the codec.
+
+Read `batches` first. A batch has a `checksum` and `records`, whose lengths are `varints`. `metadata_records` and
+`control_records` read the value of a record, with the `tables`.
+"""
