@@ -21,7 +21,7 @@ from kafka.protocol.metadata.metadata import MetadataResponse
 from kio.index import load_response_schema
 from kio.serial import entity_reader
 
-from tests.unit.codec.test_skipper import interpreted
+from tests.unit.codec.interpreted import interpreted
 from tidegate.codec import decode_response, encode_response, skipping
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState

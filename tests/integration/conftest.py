@@ -12,6 +12,7 @@ from zlib import crc32
 
 import pytest
 
+from tests.integration.refused_head import guarded_kafka  # noqa: F401 - a fixture
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import FIXTURES
 from tests.support.kafka.slot import SLOT

@@ -14,6 +14,7 @@ import uuid
 import pytest
 from confluent_kafka import Consumer, Producer, admin
 
+from tests.integration.old_clusters import OLD, result_of
 from tests.support.address import Address
 from tests.support.backend import BackendThread
 from tests.support.certificates import Authority
@@ -90,11 +91,6 @@ def node(sidecar, node_id):
     return Address(*sidecar.app.driver.listeners[0].ports.advertised(node_id))
 
 
-def result_of(futures):
-    (future,) = futures.values()
-    return future.result(PATIENCE_S)
-
-
 def provision(bootstrap, config):
     """Creates a topic and an ACL with librdkafka, and reads from every broker; returns what it found."""
     errors, name = [], uuid.uuid4().hex
@@ -149,7 +145,6 @@ def everywhere(epoch):
     return dict.fromkeys((1, 2, 3), epoch)
 
 
-OLD = {ApiKey.API_VERSIONS: 1, ApiKey.METADATA: 5, ApiKey.DESCRIBE_CLUSTER: None, ApiKey.DESCRIBE_QUORUM: None}
 SERVICES = {
     "healthy": ({}, "full", None),
     "no DescribeCluster": ({"versions": {ApiKey.DESCRIBE_CLUSTER: None}}, "full", None),

@@ -7,7 +7,7 @@ from confluent_kafka import Producer
 from kio.schema.alter_client_quotas.v1 import AlterClientQuotasRequest, AlterClientQuotasResponse
 from kio.schema.alter_client_quotas.v1.request import EntityData, EntryData, OpData
 
-from tests.integration.test_tls import issue
+from tests.integration.secured_clients import issue
 from tests.support.raw_client import PlainLogin, RawConnection, ask_once
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin

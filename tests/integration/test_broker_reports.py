@@ -6,7 +6,7 @@ import json
 import pytest
 from click.testing import CliRunner
 
-from tests.integration.test_monitoring import prometheus
+from tests.integration.prometheus import prometheus
 from tests.support import raw_topics
 from tests.support.monitoring import scrape
 from tests.support.sidecar import SidecarProcess

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from tests.integration.test_tls import round_trip
+from tests.integration.secured_clients import round_trip
 from tests.support.kafka.ports import HOST, free_ports
-from tests.unit.deploy.test_kubernetes import FOLDER, helm, manifests, pod
+from tests.unit.deploy.manifests import FOLDER, helm, manifests, pod
 
 
 @pytest.mark.kafka

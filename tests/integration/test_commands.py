@@ -6,22 +6,20 @@ from pathlib import Path
 import pytest
 
 from tests.support.kafka import KafkaCluster
-from tests.support.recipes import ROOT, commands, run_in_shell
+from tests.support.recipes import PAGES_WITH_KAFKA, ROOT, commands, run_in_shell
 from tests.support.sidecar import SidecarProcess
 
 pytestmark = pytest.mark.kafka
 
-PAGES = {"README.md": None, "docs/getting-started.md": "The demo", "docs/commands.md": None}
-"""Each page, with its section if only that is followed here."""
 THAT_END = ("kafka-topics.sh", "tidegate lag", "tidegate wait", "curl")
 SIDECAR_PORTS, ADMIN_PORTS = "19092|27181", "9464"
 
 
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize("page", PAGES_WITH_KAFKA)
 def test_page_can_be_followed(
     kafka: KafkaCluster, sidecar: SidecarProcess, topic_name: str, tmp_path: Path, page: str
 ) -> None:
-    lines = "\n".join(line for line in commands(ROOT / page, PAGES[page]) if line.startswith(THAT_END))
+    lines = "\n".join(line for line in commands(ROOT / page, PAGES_WITH_KAFKA[page]) if line.startswith(THAT_END))
     here = {
         rf"127\.0\.0\.1:({SIDECAR_PORTS})\b": str(sidecar.bootstrap),
         rf"127\.0\.0\.1:({ADMIN_PORTS})\b": str(sidecar.admin),

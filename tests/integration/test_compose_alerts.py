@@ -6,7 +6,7 @@ import contextlib
 import pytest
 import yaml
 
-from tests.integration.test_monitoring import run_prometheus
+from tests.integration.prometheus import run_prometheus
 from tests.support.monitoring import MONITORING, queries
 from tests.support.sidecar import SidecarProcess
 from tests.support.waiting import PATIENCE_S

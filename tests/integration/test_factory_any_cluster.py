@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from confluent_kafka.admin import NewTopic
 
-from tests.integration.test_any_cluster import OLD, result_of
+from tests.integration.old_clusters import OLD, result_of
 from tests.support.backend import BackendThread
 from tests.support.gateway import Gateway
 from tests.support.waiting import PATIENCE_S

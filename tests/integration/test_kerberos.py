@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 import tidegate
-from tests.integration.test_secured_clusters import JAVA, cluster_id_by
+from tests.integration.secured_clients import JAVA, cluster_id_by
 from tests.support.kafka import KafkaCluster
 from tests.support.kdc import REALM, Kdc
 from tests.support.recipes import ROOT, blocks

@@ -15,9 +15,7 @@ from tests.support.charts import CHART, FORMER_CHART, parent_chart
 from tests.support.kubernetes import api_server, request
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
-from tests.unit.deploy.test_chart_values import without_newer_dns
-from tests.unit.deploy.test_kubernetes import HOOK_EXAMPLE, PAGE
-from tests.unit.deploy.test_kustomize import built
+from tests.unit.deploy.manifests import HOOK_EXAMPLE, PAGE, built, without_newer_dns
 from tidegate.config.load import parse_sidecar
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]

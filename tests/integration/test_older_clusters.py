@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 
 import tidegate
-from tests.integration.test_without_head import LAG_MS, compare
+from tests.integration.both_routes import LAG_MS, compare
 from tests.support import raw_topics
 from tests.support.change_then_use import (
     CASES,

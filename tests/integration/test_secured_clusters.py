@@ -16,6 +16,7 @@ from click.testing import CliRunner
 from confluent_kafka import admin as rdkafka
 
 import tidegate
+from tests.integration.secured_clients import JAVA, cluster_id_by
 from tests.support.aws import Sts, use_made_up_credentials
 from tests.support.certificates import encrypted
 from tests.support.issuer import Issuer
@@ -39,7 +40,6 @@ from tidegate.sidecar.net.credentials.sasl import Credentials
 pytestmark = pytest.mark.kafka
 
 PAGE = ROOT / "docs/security.md"
-JAVA = Path(__file__).parent / "java"
 NAMES = ("api-key", "oauth", "iam", "scram", "strimzi", "jks", "librdkafka")
 STARTS = dict(zip(NAMES, blocks("properties", PAGE, "Examples"), strict=True))
 SECURITY = "org.apache.kafka.common.security"
@@ -181,12 +181,6 @@ def write(secured, issuer):
         return file
 
     return write
-
-
-def cluster_id_by(java, file):
-    java.stdin.write(f"{file}\n")
-    java.stdin.flush()
-    return java.stdout.readline().strip()
 
 
 def as_options(file):

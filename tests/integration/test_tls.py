@@ -4,9 +4,6 @@ The reads are those of the plaintext tests: right after a write through another 
 """
 
 import asyncio
-import base64
-import json
-import os
 import threading
 import time
 from collections.abc import Iterator
@@ -16,9 +13,10 @@ from typing import Any
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from tests.integration.secured_clients import TIMEOUT_S, issue, round_trip
 from tests.support import raw_topics
 from tests.support.certificates import Authority, Identity
 from tests.support.kafka import KafkaCluster
@@ -28,24 +26,8 @@ from tests.support.sidecar_admin import SidecarAdmin
 pytestmark = [pytest.mark.kafka, pytest.mark.row("5.1"), pytest.mark.row("5.4")]
 
 LAG_MS = 500
-TIMEOUT_S = 60.0
 LIFETIME_S = 10
 """Token lifetime: short, so that the sidecar must re-authenticate during the test."""
-
-
-def token(principal: str, lifetime_s: float) -> str:
-    """An unsigned token, which Kafka's own validator for tests accepts."""
-    now_s = time.time()
-    parts = ({"alg": "none"}, {"sub": principal, "iat": now_s, "exp": now_s + lifetime_s})
-    coded = (base64.urlsafe_b64encode(json.dumps(part).encode()).rstrip(b"=").decode() for part in parts)
-    return f"{'.'.join(coded)}."
-
-
-def issue(file: Path, lifetime_s: float) -> None:
-    """Replaces the token in the file atomically: the sidecar may read it at any time."""
-    fresh = file.with_suffix(".fresh")
-    fresh.write_text(token("tidegate", lifetime_s))
-    os.replace(fresh, file)
 
 
 @contextmanager
@@ -88,29 +70,6 @@ def trusts(own: Identity, **config: Any) -> dict[str, Any]:
     """Returns the TLS settings of librdkafka."""
     ca_file = str(own.cert_file.parent / "authority.pem")
     return {"security.protocol": "SSL", "ssl.ca.location": ca_file, **config}
-
-
-def round_trip(bootstrap: str, settings: dict[str, Any], topic: str) -> None:
-    """Creates a topic, produces to it at once, and consumes in a group."""
-    client = {"bootstrap.servers": bootstrap, **settings}
-    admin = AdminClient(client)
-    admin.create_topics([NewTopic(topic, num_partitions=3, replication_factor=3)])[topic].result(TIMEOUT_S)
-    assert set(admin.list_topics(topic, timeout=TIMEOUT_S).topics[topic].partitions) == {0, 1, 2}
-    producer = Producer({**client, "acks": "all"})
-    for number in range(30):
-        producer.produce(topic, str(number).encode(), partition=number % 3)
-    assert producer.flush(TIMEOUT_S) == 0
-    consumer = Consumer({**client, "group.id": topic, "auto.offset.reset": "earliest"})
-    consumer.subscribe([topic])
-    found: set[int] = set()
-    deadline_s = time.monotonic() + TIMEOUT_S
-    while len(found) < 30 and time.monotonic() < deadline_s:
-        for message in consumer.consume(30, timeout=1.0):
-            assert message.error() is None, message.error()
-            found.add(int(message.value() or b""))
-    consumer.close()
-    assert found == set(range(30))
-    admin.delete_topics([topic])[topic].result(TIMEOUT_S)
 
 
 @pytest.mark.ci

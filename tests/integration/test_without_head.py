@@ -1,14 +1,13 @@
 """Change, then use, where DescribeQuorum is refused: the sidecar is bob, who may not describe the cluster."""
 
 import asyncio
-import os
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
 
-from tests.integration.test_refused_head import BOB, guarded_kafka  # noqa: F401  # a fixture
-from tests.support.change_then_use import CASES, Access, failures, late_group, prepare
+from tests.integration.both_routes import LAG_MS, compare
+from tests.integration.refused_head import BOB
+from tests.support.change_then_use import CASES
 from tests.support.matrix import every_kafka_nightly
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
@@ -18,24 +17,6 @@ from tests.support.write_script import writes
 from tidegate.codec.api_keys import ApiKey
 
 pytestmark = [pytest.mark.kafka, every_kafka_nightly, pytest.mark.usefixtures("guarded_kafka")]
-
-ROUNDS = 20 if os.environ.get("TIDEGATE_NIGHTLY") else 2
-DIRECT_ROUNDS_MAX = 8
-LAG_MS = 600
-
-
-def compare(kafka, sidecar, cases, prefix, *, settle, lag, rounds=ROUNDS):
-    """Asserts that each case fails directly, and in no round through the sidecar."""
-    direct, through = (Access(nodes, kafka.lagging_broker) for nodes in (kafka.sasl_brokers, sidecar.nodes))
-    names = {case: [f"{prefix}-{case.__name__}-{n}" for n in range(rounds + DIRECT_ROUNDS_MAX)] for case in cases}
-    late_group(direct)
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda case: prepare(direct, case, names[case], settle), cases))
-    lag()
-    failed = {case.__name__: failures(through, case, names[case][:rounds]) for case in cases}
-    assert not any(failed.values()), f"{failed}\n{sidecar.log_tail()}"
-    for case in cases:
-        assert any(failures(direct, case, [name]) for name in names[case][rounds:]), case.__name__
 
 
 def test_change_can_be_used_at_once(kafka, tmp_path, topic_name):

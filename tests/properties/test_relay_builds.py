@@ -16,7 +16,7 @@ import pytest
 
 from tests.unit.sidecar.net.fakes import Harness
 from tests.unit.sidecar.net.messages import FRAME_BYTES_MAX, REQUESTS, payloads_of, response_to
-from tests.unit.sidecar.net.test_fast_path import apply, strings
+from tests.unit.sidecar.net.scripts import apply, strings
 from tidegate.builds import INTERPRETED, running_build
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.messages.disposition import plain_request

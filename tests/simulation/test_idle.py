@@ -1,18 +1,16 @@
 """The default pace, with seconds between the requests: under the usual faults, and with suspended leaders."""
 
 import os
-from dataclasses import replace
 from functools import partial
 
 import pytest
 
-from tests.simulation.metadata_log import Deposed, MetadataLog
 from tests.simulation.requests import WRITES, note_of
 from tests.simulation.scenario import KINDS, Kind
+from tests.simulation.suspending_log import SuspendingLog
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.sidecar.core.cluster import tentative
-from tidegate.sidecar.core.cluster.head import LEASE_MS
 from tidegate.sidecar.core.cluster.leadership import Leadership
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.sessions.levels import Level
@@ -21,40 +19,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(1800)]
 
 SEEDS = 2000 if os.environ.get("TIDEGATE_NIGHTLY") else 15
 IDLE = {"idle_interval_ms": None, "duration_ms": 20_000.0, "noop_ms": 500.0}
-
-
-class SuspendingLog(MetadataLog):
-    """A leader is suspended, and resumes at the worst moment: when it is asked after its successor has committed."""
-
-    def suspend(self, node_ids):
-        if self.leader_id is not None and self._has_committed and self.deposed is None:
-            self.suspended_epochs.add(self.epoch)
-            self.deposed = Deposed(
-                leader_id=self.leader_id,
-                epoch=self.epoch,
-                high_watermark=self.committed + 1,
-                last_fetch_ms=float("inf"),
-                reaches=frozenset(node_ids),
-                until_ms=float("inf"),
-            )
-            self._leave(self._random.uniform(1600, 2600))
-
-    def forwards(self, node_id):
-        """A broker that forwards a write finds the next leader, and stays with that."""
-        if self.deposed is not None:
-            self.deposed = replace(self.deposed, reaches=self.deposed.reaches - {node_id})
-
-    def describe_quorum(self, node_id, then):
-        deposed, now_ms = self.deposed, self._clock.now_ms
-        if deposed is not None and (now_ms >= deposed.until_ms or not deposed.reaches):
-            self.deposed = None
-        elif deposed is not None and node_id in deposed.reaches and deposed.last_fetch_ms > now_ms:
-            if self.leader_id is None or not self._has_committed:
-                self._clock.after(100, self.describe_quorum, node_id, then)
-                return
-            # It stamps the queued fetches with the present time.
-            self.deposed = replace(deposed, last_fetch_ms=now_ms, until_ms=now_ms + 2 * LEASE_MS)
-        super().describe_quorum(node_id, then)
 
 
 class SuspendingWorld(World):

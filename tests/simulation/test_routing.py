@@ -9,7 +9,7 @@ import pytest
 from tests.simulation.application import Plan
 from tests.simulation.requests import PlannedRequest
 from tests.simulation.scenario import KINDS
-from tests.simulation.test_idle import SuspendingLog
+from tests.simulation.suspending_log import SuspendingLog
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.codec.api_keys import ApiKey

@@ -56,3 +56,7 @@ def run_in_shell(lines: str, kafka: KafkaCluster, folder: Path) -> str:
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
+
+
+PAGES_WITH_KAFKA = {"README.md": None, "docs/getting-started.md": "The demo", "docs/commands.md": None}
+"""The pages whose commands are run on real Kafka, each with its section if only that section is followed."""

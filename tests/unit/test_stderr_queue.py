@@ -14,10 +14,9 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.raw_client import RawConnection
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.cli.test_backend import file_in
-from tests.unit.sidecar.connections.test_ports import refuses
-from tests.unit.sidecar.connections.test_upgrade import get
-from tests.unit.sidecar.net.admin.test_metrics import known_sidecar, text_of, value
+from tests.unit.cli.commands import file_in
+from tests.unit.sidecar.connections.process import get, refuses
+from tests.unit.sidecar.net.admin.scraping import known_sidecar, text_of, value
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.stderr_queue import QUEUE_BYTES_MAX, QueuedStream, drain_stderr, queued_stderr
 

@@ -14,19 +14,12 @@ from kio.schema.api_versions.v3 import ApiVersionsResponse
 from tests.support.address import Address
 from tests.support.kafka.ports import free_ports
 from tests.support.raw_client import API_VERSIONS, ask_once
+from tests.unit.cli.commands import file_in
 from tidegate.cli.group import tidegate
 from tidegate.config.schema import backend_schema
 
 EXAMPLE = Path(__file__).parents[3] / "config" / "examples" / "backend.yaml"
 TIMEOUT_S = 60
-
-
-def file_in(folder: Path, port: int, rest: str = "", controller: int = 9) -> Path:
-    path = folder / "backend.yaml"
-    listen = f'listen: "127.0.0.1:{port}", controller_listen: "127.0.0.1:{controller}"'
-    node = f"{{id: 1, roles: [controller, broker], {listen}}}"
-    path.write_text(f"cluster_id: c\nnodes: [{node}]\n{rest}")
-    return path
 
 
 @pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGINT])

@@ -3,10 +3,6 @@
 import asyncio
 import json
 import re
-import signal
-import sys
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -20,6 +16,7 @@ from tests.support.fake_controllers import FakeControllers
 from tests.support.fake_login import FakeSasl
 from tests.support.kafka.ports import free_ports
 from tests.support.remedies import CHECK_ADDRESS
+from tests.unit.cli.commands import LEVEL, running
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import embedded
 from tidegate.cli.group import tidegate
@@ -27,33 +24,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import server_context
 
-SCRIPT = Path(sys.executable).with_name("tidegate")
-TIMEOUT_S = 60
 SECRET = "a secret nobody should see"
-LEVEL = ("FeatureLevelRecord", {"name": "group.version", "feature_level": 1})
-
-
-@asynccontextmanager
-async def running(controllers: FakeControllers, *options: str | Path) -> AsyncIterator[asyncio.StreamReader]:
-    """Provides the standard output of the command, which must end with code 0 on Ctrl-C."""
-    process = await asyncio.create_subprocess_exec(
-        SCRIPT,
-        *("changes", "--controllers", str(controllers.nodes[1].address), *options),
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        # Whoever runs the tests in the background may ignore the signal, and children inherit that.
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
-    )
-    assert process.stdout is not None
-    try:
-        async with asyncio.timeout(TIMEOUT_S):
-            yield process.stdout
-            process.send_signal(signal.SIGINT)
-            _, errors = await process.communicate()
-        assert (process.returncode, errors) == (0, b"")
-    finally:
-        if process.returncode is None:
-            process.kill()
 
 
 async def changes(*arguments: str | Path) -> Result:

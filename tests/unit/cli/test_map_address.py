@@ -13,7 +13,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.fake_controllers import FakeControllers
 from tests.support.remedies import CHECK_MAPPING, CORRECT_LISTENERS
 from tests.support.tunnels import advertise_inner_names, as_options, resolve_only_loopback
-from tests.unit.cli.test_changes import LEVEL, running
+from tests.unit.cli.commands import LEVEL, running
 from tidegate.cli.group import tidegate
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import Ssl

@@ -14,7 +14,7 @@ import tidegate as library
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest, Handler
 from tests.support.remedies import CHECK_ADDRESS
 from tests.support.waiting import end_at_first_pause
-from tests.unit.sidecar.net.brokers.test_node_check import checks_ids
+from tests.unit.sidecar.net.brokers.network import checks_ids
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode

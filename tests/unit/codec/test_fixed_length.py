@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.unit.codec.test_walk import ADDRESSED, answer
+from tests.unit.codec.addressed import ADDRESSED, answer
 from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.errors import CodecError

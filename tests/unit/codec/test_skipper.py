@@ -1,18 +1,15 @@
 """The skipper has the same result in both builds, with and without bulk skips, for any bytes cut at any place."""
 
-import sys
 from functools import cache
-from importlib.util import module_from_spec, spec_from_file_location
 from itertools import pairwise
-from pathlib import Path
 from typing import Final
-from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.message_values import messages
+from tests.unit.codec.interpreted import interpreted
 from tidegate.codec import encode_response, skipping
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import encoder
@@ -33,21 +30,6 @@ ERRORS: Final = st.sampled_from((0, 0, 0, 1, 6, -1, 256))
 COUNTS: Final = st.sampled_from((0, 0, -1, -1, 1, 2, -2, 200))
 LENGTHS: Final = st.sampled_from((0, 1, 126, 127, 128, 200, 16382, 16383, 16384, 40000, -1, -2, -3))
 PARTITIONS: Final = st.lists(COMMON | COMMON | st.tuples(ERRORS, COUNTS, LENGTHS), max_size=8)
-
-
-def from_source(name):
-    spec = spec_from_file_location(name, Path(skipping.__file__).with_name(f"{name}.py"))
-    module = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
-@cache
-def interpreted(*, bulk):
-    skipper = from_source("skipper")
-    skipper.COMPILED = not bulk
-    with patch.dict(sys.modules, {"tidegate.codec.skipper": skipper}):
-        return from_source("skipping")
 
 
 @cache

@@ -8,7 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.message_values import values
-from tidegate.codec import decode_response, encode_response
+from tests.unit.codec.addressed import ADDRESSED, answer
+from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.errors import CodecError, Truncated
 from tidegate.codec.headers import ResponseHeader, encode_response_header
@@ -18,18 +19,8 @@ from tidegate.codec.walk import WALKED as WALKED_APIS
 from tidegate.codec.walk import Walk, node_endpoints, plan_of, replace_node_endpoints, walk_tail
 
 WALKED: Final = [(key, version) for key in sorted(WALKED_APIS) for version in known_versions(key) or ()]
-ADDRESSED: Final = (
-    [(ApiKey.PRODUCE, v) for v in (10, 13)]
-    + [(ApiKey.FETCH, v) for v in (16, 18)]
-    + [(key, v) for key in (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE) for v in (0, 1, 2)]
-)
 ENDPOINT: Final = {"node_id": 1, "host": "127.0.0.1", "port": 9101, "rack": None}
 MOVED: Final = {"node_id": 2, "host": "broker-2.internal", "port": 9092, "rack": "a"}
-
-
-def answer(key: int, version: int, value: Mapping[str, Any]) -> tuple[bytes, int]:
-    header = encode_response_header(ResponseHeader(correlation_id=7), key, version)
-    return header + encode_response(key, version, value), len(header)
 
 
 def walk(key: int, version: int, value: Mapping[str, Any]) -> tuple[bytes, Walk]:

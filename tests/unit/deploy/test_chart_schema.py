@@ -14,7 +14,7 @@ import yaml
 from tests.support.charts import CHART
 from tests.support.programs import program
 from tests.support.recipes import ROOT
-from tests.unit.deploy.test_kubernetes import configured, helm, manifests
+from tests.unit.deploy.manifests import configured, helm, manifests
 from tidegate.config import retired
 from tidegate.config.faults import ConfigError
 from tidegate.config.keys import ANY, keys_of

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from tests.support.charts import CHART, FORMER_CHART, parent_chart
-from tests.unit.deploy.test_kubernetes import VERSIONS, configured, helm, manifests, pod
+from tests.unit.deploy.manifests import VERSIONS, configured, helm, manifests, pod, without_newer_dns
 
 pytestmark = pytest.mark.ci
 
@@ -17,15 +17,6 @@ INSTANCE = {"app.kubernetes.io/instance": "shop"}
 def rendered(folder, values, *options, chart=CHART):
     (folder / "values.json").write_text(json.dumps(values))
     return manifests(helm("template", "shop", str(chart), "-f", str(folder / "values.json"), *options))
-
-
-def without_newer_dns(policy):
-    """Removes the two rules from a policy's spec that the chart of 0.2.0 did not have."""
-    for rule in list(policy["egress"]):
-        is_for_node = "to" not in rule and [each["port"] for each in rule.get("ports", ())] == [53, 53]
-        if is_for_node or "openshift-dns" in json.dumps(rule):
-            policy["egress"].remove(rule)
-    return policy
 
 
 def pod_metadata(found):

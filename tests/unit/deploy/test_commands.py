@@ -15,14 +15,13 @@ from typing import Final
 import click
 import pytest
 
-from tests.integration import test_commands
 from tests.support.programs import program
-from tests.support.recipes import ROOT, commands
+from tests.support.recipes import PAGES_WITH_KAFKA, ROOT, commands
 from tidegate.cli.group import tidegate
 
 PAGES: Final = ("README.md", *(f"docs/{page.name}" for page in sorted(ROOT.glob("docs/*.md"))))
 FOLLOWED: Final = {
-    *test_commands.PAGES,
+    *PAGES_WITH_KAFKA,
     "docs/python.md",  # tests/integration/test_python_page.py
     "docs/security.md",  # tests/integration/test_sidecar_acls.py
     "docs/getting-started.md",  # its recipes: tests/integration/test_recipes.py

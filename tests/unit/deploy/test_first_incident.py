@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.integration.test_monitoring import METADATA, wait_behind_the_head
+from tests.integration.prometheus import METADATA, wait_behind_the_head
 from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.monitoring import EVER_FIRED, STARTED, backend_admin, check_query, queries, rules, scrape

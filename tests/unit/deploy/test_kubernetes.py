@@ -1,44 +1,12 @@
 """The Helm chart renders the plain manifests, and Kubernetes accepts them."""
 
-import subprocess
 from pathlib import Path
-from typing import Any, Final
 
 import pytest
-import yaml
 
-from tests.support.programs import program
-from tests.support.recipes import blocks
-from tidegate.config.load import parse_sidecar
-from tidegate.config.sidecar import SidecarConfig
+from tests.unit.deploy.manifests import FOLDER, POD_EXAMPLE, VERSIONS, configured, helm, manifests, pod
 
 pytestmark = pytest.mark.ci
-
-FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
-PAGE: Final = FOLDER.parents[1] / "docs/deploy.md"
-POD_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)
-VERSIONS: Final = ("1.29", "1.37")
-"""The first Kubernetes with native sidecars, and the latest one whose schema is known."""
-
-
-def helm(*arguments: str) -> str:
-    command = [program("helm", "Helm"), *arguments]
-    result = subprocess.run(command, cwd=FOLDER, capture_output=True, text=True, timeout=60, check=False)
-    assert result.returncode == 0, result.stdout + result.stderr
-    return result.stdout
-
-
-def manifests(text: str | None = None) -> dict[str, Any]:
-    documents = yaml.safe_load_all(text or (FOLDER / "manifests.yaml").read_text())
-    return {document["kind"]: document for document in documents if document}
-
-
-def configured(found: dict[str, Any]) -> SidecarConfig:
-    return parse_sidecar(found["ConfigMap"]["data"]["sidecar.yaml"], "chart", {})
-
-
-def pod(found: dict[str, Any]) -> Any:
-    return found["Deployment"]["spec"]["template"]["spec"]
 
 
 def test_helm_finds_no_fault_in_the_chart() -> None:

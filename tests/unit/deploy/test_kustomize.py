@@ -1,62 +1,9 @@
 """The kustomization of the manual adds the chart's sidecar to labelled workloads, and changes nothing else."""
 
-import shutil
-import subprocess
-
 import pytest
-import yaml
 
-from tests.support.programs import program
-from tests.support.recipes import blocks
-from tests.unit.deploy.test_kubernetes import FOLDER, PAGE, manifests, pod
+from tests.unit.deploy.manifests import KINDS, LABELLED, OTHERS, built, manifests, pod
 from tidegate.config.load import parse_sidecar
-
-KINDS = ("Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob")
-
-
-def workload(kind, name, label="true"):
-    own = {
-        "initContainers": [{"name": "migrate", "image": "migrate"}],
-        "containers": [{"name": "application", "image": "application"}],
-        "volumes": [{"name": "data", "emptyDir": {}}],
-        "restartPolicy": "Never" if kind.endswith("Job") else "Always",
-    }
-    spec = {"template": {"metadata": {"labels": {"app": name}}, "spec": own}}
-    if kind == "CronJob":
-        spec = {"schedule": "@daily", "jobTemplate": {"spec": spec}}
-    elif kind != "Job":
-        spec["selector"] = {"matchLabels": {"app": name}}
-    metadata = {"name": name, "labels": {"tidegate/sidecar": label} if label else {"app": name}}
-    return {
-        "apiVersion": "batch/v1" if kind.endswith("Job") else "apps/v1",
-        "kind": kind,
-        "metadata": metadata,
-        "spec": spec,
-    }
-
-
-LABELLED = [workload(kind, kind.lower()) for kind in KINDS]
-OTHERS = [
-    workload("StatefulSet", "database", label=None),
-    workload("Job", "declined", label="false"),
-    {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": "service", "labels": {"tidegate/sidecar": "true"}},
-        "spec": {"ports": [{"port": 80}]},
-    },
-]
-
-
-def built(folder):
-    """Returns kustomize's output, by name."""
-    (documented,) = blocks("yaml", PAGE, "Kustomize")
-    secret = "secretGenerator: [{name: tidegate, literals: [password=example]}]\n"
-    (folder / "kustomization.yaml").write_text(f"{documented}{secret}")
-    (folder / "application.yaml").write_text(yaml.safe_dump_all([*LABELLED, *OTHERS]))
-    shutil.copytree(FOLDER / "component", folder / "tidegate")
-    done = subprocess.run([program("kustomize", "kustomize"), "build", folder], stdout=subprocess.PIPE, check=True)
-    return {each["metadata"]["name"]: each for each in yaml.safe_load_all(done.stdout)}
 
 
 @pytest.fixture(scope="module")

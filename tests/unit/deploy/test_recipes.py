@@ -11,7 +11,7 @@ import yaml
 from tests.support.complaints.table import as_table
 from tests.support.programs import program
 from tests.support.recipes import PAGE, blocks
-from tests.unit.deploy.test_kubernetes import VERSIONS, helm
+from tests.unit.deploy.manifests import VERSIONS, helm
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 

@@ -11,7 +11,7 @@ import pytest
 import tidegate
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar import SidecarProcess
-from tests.unit.sidecar.connections.test_upgrade import change
+from tests.unit.sidecar.connections.process import change
 
 
 @pytest.mark.ci

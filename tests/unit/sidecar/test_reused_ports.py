@@ -5,12 +5,12 @@ import asyncio
 import pytest
 from kio.schema.metadata.v12 import MetadataResponse
 
-from tests.support.address import Address
 from tests.support.fake_broker import FakeBroker, FakeCluster
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
+from tests.unit.sidecar.advertised import advertised, clusters_reached
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.values import PortRange
@@ -67,20 +67,6 @@ async def test_a_broker_is_in_repeated_responses_once_it_has_a_port(monkeypatch:
             retry()
             later = await client.ask(ALL_TOPICS, MetadataResponse)
             assert {broker.node_id for broker in later.brokers} == {1, 3, 4, 5}
-
-
-async def metadata(address):
-    async with await RawConnection.open(address) as client:
-        return await client.ask(ALL_TOPICS, MetadataResponse)
-
-
-async def advertised(bootstrap):
-    return {broker.node_id: Address(broker.host, broker.port) for broker in (await metadata(bootstrap)).brokers}
-
-
-async def clusters_reached(bootstrap):
-    """Returns the id of the cluster that a client finds at the address of each broker."""
-    return {node_id: (await metadata(at)).cluster_id for node_id, at in (await advertised(bootstrap)).items()}
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,6 @@ ELECTION = ElectionState(leader_epoch=1, leader_id=1)
 WRITER = """
 import sys
 from pathlib import Path
-from tests.unit.backend.storage.test_files import ELECTION, opened
 from tests.unit.backend.storage.batches import batch
 storage = opened(Path(sys.argv[1]))
 storage.write_election_state(ELECTION)
@@ -34,7 +33,6 @@ ENTERER = """
 import sys
 from pathlib import Path
 from tidegate.backend.storage.errors import WrongDirectory
-from tests.unit.backend.storage.test_files import opened
 for _ in sys.stdin:
     try:
         opened(Path(sys.argv[1]))

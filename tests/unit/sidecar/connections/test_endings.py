@@ -13,37 +13,22 @@ from tests.support.fake_broker import FakeBroker, FakeCluster
 from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar_app import FAST, serving
 from tests.support.waiting import until
-from tests.unit.sidecar.connections.test_delivery import produce, scene
-from tests.unit.sidecar.net.brokers.test_streamed_responses import fetch_request, streamed
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.connections.delivery import produce, scene
+from tests.unit.sidecar.connections.endings import ACKNOWLEDGED, connected, hang, response
+from tests.unit.sidecar.net.brokers.fetches import fetch_request, streamed
+from tests.unit.sidecar.net.traffic import request
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.net.backoff import has_left
 
 LIST_GROUPS = request(ApiKey.LIST_GROUPS, 3, {})
-ACKNOWLEDGED = request(ApiKey.PRODUCE, 9, {"acks": 1})
 
 
 def named(software):
     if software is None:
         return request(ApiKey.API_VERSIONS, 0, {})
     return request(ApiKey.API_VERSIONS, 3, {"client_software_name": software})
-
-
-def hang(broker):
-    """The broker responds to nothing until the result is set."""
-    resumed = asyncio.Event()
-
-    def late(handler):
-        async def respond(ask):
-            await resumed.wait()
-            return handler(ask)
-
-        return respond
-
-    broker.handlers = {key: late(each) for key, each in (broker.handlers | {ApiKey.PRODUCE: lambda ask: {}}).items()}
-    return resumed
 
 
 def reset(connection):
@@ -75,18 +60,6 @@ def ending_of_socket(client):
     except (ConnectionResetError, ssl.SSLEOFError):
         return received, "reset"
     return received, "close"
-
-
-@contextlib.asynccontextmanager
-async def connected(address, *requests):
-    reader, writer = await asyncio.open_connection(*address)
-    with contextlib.closing(writer):
-        writer.write(b"".join(requests))
-        yield reader, writer
-
-
-async def response(reader):
-    return await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
 
 
 async def fence(cluster, sidecar, node_id):

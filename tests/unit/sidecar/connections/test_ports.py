@@ -11,28 +11,13 @@ from tests.support.fake_login import FakeSasl
 from tests.support.raw_client import PlainLogin, RawClientError, RawConnection
 from tests.support.sidecar_app import SLOW, serving
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.connections.process import refuses, until_port
+from tests.unit.sidecar.net.traffic import request
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.brokers import broker_probe, discovery, reachability
 
 pytestmark = pytest.mark.row("6.4")
-
-
-def refuses(address):
-    try:
-        socket.create_connection(address, PATIENCE_S).close()
-    except ConnectionRefusedError:
-        return True
-    except ConnectionResetError:
-        pass
-    return False
-
-
-async def until_port(address, *, refusing):
-    async with asyncio.timeout(PATIENCE_S):
-        while refuses(address) != refusing:  # noqa: ASYNC110 - only a connection tells
-            await asyncio.sleep(0.02)
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.brokers import broker_connection
 

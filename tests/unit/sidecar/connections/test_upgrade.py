@@ -5,7 +5,6 @@ import os
 import signal
 import socket
 import sys
-import urllib.request
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -17,8 +16,8 @@ from tests.support.kafka.ports import HOST, free_ports
 from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar import SidecarProcess
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.connections.test_ports import refuses, until_port
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.connections.process import change, get, refuses, until_port, upgraded
+from tests.unit.sidecar.net.traffic import request
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import SidecarConfig
@@ -37,23 +36,6 @@ async def cluster():
 async def sidecar(cluster):
     with await asyncio.to_thread(SidecarProcess, str(cluster.brokers[1].address)) as found:
         yield found
-
-
-async def upgraded(sidecar, until_line="tidegate ready"):
-    start = len(sidecar.log)
-    os.kill(sidecar.pid, signal.SIGUSR2)
-    return await asyncio.to_thread(sidecar.wait_for_line, until_line, start=start, timeout_s=PATIENCE_S)
-
-
-def change(sidecar, section, **keys):
-    tree = yaml.safe_load(sidecar.file.read_text())
-    (tree[section][0] if section == "listeners" else tree[section]).update(keys)
-    sidecar.file.write_text(yaml.safe_dump(tree))
-
-
-def get(address, path):
-    with urllib.request.urlopen(f"http://{address}{path}", timeout=PATIENCE_S) as response:
-        return yaml.safe_load(response)
 
 
 @pytest.mark.slow

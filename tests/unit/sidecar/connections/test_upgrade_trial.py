@@ -9,8 +9,8 @@ from tests.support.fake_login import FakeSasl
 from tests.support.issuer import Issuer
 from tests.support.kdc import REALM, Kdc, accept_kerberos
 from tests.support.sidecar import SidecarProcess
-from tests.unit.sidecar.connections.test_upgrade import upgraded
-from tests.unit.sidecar.net.credentials.test_secret_file import is_served
+from tests.unit.sidecar.connections.process import upgraded
+from tests.unit.sidecar.net.credentials.logins import is_served
 from tests.unit.sidecar.running import running, settings
 from tidegate.config.values import HostPort
 from tidegate.sidecar import trial_connection

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import Any, Final
 
-from tests.unit.sidecar.net.brokers.test_streamed_responses import fetch_response
+from tests.unit.sidecar.net.brokers.fetches import fetch_response
 from tidegate.codec import encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState

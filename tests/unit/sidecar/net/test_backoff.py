@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.net.test_closing import connected, transport_of
+from tests.unit.sidecar.net.tcp_pair import connected, transport_of
 from tidegate.sidecar.net.backoff import (
     BACKOFF_S_MAX,
     BACKOFF_S_MIN,

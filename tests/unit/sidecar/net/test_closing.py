@@ -10,15 +10,8 @@ import pytest
 
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to, sleep_until
 from tests.support.waiting import PATIENCE_S, until
+from tests.unit.sidecar.net.tcp_pair import connected, transport_of
 from tidegate.sidecar.net import closing
-
-
-@contextlib.contextmanager
-def connected():
-    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as ours:
-        theirs, _ = server.accept()
-        with theirs:
-            yield ours, theirs
 
 
 def test_bytes_that_only_our_kernel_has_are_unsent():
@@ -45,10 +38,6 @@ def test_a_peer_is_stalled_only_if_it_reads_nothing(monkeypatch, read_bytes, out
         unsent_bytes -= read_bytes
         due.pop()()
     assert outcomes == [outcome]
-
-
-def transport_of(connection, **methods):
-    return SimpleNamespace(get_extra_info={"socket": connection}.get, **methods)
 
 
 def test_macos_is_asked_for_its_unsent_bytes_by_a_socket_option(monkeypatch):

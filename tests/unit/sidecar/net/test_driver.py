@@ -10,6 +10,7 @@ from tests.support.waiting import until
 from tests.unit.sidecar.net.brokers.network import SILENCE, delay, failure, ignore
 from tests.unit.sidecar.net.fakes import Harness
 from tests.unit.sidecar.net.messages import request
+from tests.unit.sidecar.net.scripts import strings
 from tests.unit.sidecar.net.simulated_sidecar import (
     CREATE,
     FEW_PROBES,
@@ -23,7 +24,6 @@ from tests.unit.sidecar.net.simulated_sidecar import (
     simulated,
 )
 from tests.unit.sidecar.net.string_socket import whole
-from tests.unit.sidecar.net.test_fast_path import strings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.config.sidecar import Limits

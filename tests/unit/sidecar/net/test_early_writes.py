@@ -6,8 +6,8 @@ import pytest
 
 from tests.unit.sidecar.net.fakes import Harness
 from tests.unit.sidecar.net.messages import request
+from tests.unit.sidecar.net.scripts import apply, finish, strings
 from tests.unit.sidecar.net.string_socket import Socket, whole
-from tests.unit.sidecar.net.test_fast_path import apply, finish, strings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 

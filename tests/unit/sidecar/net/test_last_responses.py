@@ -12,7 +12,7 @@ from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import until
-from tests.unit.sidecar.net.test_wire import held_read, mine, request
+from tests.unit.sidecar.net.traffic import held_read, mine, request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.interfaces import ClientHandle
 

@@ -9,8 +9,8 @@ from unittest.mock import patch
 import pytest
 
 from tests.unit.sidecar.net.messages import REQUESTS
+from tests.unit.sidecar.net.scripts import Script, check_results, finish, harness_for, strings
 from tests.unit.sidecar.net.string_socket import whole
-from tests.unit.sidecar.net.test_fast_path import Script, check_results, finish, harness_for, strings
 from tidegate.codec.pausing import Pausing
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.messages.requests import read_request

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.support.simulated_time import elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.fakes import Harness
+from tests.unit.sidecar.net.fakes import Harness, catch_up
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
@@ -45,15 +45,6 @@ async def harness() -> AsyncIterator[Harness]:
         found = Harness(feed=lambda data: iter((data,)), limits=Limits(), carries_state=False, expose_state=False)
         found.opens()
         yield found
-
-
-async def catch_up(harness: Harness) -> None:
-    """Responds to all outstanding probes, and to those that follow; opens requested channels."""
-    for _ in range(3):
-        harness.waits(30)
-        for step in (harness.headed, lambda: harness.probed(1), lambda: harness.probed(2), harness.channel):
-            step()
-            await harness.settle()
 
 
 async def turn_until_rest(harness: Harness) -> int:

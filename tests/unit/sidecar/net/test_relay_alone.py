@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from tests.unit.sidecar.net.lone_relay import FETCH, OPAQUE, READ, SILENT, UNKNOWN, LoneRelay, Notes, answering, asking
-from tests.unit.sidecar.net.test_relay import response
+from tests.unit.sidecar.net.wired import response
 from tidegate.codec import CodecError
 from tidegate.codec.frames import frame
 from tidegate.sidecar.core.messages.disposition import plain_request

@@ -13,7 +13,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.test_relay import FETCH, OPAQUE, wired
+from tests.unit.sidecar.net.wired import FETCH, OPAQUE, wired
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame

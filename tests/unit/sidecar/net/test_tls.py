@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from tests.support.certificates import Authority
 from tests.support.simulated_time import elapsed_s, in_simulated_time, sleep_until
 from tests.support.waiting import until
-from tests.unit.sidecar.security.test_tls import trusting
+from tests.unit.sidecar.security.secured import trusting
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import server_context
 from tidegate.sidecar.net import tls

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from kio.schema.api_versions.v3 import ApiVersionsResponse
-from kio.schema.metadata.v12 import MetadataRequest, MetadataResponse
+from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
@@ -19,10 +19,10 @@ from tests.support.raw_client import encode_request as framed
 from tests.support.sidecar import NO_BARRIER, PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.waiting import until
+from tests.unit.sidecar.net.traffic import ALL_TOPICS, held_read, mine, request
 from tidegate.codec import decode_response as decode_body
-from tidegate.codec import encode_request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.headers import RequestHeader, encode_request_header, response_body_offset
+from tidegate.codec.headers import response_body_offset
 from tidegate.codec.registry import known_versions
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.sidecar import Listener as ListenerConfig
@@ -33,22 +33,6 @@ from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.credentials.access import Access
 
 pytestmark = pytest.mark.ci
-
-ALL_TOPICS = MetadataRequest(topics=None, allow_auto_topic_creation=False, include_topic_authorized_operations=False)
-
-
-def request(
-    key: int, version: int, body: dict[str, Any] | None = None, *, correlation_id: int = 7, **header: Any
-) -> bytes:
-    head = RequestHeader(
-        api_key=key, api_version=version, correlation_id=correlation_id, client_id="raw-client", **header
-    )
-    payload = encode_request_header(head) + (encode_request(key, version, body) if body is not None else b"")
-    return struct.pack(">i", len(payload)) + payload
-
-
-def mine(cluster: FakeCluster, node_id: int = 1) -> list[FakeRequest]:
-    return [request for request in cluster.brokers[node_id].asked if request.client_id == "raw-client"]
 
 
 @pytest.fixture
@@ -69,18 +53,6 @@ async def sidecar(cluster: FakeCluster) -> AsyncIterator[ServingSidecar]:
 async def client(sidecar: ServingSidecar) -> AsyncIterator[RawConnection]:
     async with await RawConnection.open(sidecar.nodes[1]) as found:
         yield found
-
-
-async def held_read(sidecar: ServingSidecar, cluster: FakeCluster, client: RawConnection) -> int:
-    """Makes a Metadata request wait; returns the offset that a broker must reach."""
-    await client.ask(ALL_TOPICS, MetadataResponse)
-    (session,) = sidecar.app.driver.core.sessions
-    offset = cluster.commit(seen_by=())
-    await until(lambda: not session.bound.brokers)
-    session.bound.visible = offset
-    await client.send(ALL_TOPICS)
-    await until(lambda: bool(sidecar.app.driver.core.gate.held))
-    return offset
 
 
 # Ports
@@ -389,12 +361,12 @@ async def test_probes_use_supported_versions_and_create_no_topics(cluster: FakeC
     for broker in cluster.brokers.values():
         own = [request for request in broker.asked if request.client_id == "tidegate"]
         assert own
-        for request in own:
-            low, high = broker.versions[request.api_key]
-            assert low <= request.api_version <= high, request
-            if request.api_key == ApiKey.METADATA:
-                assert request.body is not None
-                assert (request.body["topics"], request.body["allow_auto_topic_creation"]) == ([], False)
+        for asked in own:
+            low, high = broker.versions[asked.api_key]
+            assert low <= asked.api_version <= high, asked
+            if asked.api_key == ApiKey.METADATA:
+                assert asked.body is not None
+                assert (asked.body["topics"], asked.body["allow_auto_topic_creation"]) == ([], False)
 
 
 @pytest.mark.row("4.7")

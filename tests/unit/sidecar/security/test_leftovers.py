@@ -19,7 +19,7 @@ from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar_app import serving
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.security.test_tls import secured, to_cluster, trusting
+from tests.unit.sidecar.security.secured import secured, to_cluster, trusting
 from tidegate.sidecar.net.clients.acceptor import FIRST_RESPONSES_MAX
 from tidegate.sidecar.net.tls import TlsTransport
 

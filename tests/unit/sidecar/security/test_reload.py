@@ -24,6 +24,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
+from tests.unit.sidecar.security.secured import METADATA, until_closed
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.load import from_arguments, load_sidecar
@@ -34,8 +35,6 @@ from tidegate.sidecar import logs, reloading
 from tidegate.sidecar.app import App
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.process import serve
-
-METADATA = (ApiKey.METADATA, 12, {"topics": [], "allow_auto_topic_creation": False})
 
 pytestmark = [pytest.mark.ci, pytest.mark.row("6.2")]
 
@@ -171,13 +170,6 @@ async def test_clients_are_verified_again_one_after_the_other(at: Scene, monkeyp
         await at.app.reload()
         await until_closed(first)
         await second.ask(*METADATA)
-
-
-async def until_closed(client: StateClient) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
-            while True:
-                await client.ask(*METADATA)
 
 
 @pytest.mark.logs("its certificate was verified with a former")

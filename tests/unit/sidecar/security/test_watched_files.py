@@ -8,7 +8,7 @@ import pytest
 from tests.support.certificates import Authority
 from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
-from tests.unit.sidecar.security.test_reload import METADATA, until_closed
+from tests.unit.sidecar.security.secured import METADATA, until_closed
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context, files_of
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.sidecar.core.cluster.scripted import Scripted, level_with_head
 from tests.unit.sidecar.core.conversation import PROBE_SETTINGS, Conversation, address, quorum
-from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.routing.starts import CREATE, METADATA, at_rest
 from tidegate.sidecar.core.cluster import guarantee, support
 from tidegate.sidecar.core.cluster.events import HeadFailed, LoginRefused, ProbeDelayed, ProbeOpened
 from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of, obstacle_of

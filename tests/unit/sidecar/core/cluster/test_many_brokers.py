@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import quorum
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import PROVEN, conversation, written
+from tests.unit.sidecar.core.routing.writes.steps import PROVEN, conversation, written
 
 
 def test_an_idle_probe_costs_the_same():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.sidecar.core.exchanges.test_connection import Line, channel
+from tests.unit.sidecar.core.exchanges.line import Line, channel
 from tidegate.codec import encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, encode_request_header

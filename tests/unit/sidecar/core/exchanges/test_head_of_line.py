@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.sidecar.core.exchanges.test_connection import Line, Relay
+from tests.unit.sidecar.core.exchanges.line import Line, Relay
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges import head_of_line
 from tidegate.sidecar.core.messages.disposition import plain_request

@@ -4,7 +4,7 @@ from dataclasses import asdict
 
 import pytest
 
-from tests.unit.sidecar.core.exchanges.test_connection import Line, follows
+from tests.unit.sidecar.core.exchanges.line import Line, follows
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.recent_reads import RecentReads

@@ -4,10 +4,11 @@ from typing import Any, Final
 
 import pytest
 
-from tidegate.codec import decode_response, encode_response
+from tests.unit.sidecar.core.messages.sample_responses import broker, ports, response
+from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.headers import ResponseHeader, encode_response_header, response_body_offset
+from tidegate.codec.headers import response_body_offset
 from tidegate.codec.pausing import finish
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.cluster.ids import NodeId
@@ -19,24 +20,9 @@ FIND_COORDINATOR, METADATA = ApiKey.FIND_COORDINATOR, ApiKey.METADATA
 UNAVAILABLE: Final = int(ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
 
-def ports(*node_ids: int, last: int = 19104, **more: Any) -> NodePorts:
-    found = NodePorts(19101, last, advertised_host="sidecar", **more)
-    found.assign(map(NodeId, node_ids), present=node_ids)
-    return found
-
-
-def response(key: int, version: int, value: dict[str, Any]) -> bytes:
-    header = encode_response_header(ResponseHeader(correlation_id=7), key, version)
-    return header + encode_response(key, version, value)
-
-
 def rewritten(key: int, version: int, value: dict[str, Any], at: NodePorts) -> dict[str, Any]:
     payload = finish(read_response(response(key, version, value), key, version, at)).payload
     return decode_response(key, version, payload, response_body_offset(payload, key, version))
-
-
-def broker(node_id: int) -> dict[str, Any]:
-    return {"node_id": node_id, "host": f"kafka-{node_id}", "port": 9092, "rack": None}
 
 
 @pytest.mark.row("2.2")

@@ -5,11 +5,10 @@ import tracemalloc
 
 import pytest
 
-from tidegate.codec import CodecError, encode_request
+from tests.unit.sidecar.core.messages.sample_requests import PRODUCE_VERSIONS, produce
+from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.frames import SIZE_BYTES, frame
-from tidegate.codec.headers import RequestHeader, encode_request_header
-from tidegate.codec.registry import known_versions
+from tidegate.codec.frames import SIZE_BYTES
 from tidegate.sidecar.core.messages.disposition import (
     Disposition,
     classify,
@@ -19,18 +18,6 @@ from tidegate.sidecar.core.messages.disposition import (
     plain_request,
 )
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
-
-PRODUCE_VERSIONS = known_versions(ApiKey.PRODUCE)
-
-
-def produce(
-    version: int, correlation_id: int, *, acks: int = 1, client_id: str = "app", transaction: str | None = None
-) -> bytes:
-    header = RequestHeader(
-        api_key=ApiKey.PRODUCE, api_version=version, correlation_id=correlation_id, client_id=client_id
-    )
-    body = {"acks": acks, "timeout_ms": correlation_id} | ({"transactional_id": transaction} if transaction else {})
-    return frame(encode_request_header(header) + encode_request(ApiKey.PRODUCE, version, body))
 
 
 @pytest.mark.parametrize("version", PRODUCE_VERSIONS)

@@ -2,12 +2,9 @@
 
 import pytest
 
+from tests.unit.sidecar.core.messages.sample_requests import payload_of
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.compiled import encoder
-from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.codec.pausing import PAUSE_BYTES, finish
-from tidegate.codec.registry import request_table
-from tidegate.codec.use_requests import BEGINNINGS
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource, any_of
 from tidegate.sidecar.core.messages.named import ELEMENTS_MAX, named_by_use
 from tidegate.sidecar.core.messages.requests import read_request
@@ -25,11 +22,6 @@ def exactly(*names):
 
 def beginning(*names):
     return Names(prefixes=frozenset(names))
-
-
-def payload_of(api_key, version, body):
-    header = RequestHeader(api_key=api_key, api_version=version, correlation_id=1, client_id="c")
-    return encode_request_header(header) + encoder(BEGINNINGS.get(api_key) or request_table(api_key), version)(body)
 
 
 USES = [

@@ -3,34 +3,15 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import topics as by_name
-from tests.unit.sidecar.core.messages.test_named import payload_of
+from tests.unit.sidecar.core.messages.sample_requests import metadata, payload_of, read
 from tidegate.codec import decode_request, encode_request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.headers import RequestHeader, encode_request_header, peek_request, request_body_offset
-from tidegate.codec.pausing import PAUSE_BYTES, finish
-from tidegate.sidecar.core.exchanges.exchange import Request
+from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource
 from tidegate.sidecar.core.messages.named import ELEMENTS_MAX
-from tidegate.sidecar.core.messages.requests import payload_to_send, read_only_version, read_request
+from tidegate.sidecar.core.messages.requests import payload_to_send, read_only_version
 from tidegate.sidecar.core.sessions.apis import SessionEffect
-
-
-def metadata(topic: str | None, *, correlation_id: int = 7, version: int = 12, token: int | None = None) -> bytes:
-    state = None if token is None else ConsistencyState(cluster_id="c", consistency_token=token)
-    header = RequestHeader(
-        api_key=ApiKey.METADATA,
-        api_version=version,
-        correlation_id=correlation_id,
-        client_id="client",
-        consistency_state=state,
-    )
-    topics = None if topic is None else [{"name": topic}]
-    return encode_request_header(header) + encode_request(ApiKey.METADATA, version, {"topics": topics})
-
-
-def read(payload: bytes) -> Request:
-    return finish(read_request(payload))
 
 
 @pytest.mark.parametrize("version", [3, 12])

@@ -4,10 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.unit.sidecar.core.messages.test_addresses import broker, ports, response
-from tests.unit.sidecar.core.messages.test_named import payload_of
-from tests.unit.sidecar.core.messages.test_requests import metadata, read
-from tests.unit.sidecar.core.messages.test_versions import offered
+from tests.unit.sidecar.core.messages.sample_requests import metadata, payload_of, read
+from tests.unit.sidecar.core.messages.sample_responses import broker, offered, ports, response
 from tidegate.codec import decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from tests.support.message_values import values
 from tests.support.steps import steps_of
+from tests.unit.sidecar.core.messages.sample_responses import KEY, offered
 from tidegate.codec import CodecError, decode_response, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -36,14 +37,7 @@ from tidegate.sidecar.core.messages.versions import (
 from tidegate.sidecar.core.sessions.apis import GATED_READS
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 
-KEY: Final = ApiKey.API_VERSIONS
 UNSUPPORTED: Final = int(ErrorCode.UNSUPPORTED_VERSION)
-
-
-def offered(versions: dict[int, tuple[int, int]], api_version: int = 3, **more: Any) -> bytes:
-    apis = [{"api_key": k, "min_version": low, "max_version": high} for k, (low, high) in versions.items()]
-    header = encode_response_header(ResponseHeader(correlation_id=7), KEY, api_version)
-    return header + encode_response(KEY, api_version, {"error_code": 0, "api_keys": apis, **more})
 
 
 def narrowed(versions: dict[int, tuple[int, int]], api_version: int = 3) -> dict[int, tuple[int, int]]:

@@ -2,24 +2,19 @@
 
 import pytest
 
-from tidegate.codec import encode_request, encode_response
+from tests.unit.sidecar.core.messages.sample_requests import request
+from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
+from tidegate.codec.headers import ResponseHeader, encode_response_header
 from tidegate.codec.pausing import PAUSE_BYTES, finish
-from tidegate.codec.registry import known_versions, request_table
+from tidegate.codec.registry import request_table
 from tidegate.sidecar.core.messages.requests import read_request
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome, write_outcome
 from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, SessionEffect
 
 CHANGED, FAILED, ALREADY_SO, NOTHING = WriteOutcome
 WRITES = [key for key, of in TRAITS.items() if of.kind is Kind.WRITE and of.session_effect is not SessionEffect.NONE]
-
-
-def request(api_key, **body):
-    version = max(known_versions(api_key))
-    header = RequestHeader(api_key=api_key, api_version=version, correlation_id=1, client_id="client")
-    return finish(read_request(encode_request_header(header) + encode_request(api_key, version, body)))
 
 
 def outcome(sent, body):

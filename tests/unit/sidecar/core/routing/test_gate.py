@@ -3,28 +3,12 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.starts import ACLS, CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.events import ChannelCongested
 from tidegate.sidecar.core.routing.reads.busy_channels import WAIT_MS_MAX
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
-
-METADATA, CREATE, ACLS = ApiKey.METADATA, ApiKey.CREATE_TOPICS, ApiKey.CREATE_ACLS
-
-
-def at_rest(talk: Conversation, *node_ids: int, at: int = 10) -> None:
-    """Brokers are up and caught up, and the session of the service has one number and no promise."""
-    talk.up(*node_ids, at=at)
-    client = talk.client(node_ids[0])
-    talk.request(client, METADATA)
-    talk.head(quorum(at))
-    talk.shows(node_ids[0], at)
-    talk.respond(talk.last[-1])
-    talk.close(client)
-    for node_id in node_ids:
-        talk.shows(node_id, at)
-    talk.no_channels()
-    talk.last.clear()
 
 
 def test_a_new_session_waits_for_the_head() -> None:

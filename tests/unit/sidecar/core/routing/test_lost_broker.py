@@ -3,8 +3,8 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation
-from tests.unit.sidecar.core.routing.reads.test_stalls import answered, behind, routed_reads, sends
-from tests.unit.sidecar.core.routing.test_gate import METADATA
+from tests.unit.sidecar.core.routing.reads.steps import answered, behind, routed_reads, sends
+from tests.unit.sidecar.core.routing.starts import METADATA
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.routing.settings import GateSettings, OnTimeout

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
-from tests.unit.sidecar.core.routing.test_busy_brokers import config_of
+from tests.unit.sidecar.core.routing.reads.steps import answered, sends
+from tests.unit.sidecar.core.routing.starts import config_of
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings

@@ -7,10 +7,10 @@ import pytest
 
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.exchanges.test_connection import Line
-from tests.unit.sidecar.core.routing.reads.test_position_waits import responded
-from tests.unit.sidecar.core.routing.test_gate import METADATA, at_rest
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, writes
+from tests.unit.sidecar.core.exchanges.line import Line
+from tests.unit.sidecar.core.routing.reads.steps import responded
+from tests.unit.sidecar.core.routing.starts import METADATA, at_rest
+from tests.unit.sidecar.core.routing.writes.steps import conversation, writes
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.actions import Outcome, Released
 from tidegate.sidecar.core.exchanges.turn import Turn

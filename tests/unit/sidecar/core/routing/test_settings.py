@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.unit.sidecar.core.routing.test_busy_brokers import config_of
+from tests.unit.sidecar.core.routing.starts import config_of
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core_settings import gate_settings
 

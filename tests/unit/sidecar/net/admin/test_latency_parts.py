@@ -16,7 +16,7 @@ from tests.support.raw_client import RawConnection
 from tests.support.sidecar import NO_BARRIER
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.support.waiting import until
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Probe
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId

@@ -10,10 +10,11 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
+from tests.unit.sidecar.net.admin.fake_timer import FakeTimer
 from tests.unit.sidecar.net.fakes import Harness
+from tests.unit.sidecar.net.scripts import strings
 from tests.unit.sidecar.net.string_socket import whole
-from tests.unit.sidecar.net.test_fast_path import strings
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.events import ProbeClosed, ProbeOpened
@@ -32,18 +33,6 @@ from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.readiness_log import ReadinessLog
 
 log = logging.getLogger("tidegate.test")
-
-
-class FakeTimer:
-    """A timer that the test fires."""
-
-    def __init__(self, delay_s: float, ring: Callable[[], None]) -> None:
-        self.delay_s = delay_s
-        self.ring = ring
-        self.cancelled = False
-
-    def cancel(self) -> None:
-        self.cancelled = True
 
 
 class ThrottledLog:

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 from tests.support.fake_broker import FakeCluster
 from tests.support.simulated_time import elapsed_s
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.files import Inline
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -287,3 +288,17 @@ def plain_login(user="alice"):
 def logged(caplog):
     """Returns the level and the text of each line of the product."""
     return [(each.levelname, each.getMessage()) for each in caplog.records if each.name.startswith("tidegate")]
+
+
+def checks_ids(cluster, broker, reached):
+    """Refuses other ids as Kafka 4.4 does; ``reached`` returns the node that a named request gets to."""
+    respond = broker.handlers[ApiKey.API_VERSIONS]
+
+    def checked(request):
+        if request.api_version == 5:
+            named = request.body["cluster_id"], request.body["node_id"]
+            if named != (cluster.cluster_id, reached()):
+                return {"error_code": ErrorCode.REBOOTSTRAP_REQUIRED}
+        return respond(request)
+
+    broker.handlers[ApiKey.API_VERSIONS] = checked

@@ -5,7 +5,7 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
-from tests.unit.sidecar.net.brokers.test_new_leaders import has_session
+from tests.unit.sidecar.net.brokers.fetches import has_session
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.messages.assignments import reveals_metadata

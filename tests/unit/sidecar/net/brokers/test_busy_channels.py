@@ -1,51 +1,23 @@
 """No routed read queues behind another client's, with default settings but for the write barrier."""
 
-import contextlib
 import errno
 
 import pytest
 
-from tests.support.simulated_time import elapsed_s, in_simulated_time, sleep_until
+from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import SILENCE, delay, wait
-from tests.unit.sidecar.net.brokers.test_channels import idle_until, routing
+from tests.unit.sidecar.net.brokers.routed_reads import LARGE_S, idle_until, open_channels, with_large_reads
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import METADATA, about
 from tidegate.codec.api_keys import ApiKey
 
 LARGE = request(ApiKey.DESCRIBE_CONFIGS, 4, 7, {"resources": [{"resource_type": 2}]}, about="reader")
-LARGE_S = 0.9
-
-
-@contextlib.asynccontextmanager
-async def with_large_reads(network, user=None):
-    """Yields a sidecar that routes to broker 1, where DescribeConfigs takes long, and a function that connects."""
-    async with routing(network, user) as (sidecar, client):
-        broker = sidecar.brokers[1]
-        broker.handlers[ApiKey.DESCRIBE_CONFIGS] = lambda _: {}
-        delay(broker, ApiKey.DESCRIBE_CONFIGS, LARGE_S)
-        for each in sidecar.brokers.values():
-            each.versions[ApiKey.DESCRIBE_CONFIGS] = (0, 4)
-
-        async def connect():
-            client = await sidecar.connect(2)
-            if user:
-                await client.log_in(user)
-            return client
-
-        await client.ask(METADATA)
-        await sleep_until(2)
-        await sidecar.app.driver.look()
-        yield sidecar, connect
 
 
 async def seconds_of(client, read=METADATA):
     began_s = elapsed_s()
     assert await client.ask(read) is not None
     return elapsed_s() - began_s
-
-
-def open_channels(network):
-    return [wire for wire in network.open_wires if b"reader" in wire.written]
 
 
 @pytest.mark.parametrize("user", [None, "bob"])

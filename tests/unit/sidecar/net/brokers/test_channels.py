@@ -8,45 +8,19 @@ from collections.abc import Sized
 
 import pytest
 
-from tests.support.simulated_time import elapsed_s, in_simulated_time, skip_to, sleep_until
+from tests.support.simulated_time import elapsed_s, in_simulated_time, sleep_until
 from tests.unit.sidecar.net.brokers.network import ignore, logged
-from tests.unit.sidecar.net.simulated_sidecar import (
-    CREATE,
-    FETCH,
-    METADATA,
-    NO_BARRIER,
-    about,
-    instant,
-    simulated,
-    with_logins,
-)
+from tests.unit.sidecar.net.brokers.routed_reads import idle_until, routing
+from tests.unit.sidecar.net.simulated_sidecar import FETCH, METADATA, about, instant
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.sidecar.net import response_budget
 from tidegate.sidecar.net.response_budget import BYTES_MAX, LARGE_BYTES_MIN, Claim
 
 
-@contextlib.asynccontextmanager
-async def routing(network, user=None, **sasl):
-    """Yields a sidecar, and a client of broker 2 whose reads only broker 1 can answer."""
-    async with simulated(network, consistency=NO_BARRIER, **with_logins(**sasl) if user else {}) as sidecar:
-        client = await sidecar.connect(2)
-        if user:
-            await client.log_in(user)
-        await client.ask(CREATE)
-        yield sidecar, client
-
-
 def channels(network):
     """Returns the connections that have carried a client's read."""
     return [wire for wire in network.wires if b"reader" in wire.written]
-
-
-async def idle_until(time_s):
-    """Skips the probes of the time in between."""
-    await instant()
-    skip_to(time_s)
-    await instant()
 
 
 @in_simulated_time

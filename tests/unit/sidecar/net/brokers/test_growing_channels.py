@@ -2,7 +2,7 @@
 
 from tests.support.simulated_time import in_simulated_time
 from tests.unit.sidecar.net.brokers.network import delay, wait
-from tests.unit.sidecar.net.brokers.test_busy_channels import open_channels, with_large_reads
+from tests.unit.sidecar.net.brokers.routed_reads import open_channels, with_large_reads
 from tests.unit.sidecar.net.simulated_sidecar import METADATA
 from tidegate.codec.api_keys import ApiKey
 

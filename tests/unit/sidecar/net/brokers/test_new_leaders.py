@@ -8,7 +8,8 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
-from tests.support.sidecar_app import ServingSidecar, serving
+from tests.support.sidecar_app import serving
+from tests.unit.sidecar.net.brokers.fetches import has_session
 from tidegate.codec import decode_response, encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import RequestHeader, encode_request_header, response_body_offset
@@ -38,11 +39,6 @@ async def ask(client: RawConnection, key: ApiKey, version: int, client_id: str |
     await client.send_bytes(struct.pack(">i", len(payload)) + payload)
     response = await client.receive_frame()
     return decode_response(key, version, response, response_body_offset(response, key, version))
-
-
-def has_session(sidecar: ServingSidecar) -> bool:
-    """Whether the newest client's session has a promise."""
-    return sidecar.app.driver.clients[-1].connection.session is not None
 
 
 @pytest.mark.row("1")

@@ -7,7 +7,7 @@ from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
 from tests.support.waiting import until
-from tests.unit.sidecar.core.routing.writes.test_leader_waits import MISSING, topic
+from tests.unit.sidecar.core.routing.writes.reader import MISSING, topic
 from tidegate.codec.api_keys import ApiKey
 
 

@@ -8,10 +8,9 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.waiting import until
-from tests.unit.sidecar.net.brokers.network import settle
+from tests.unit.sidecar.net.brokers.network import checks_ids, settle
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.net.brokers import connector, node_check
 from tidegate.sidecar.net.brokers.broker_connection import connect
@@ -23,20 +22,6 @@ from tidegate.sidecar.net.brokers.node_check import RETRY_S
 def _quick_retries(monkeypatch):
     monkeypatch.setattr(node_check, "RETRY_S", 0.01)
     monkeypatch.setattr(connector, "CONNECTS_MAX", 1000)
-
-
-def checks_ids(cluster, broker, reached):
-    """Refuses other ids as Kafka 4.4 does; ``reached`` returns the node that a named request gets to."""
-    respond = broker.handlers[ApiKey.API_VERSIONS]
-
-    def checked(request):
-        if request.api_version == 5:
-            named = request.body["cluster_id"], request.body["node_id"]
-            if named != (cluster.cluster_id, reached()):
-                return {"error_code": ErrorCode.REBOOTSTRAP_REQUIRED}
-        return respond(request)
-
-    broker.handlers[ApiKey.API_VERSIONS] = checked
 
 
 def named(broker):

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.simulated_time import in_simulated_time
 from tests.unit.sidecar.net.brokers.network import amend, wait
-from tests.unit.sidecar.net.brokers.test_channels import routing
+from tests.unit.sidecar.net.brokers.routed_reads import routing
 from tests.unit.sidecar.net.simulated_sidecar import METADATA
 from tidegate.codec.api_keys import ApiKey
 

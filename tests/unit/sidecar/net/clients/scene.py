@@ -9,8 +9,8 @@ from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.core.conversation import response_of
 from tests.unit.sidecar.net import fakes
 from tests.unit.sidecar.net.messages import request
+from tests.unit.sidecar.net.scripts import strings
 from tests.unit.sidecar.net.string_socket import Socket, whole
-from tests.unit.sidecar.net.test_fast_path import strings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.config.sidecar import Limits

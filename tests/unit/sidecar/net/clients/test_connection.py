@@ -4,11 +4,10 @@ import struct
 
 import pytest
 
-from tests.unit.sidecar.net.fakes import Harness
+from tests.unit.sidecar.net.fakes import Harness, catch_up
 from tests.unit.sidecar.net.messages import expected_responses, payloads_of, request, response_to
+from tests.unit.sidecar.net.scripts import apply, strings
 from tests.unit.sidecar.net.string_socket import Socket, whole
-from tests.unit.sidecar.net.test_fast_path import apply, strings
-from tests.unit.sidecar.net.test_piecewise_tasks import catch_up
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.exchanges.lifecycle import Event, State

@@ -9,11 +9,10 @@ from tests.support.simulated_time import in_simulated_time, sleep_until
 from tests.unit.sidecar.net.audit.auditing import auditing
 from tests.unit.sidecar.net.brokers.network import ignore
 from tests.unit.sidecar.net.clients.scene import HEARTBEAT, LOGIN, PEER, READ, VERSIONS, WRITE, connected, produce
-from tests.unit.sidecar.net.fakes import CLUSTER
+from tests.unit.sidecar.net.fakes import CLUSTER, catch_up
 from tests.unit.sidecar.net.messages import STREAM_BYTES_MIN, TOKENS, raw_login, request, response_to
 from tests.unit.sidecar.net.simulated_sidecar import PEER as SIMULATED_PEER
 from tests.unit.sidecar.net.simulated_sidecar import instant, simulated, with_logins
-from tests.unit.sidecar.net.test_piecewise_tasks import catch_up
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.frames import frame

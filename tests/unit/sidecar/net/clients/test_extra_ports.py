@@ -7,8 +7,8 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.waiting import until
+from tests.unit.sidecar.advertised import advertised, clusters_reached
 from tests.unit.sidecar.running import occupied, running, settings
-from tests.unit.sidecar.test_reused_ports import advertised, clusters_reached
 from tidegate.config.load import from_arguments
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import PortRange

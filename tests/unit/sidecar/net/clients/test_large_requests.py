@@ -1,10 +1,9 @@
 """A large request is streamed to the broker, and no other gets between its bytes."""
 
-from tests.unit.sidecar.net.fakes import Harness
+from tests.unit.sidecar.net.fakes import Harness, catch_up
 from tests.unit.sidecar.net.messages import expected_responses, payloads_of, request
+from tests.unit.sidecar.net.scripts import apply, strings
 from tests.unit.sidecar.net.string_socket import whole
-from tests.unit.sidecar.net.test_fast_path import apply, strings
-from tests.unit.sidecar.net.test_piecewise_tasks import catch_up
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 

@@ -9,7 +9,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.net.traffic import request
 from tidegate.codec import encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES

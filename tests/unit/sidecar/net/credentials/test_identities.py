@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.unit.sidecar.net.admin.test_log_throttle import FakeTimer
+from tests.unit.sidecar.net.admin.fake_timer import FakeTimer
 from tidegate.codec import encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode

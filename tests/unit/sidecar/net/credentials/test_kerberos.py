@@ -18,7 +18,7 @@ from tests.support.sidecar_app import serving
 from tests.support.state_client import StateClient
 from tests.support.tunnels import advertise_inner_names, resolve_only_loopback
 from tests.support.waiting import until
-from tests.unit.cli.test_changes import LEVEL, running
+from tests.unit.cli.commands import LEVEL, running
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.faults import ConfigError

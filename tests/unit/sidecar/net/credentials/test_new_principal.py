@@ -12,7 +12,7 @@ from tests.support.issuer import encoded
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
-from tests.unit.sidecar.net.test_wire import request
+from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity, Ssl
 from tidegate.config.tls import server_context

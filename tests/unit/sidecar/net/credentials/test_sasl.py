@@ -5,7 +5,7 @@ import hashlib
 import threading
 import traceback
 from base64 import b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,6 +15,7 @@ import pytest
 from scramp import ScramException, ScramMechanism
 
 from tests.support.command_config import load_security
+from tests.unit.sidecar.net.credentials.logins import Refusal, ScriptedBroker
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.net.credentials.sasl import (
@@ -30,43 +31,6 @@ from tidegate.sidecar.net.credentials.sasl import (
 
 PASSWORD = "pässword of alice"
 SALT = b"0123456789abcdef"
-
-
-class ScriptedBroker:
-    """Responds to SaslHandshake, and to each SaslAuthenticate with the result of ``step``."""
-
-    def __init__(
-        self,
-        step: Callable[[bytes], bytes],
-        *,
-        handshake: Mapping[str, Any] | None = None,
-        authenticate_version: int | None = 2,
-    ) -> None:
-        self.asked: list[tuple[int, int, Mapping[str, Any]]] = []
-        self._step = step
-        self._handshake = handshake or {"error_code": ErrorCode.NONE, "mechanisms": []}
-        self._version = authenticate_version
-
-    async def call(self, api_key: int, api_version: int, body: Mapping[str, Any]) -> dict[str, Any]:
-        self.asked.append((api_key, api_version, body))
-        if api_key == ApiKey.SASL_HANDSHAKE:
-            return dict(self._handshake)
-        assert api_key == ApiKey.SASL_AUTHENTICATE
-        try:
-            return {"error_code": ErrorCode.NONE, "error_message": None, "auth_bytes": self._step(body["auth_bytes"])}
-        except Refusal as refusal:
-            code = ErrorCode.SASL_AUTHENTICATION_FAILED
-            return {"error_code": code, "error_message": refusal.words, "auth_bytes": b""}
-
-    def version(self, api_key: int) -> int | None:
-        assert api_key == ApiKey.SASL_AUTHENTICATE
-        return self._version
-
-
-class Refusal(Exception):
-    def __init__(self, words: str | None) -> None:
-        super().__init__(words)
-        self.words = words
 
 
 def scram_server(

@@ -9,14 +9,8 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.sidecar_app import serving
-from tests.support.state_client import StateClient
 from tests.support.waiting import until
-from tidegate.codec.api_keys import ApiKey
-
-
-async def is_served(sidecar):
-    async with await StateClient.open(sidecar.nodes[1]) as client:
-        return (await client.ask(ApiKey.METADATA, 12, {"topics": []})).body["cluster_id"] == "fake"
+from tests.unit.sidecar.net.credentials.logins import is_served
 
 
 @pytest.mark.ci

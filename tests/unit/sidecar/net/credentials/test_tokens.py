@@ -16,7 +16,7 @@ from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.issuer import LOGIN, Issuer, encoded
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.net.credentials.test_sasl import ScriptedBroker
+from tests.unit.sidecar.net.credentials.logins import ScriptedBroker
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.sidecar import ClusterSecurity, Sasl, Ssl

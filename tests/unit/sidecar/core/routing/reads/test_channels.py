@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
 from tests.unit.sidecar.core.routing.reads.scene import Scene
-from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.routing.starts import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import OpenChannel
 from tidegate.sidecar.core.cluster.events import ChannelClosed

@@ -1,8 +1,8 @@
 """Reads that meet a broker at the moment when the broker turns out to be overloaded."""
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
-from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.routing.reads.steps import answered, sends
+from tests.unit.sidecar.core.routing.starts import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 
 

@@ -2,25 +2,13 @@
 
 import pytest
 
-from tests.unit.sidecar.core.conversation import Conversation, address
+from tests.unit.sidecar.core.conversation import address
 from tests.unit.sidecar.core.routing.reads.scene import Scene
-from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA
+from tests.unit.sidecar.core.routing.reads.steps import responded
+from tests.unit.sidecar.core.routing.starts import CREATE
 from tidegate.sidecar.core.cluster.events import BrokersSeen
 from tidegate.sidecar.core.exchanges.events import ClientClosing, ResponseReceived
 from tidegate.sidecar.core.routing.reads.position_waits import hold_for_position
-
-
-def responded():
-    talk = Conversation(brokers=1)
-    talk.up(1, at=10)
-    talk.all_refuse_head()
-    client = talk.client(1)
-    talk.request(client, METADATA)
-    assert "send Metadata upstream" in talk.shows(1, 10)
-    talk.wait(1000)
-    assert 1 in talk.probes
-    assert talk(ResponseReceived(client.upstream_responded(), b"response")) == []
-    return talk, client
 
 
 def test_a_probe_that_was_sent_before_the_response_arrived_does_not_count():

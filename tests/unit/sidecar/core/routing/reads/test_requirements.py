@@ -6,8 +6,8 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import CLUSTER, quorum, topics
 from tests.unit.sidecar.core.routing.reads.scene import LATER, Scene
-from tests.unit.sidecar.core.routing.reads.test_stalls import sends
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import conversation, writes
+from tests.unit.sidecar.core.routing.reads.steps import sends
+from tests.unit.sidecar.core.routing.writes.steps import conversation, writes
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NEVER

@@ -3,57 +3,16 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.routing.reads.steps import answered, behind, creator, routed_reads, sends
+from tests.unit.sidecar.core.routing.starts import ACLS, CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.events import ResponseBlocked
-from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.routing.reads.stalls import Stalls
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings, OnTimeout
 from tidegate.sidecar.core.sessions.levels import Level
-
-
-def sends(talk: Conversation, client: ClientConnection, api_key: ApiKey) -> Exchange:
-    """A request passes to the client's own broker."""
-    return client.forward(plain_request(api_key, 9), 1, talk.now_ms)
-
-
-def answered(talk: Conversation, exchange: Exchange) -> list[str]:
-    """Its broker answers; the answer leaves, or waits for its turn."""
-    client = exchange.connection
-    assert client.upstream_responded() is exchange
-    if client.is_next(exchange):
-        client.delivered(exchange)
-        return []
-    client.add_response(exchange, b"answer")
-    return talk(ResponseBlocked(client))
-
-
-def creator(talk: Conversation) -> ClientConnection:
-    """A producer that has also created a topic, which no broker has shown yet."""
-    at_rest(talk, 1, 2)
-    client = talk.client(1)
-    sends(talk, client, ApiKey.PRODUCE)
-    answered(talk, client.exchanges[0])
-    talk.request(client, CREATE)
-    talk.respond(talk.last[-1])
-    return client
-
-
-def behind(settings: GateSettings | None = None) -> tuple[Conversation, ClientConnection]:
-    """A producer that reads metadata; its own broker is behind, and no other accepts its login."""
-    talk = Conversation(settings=settings)
-    at_rest(talk, 1, 2)
-    admin, client = talk.client(2), talk.client(1, identity=None)
-    sends(talk, client, ApiKey.PRODUCE)
-    answered(talk, client.exchanges[0])
-    talk.request(admin, CREATE)
-    talk.respond(talk.last[-1])
-    talk.head(quorum(11))
-    assert talk.request(client, METADATA) == []
-    return talk, client
 
 
 def test_acknowledgements_wait_for_the_stall_limit_at_most() -> None:
@@ -197,17 +156,6 @@ def test_a_stalled_read_is_sent_without_a_stamp() -> None:
     assert answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
     assert talk.wait(100) == ["send Metadata upstream"]
     assert talk.last[-1].stamp is None, "it asks for nothing that this broker lacks"
-
-
-def routed_reads(talk: Conversation) -> ClientConnection:
-    """A producer whose own broker is late: its read of metadata went to another one."""
-    client = creator(talk)
-    talk.request(client, METADATA, api_version=12)
-    talk.head(quorum(11))
-    talk.shows(2, 11)
-    assert talk.channel(2, position=11)[-1] == "send Metadata to broker 2"
-    talk.shows(1, 10)
-    return client
 
 
 def test_the_limit_holds_after_a_channel_broke() -> None:

@@ -1,8 +1,8 @@
 """The tokens of sessions: what they include, and which ones a session takes from elsewhere."""
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.routing.reads.test_without_head import away
-from tests.unit.sidecar.core.routing.test_gate import at_rest
+from tests.unit.sidecar.core.routing.reads.steps import away
+from tests.unit.sidecar.core.routing.starts import at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import LoginRefused
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings

@@ -3,22 +3,14 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.routing.reads.steps import away
+from tests.unit.sidecar.core.routing.starts import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import Guarantee, guarantee_of
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.messages.disposition import plain_request
 
 PROBE_SETTINGS = ProbeSettings(timeout_ms=2500)
-
-
-def away(talk: Conversation, *node_ids: int, at: int) -> None:
-    """The controllers have stopped; the brokers answer probes."""
-    while not talk.core.cluster.head_tracker.unavailable:
-        talk.wait(500)
-        for node_id in node_ids:
-            if node_id in talk.probes:
-                talk.probed(node_id, at)
 
 
 def test_a_sidecar_started_without_controllers_serves_metadata() -> None:

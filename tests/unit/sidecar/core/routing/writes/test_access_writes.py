@@ -3,8 +3,8 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
-from tests.unit.sidecar.core.routing.test_gate import ACLS, METADATA
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import grants, patient, reload, wait_until, writes
+from tests.unit.sidecar.core.routing.starts import ACLS, METADATA
+from tests.unit.sidecar.core.routing.writes.steps import grants, patient, reload, wait_until, writes
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes.write import Write

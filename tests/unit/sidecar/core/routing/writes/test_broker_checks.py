@@ -6,8 +6,8 @@ from operator import itemgetter
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum, response_of
-from tests.unit.sidecar.core.messages.test_write_outcomes import request
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import patient, wait_until
+from tests.unit.sidecar.core.messages.sample_requests import request
+from tests.unit.sidecar.core.routing.writes.steps import patient, wait_until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.checks.write_checks import BeginLogin, CheckResult, Describe
 from tidegate.sidecar.core.cluster.ids import OWN

@@ -1,70 +1,34 @@
 """How long a FindCoordinator response waits while the internal topic of groups or transactions is new."""
 
-from dataclasses import replace
-
 import pytest
 
-from tests.unit.sidecar.core.conversation import quorum, response_of
-from tests.unit.sidecar.core.messages.test_named import payload_of
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import patient, wait_until
-from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_at
+from tests.unit.sidecar.core.conversation import quorum
+from tests.unit.sidecar.core.routing.writes.finder import (
+    AGAIN,
+    ASKED,
+    DELIVERED,
+    NOBODY,
+    SHARE,
+    TRANSACTION,
+    Finder,
+    broker,
+    response,
+)
+from tests.unit.sidecar.core.routing.writes.steps import cluster_at, wait_until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.sidecar.core.cluster.events import ProbeDelayed
-from tidegate.sidecar.core.exchanges.events import ResponseReceived
-from tidegate.sidecar.core.messages.disposition import plain_request
 from tidegate.sidecar.core.routing.settings import Barrier
 from tidegate.sidecar.core.routing.writes import coordinator_waits
 from tidegate.sidecar.core.routing.writes.broker_checks import PAUSE_MS_MIN
 from tidegate.sidecar.core.routing.writes.coordinator_waits import NEW_MS, REPEAT_AFTER_MS
 
-FIND = ApiKey.FIND_COORDINATOR
-GROUP, TRANSACTION, SHARE = range(3)
-NOBODY = {"error_code": ErrorCode.COORDINATOR_NOT_AVAILABLE, "node_id": -1, "host": "", "port": -1}
 DENIED = NOBODY | {"error_code": ErrorCode.GROUP_AUTHORIZATION_FAILED}
-ASKED, AGAIN, DELIVERED = ["ask 2: DescribeGroups"], ["send FindCoordinator upstream"], ["deliver"]
 
 
 def released(outcome="proven"):
     return [f"release FindCoordinator: {outcome} (new coordinator)", "deliver"]
-
-
-def broker(node_id=2):
-    return {"node_id": node_id, "host": "sidecar", "port": 19100 + node_id}
-
-
-def response(*found, version=4):
-    """Names these coordinators, for the keys a, b and so on."""
-    coordinators = [each | {"key": key} for key, each in zip("abc", found, strict=False)]
-    return response_of(FIND, version, {**found[0], "coordinators": coordinators})
-
-
-class Finder:
-    """Clients of broker 1 look for coordinators; both brokers are at offset 10."""
-
-    def __init__(self, talk=None, **settings):
-        self.talk = talk or patient(**settings)
-
-    def asks(self, key_type=GROUP, *, version=4, identity=0):
-        payload = payload_of(FIND, version, {"key": "a", "coordinator_keys": ["a"], "key_type": key_type})
-        self.client = self.talk.client(1, identity=identity)
-        self.exchange = self.client.forward(replace(plain_request(FIND, version), payload=payload), 0, self.talk.now_ms)
-        return self
-
-    def gets(self, payload):
-        return self.talk(ResponseReceived(self.client.upstream_responded(), payload))
-
-    def finds(self, *found, key_type=GROUP, version=4):
-        return self.asks(key_type, version=version).gets(response(*found, version=version))
-
-    def finds_after_nobody(self):
-        assert self.finds(NOBODY) + self.talk.wait(REPEAT_AFTER_MS) == AGAIN
-        return self.gets(response(broker()))
-
-    def coordinator_says(self, *errors, node_id=2):
-        results = [{"error_code": ErrorCode[error]} for error in errors]
-        return self.talk.answers(node_id, {"groups": results, "transaction_states": results})
 
 
 @pytest.mark.parametrize("version", [0, 4])

@@ -3,8 +3,7 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum, response_of
-from tests.unit.sidecar.core.routing.writes.test_many_held_writes import heads
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import patient, reload
+from tests.unit.sidecar.core.routing.writes.steps import heads, patient, reload
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.sidecar.core.exchanges.names import Resource, any_of

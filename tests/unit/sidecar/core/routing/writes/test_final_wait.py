@@ -3,8 +3,7 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
-from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import recorded
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import patient, wait_until, writes
+from tests.unit.sidecar.core.routing.writes.steps import patient, recorded, wait_until, writes
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.exchanges.events import ProgramEnded

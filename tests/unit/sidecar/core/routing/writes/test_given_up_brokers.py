@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import patient
+from tests.unit.sidecar.core.routing.writes.steps import patient
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, DelayedOperation

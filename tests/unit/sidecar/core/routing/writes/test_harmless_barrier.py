@@ -3,35 +3,20 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
-from tests.unit.sidecar.core.routing.test_gate import CREATE
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import GIVEN_UP, PROVEN, conversation, writes, written
+from tests.unit.sidecar.core.routing.writes.steps import (
+    GIVEN_UP,
+    PROVEN,
+    conversation,
+    creates,
+    recorded,
+    writes,
+    written,
+)
 from tidegate.sidecar.core.cluster.actions import LogMessage
 from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.routing.settings import Barrier
 
 TIMED_OUT = ["CreateTopics gives up 1, 2: timeout", *GIVEN_UP]
-
-
-def creates(talk, client, *, after_ms=0, **facts):
-    """A client sends a request with these facts, and its broker responds after this time."""
-    talk.request(client, CREATE)
-    for name, value in facts.items():
-        setattr(talk.last[-1].request, name, value)
-    talk.wait(after_ms)
-    return talk.respond(talk.last[-1])
-
-
-def recorded(talk, kind):
-    """Returns a list that gets the core's actions of this kind."""
-    found, handle = [], talk.core.handle
-
-    def record(event, now_ms):
-        actions = handle(event, now_ms)
-        found.extend(action for action in actions if isinstance(action, kind))
-        return actions
-
-    talk.core.handle = record
-    return found
 
 
 def all_show(talk, offset, *, after_ms):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, address, quorum
-from tests.unit.sidecar.core.routing.test_gate import CREATE, at_rest
+from tests.unit.sidecar.core.routing.starts import CREATE, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import BrokersListed, BrokersSeen, ClusterDescribed
 from tidegate.sidecar.core.cluster.head import HEDGE_MS

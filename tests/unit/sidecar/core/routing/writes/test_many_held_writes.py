@@ -8,20 +8,22 @@ import pytest
 
 from tests.support.steps import steps_of
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.routing.test_gate import CREATE, at_rest
-from tests.unit.sidecar.core.routing.writes.test_coordinator_waits import Finder, broker
-from tests.unit.sidecar.core.routing.writes.test_leader_waits import Reader, topic
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
+from tests.unit.sidecar.core.routing.starts import CREATE, at_rest
+from tests.unit.sidecar.core.routing.writes.finder import Finder, broker
+from tests.unit.sidecar.core.routing.writes.reader import Reader, topic
+from tests.unit.sidecar.core.routing.writes.steps import (
     GIVEN_UP,
     PROVEN,
+    cluster_at,
     conversation,
+    found,
     grants,
+    heads,
     serves_topic,
     shows_topic,
     writes,
     written,
 )
-from tests.unit.sidecar.core.routing.writes.test_write_searches import cluster_at, found
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.writes.coordinator_waits import HeldCoordinators
@@ -41,14 +43,6 @@ def holding(count: int, *, connections: int) -> Conversation:
     talk.settle()
     assert len(talk.core.gate.barrier.writes) == count
     return talk
-
-
-def heads(talk: Conversation, offset: int) -> None:
-    """The first was requested before the last write, the second after it."""
-    talk.head(quorum(offset))
-    talk.settle()
-    talk.head(quorum(offset))
-    talk.settle()
 
 
 def another_write(talk: Conversation) -> None:

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
-from tests.unit.sidecar.core.messages.test_write_outcomes import request
-from tests.unit.sidecar.core.routing.test_gate import CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.messages.sample_requests import request
+from tests.unit.sidecar.core.routing.starts import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.exchanges.events import RequestReceived

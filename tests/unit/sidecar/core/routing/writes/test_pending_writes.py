@@ -3,13 +3,18 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum, response_of, topics
-from tests.unit.sidecar.core.messages.test_named import payload_of
-from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA
-from tests.unit.sidecar.core.routing.writes.test_harmless_barrier import recorded
-from tests.unit.sidecar.core.routing.writes.test_many_held_writes import heads
-from tests.unit.sidecar.core.routing.writes.test_uses import COMMIT, OLD, ORDERS, PRODUCE, configures, resumed
-from tests.unit.sidecar.core.routing.writes.test_write_barrier import (
+from tests.unit.sidecar.core.messages.sample_requests import payload_of
+from tests.unit.sidecar.core.routing.starts import ACLS, CREATE, METADATA
+from tests.unit.sidecar.core.routing.writes.steps import (
+    COMMIT,
+    OLD,
+    ORDERS,
+    PRODUCE,
+    configures,
+    heads,
     patient,
+    recorded,
+    resumed,
     serves_topic,
     shows_topic,
     wait_until,

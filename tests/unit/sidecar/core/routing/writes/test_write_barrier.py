@@ -1,73 +1,32 @@
 """How long the response to a metadata write is held, and for which brokers."""
 
-from dataclasses import replace
-from typing import Any
-
 import pytest
 
-from tests.unit.sidecar.core.conversation import PROBE_SETTINGS, Conversation, quorum
-from tests.unit.sidecar.core.routing.reads.test_stalls import answered, sends
-from tests.unit.sidecar.core.routing.test_gate import ACLS, CREATE, METADATA, at_rest
+from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.steps import answered, sends
+from tests.unit.sidecar.core.routing.starts import CREATE, METADATA
+from tests.unit.sidecar.core.routing.writes.steps import (
+    CONFIGS,
+    GIVEN_UP,
+    PROVEN,
+    conversation,
+    grants,
+    patient,
+    reload,
+    serves_topic,
+    shows_topic,
+    wait_until,
+    writes,
+    written,
+)
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import NoAnswer, ResponseBlocked, ResponseReceived, UpstreamClosed
 from tidegate.sidecar.core.routing.purgatory import Progress
-from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
+from tidegate.sidecar.core.routing.settings import Barrier
 
-CONFIGS = ApiKey.INCREMENTAL_ALTER_CONFIGS
 CONFIGS_PROVEN = ["release IncrementalAlterConfigs: proven (write barrier)", "deliver"]
-PROVEN = ["release CreateTopics: proven (write barrier)", "deliver"]
-GIVEN_UP = ["release CreateTopics: given_up (write barrier)", "deliver"]
-
-
-def conversation(
-    barrier: Barrier = Barrier.VISIBLE, *, brokers: int = 2, stall_limit_ms: int | None = 100, held_requests: int = 100
-) -> Conversation:
-    """Brokers at offset 10, and a barrier."""
-    settings = GateSettings(write_barrier=barrier, stall_limit_ms=stall_limit_ms, held_requests_max=held_requests)
-    talk = Conversation(brokers=brokers, settings=settings)
-    at_rest(talk, *range(1, brokers + 1))
-    return talk
-
-
-def patient(barrier=Barrier.EFFECTIVE, *, brokers=2, **settings):
-    """The same where a probe may take minutes, so that time can pass without a broker counting as down."""
-    probes = replace(PROBE_SETTINGS, timeout_ms=600_000)
-    talk = Conversation(
-        brokers=brokers, settings=GateSettings(write_barrier=barrier, **settings), probe_settings=probes
-    )
-    at_rest(talk, *range(1, brokers + 1))
-    return talk
-
-
-def wait_until(talk, now_ms):
-    """Time passes until then."""
-    assert now_ms >= talk.now_ms
-    return talk.wait(now_ms - talk.now_ms)
-
-
-def writes(talk: Conversation, client: ClientConnection) -> list[str]:
-    """A client creates a topic, and its broker responds."""
-    return talk.write(client, CREATE, {"topics": [{"name": "orders"}]}, {"topics": [{"name": "orders"}]})
-
-
-def shows_topic(talk: Conversation, node_id: int) -> list[str]:
-    """A broker that is asked for that topic shows it; broker 2 leads it."""
-    return talk.answers(node_id, {"topics": [{"name": "orders", "partitions": [{"leader_id": 2}]}]})
-
-
-def serves_topic(talk: Conversation, error_code: int = 0) -> list[str]:
-    """Broker 2 responds to ListOffsets for it."""
-    return talk.answers(2, {"topics": [{"name": "orders", "partitions": [{"error_code": error_code}]}]})
-
-
-def written(talk: Conversation, *, at: int = 11) -> ClientConnection:
-    """The same, and the head is known: the brokers have to reach this offset."""
-    client = talk.client(1)
-    assert writes(talk, client) == []
-    assert talk.head(quorum(at)) == []
-    return client
 
 
 def test_response_waits_for_the_last_broker() -> None:
@@ -142,10 +101,6 @@ def test_an_answer_does_not_count_for_the_next_process_of_its_broker() -> None:
     assert talk.down(2) + talk.shows(1, 11) == []
     talk.up(2, at=11)
     assert serves_topic(talk) == PROVEN
-
-
-def grants(talk: Conversation, client: ClientConnection) -> list[str]:
-    return talk.write(client, ACLS, {"creations": [{"resource_name": "orders"}]}, {"results": [{}]})
 
 
 @pytest.mark.parametrize("earlier_is_proven", [True, False])
@@ -398,10 +353,6 @@ def test_broker_that_shows_everything_is_never_stuck() -> None:
     assert talk.head(quorum(11)) == []
     assert talk.shows(1, 11) == []
     assert talk.shows(1, 12) == CONFIGS_PROVEN
-
-
-def reload(talk: Conversation, **changes: Any) -> None:
-    talk.core.reconfigure(replace(talk.core.gate.settings, **changes), sessions_max=100, session_idle_ms=60_000)
 
 
 def test_shorter_timeout_applies_to_held_writes() -> None:
