@@ -102,7 +102,7 @@ async def wait_behind_the_head(sidecar: Running, cluster: FakeCluster) -> None:
         await until(lambda: not session.bound.brokers)
         session.bound.visible = cluster.commit(seen_by=())
         gate = sidecar.app.driver.core.gate
-        patient = gate.settings
+        patient = gate.purgatory.settings
         gate.reconfigure(replace(patient, wait_timeout_ms=300))
         await consumer.send_bytes(METADATA + FETCH)
         await admin.send_bytes(METADATA)

@@ -60,7 +60,7 @@ class ReloadingWorld(World):
         self.scenario = replace(self.scenario, **(loaded | lenient))
         core, of_gate = self.driver.core, {key: value for key, value in loaded.items() if key != "sessions_max"}
         core.reconfigure(
-            replace(core.gate.settings, **of_gate),
+            replace(core.gate.purgatory.settings, **of_gate),
             sessions_max=loaded["sessions_max"],
             session_idle_ms=self.scenario.session_idle_ms,
         )

@@ -416,8 +416,8 @@ class ClientConnection:
         """The exchanges without a response for the client, in order."""
         return [exchange for exchange in self.exchanges if exchange.state is not READY]
 
-    def all_exchanges(self) -> list[Exchange]:
-        """Returns an exchange for each request whose response has not been delivered, also for the relayed ones."""
+    def track_all_exchanges(self) -> list[Exchange]:
+        """Creates exchanges for the relayed requests, and returns all exchanges whose responses are not delivered."""
         self._track_relayed()
         return self.exchanges
 

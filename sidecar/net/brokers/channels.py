@@ -144,7 +144,9 @@ class Channels:
             reads = core.gate.channels.reads_on(known)
             # The core takes a channel without responses for one that hangs. If an earlier one is still on its way to
             # the core, that ends the silence, and reading on would not.
-            is_silent = known in core.gate.channels.silent_for(core.gate.settings.wait_timeout_ms / 4, now_ms())
+            is_silent = known in core.gate.channels.silent_for(
+                core.gate.purgatory.settings.wait_timeout_ms / 4, now_ms()
+            )
             if is_silent and len(reads) <= channel.in_flight:
                 return False
             # Other clients' reads of another kind probably have short responses, which need no room.

@@ -319,7 +319,7 @@ class ClusterClient:
             cluster.handle(closed)
         wanted = cluster.live if self._wants_evidence else self._position_wanted_since
         wants_head = self._wants_head or (self._wants_evidence and cluster.validator.awaits_head)
-        cluster.head_tracker.became_unavailable()
+        cluster.head_tracker.update_unavailable()
         probes.want(frozenset(wanted), head=wants_head)
         delay_ms = probes.send() - turn.now_ms
         for action in turn.actions:

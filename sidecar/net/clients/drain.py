@@ -79,7 +79,7 @@ async def wait_for_writes(driver: Driver, stop_now: asyncio.Event) -> None:
     """Returns once every live broker acts upon the writes that were acknowledged early; the core limits that wait."""
     gate = driver.core.gate
     # A held write becomes a pending one when its client has gone.
-    timeout_s = CLOSE_TIMEOUT_S + gate.settings.wait_timeout_ms / 1000
+    timeout_s = CLOSE_TIMEOUT_S + gate.purgatory.settings.wait_timeout_ms / 1000
     await until(lambda: not has_pending_writes(driver), timeout_s, stop_now)
 
 
@@ -93,12 +93,13 @@ async def wait_for_connections(driver: Driver, timeout_s: float = CLOSE_TIMEOUT_
     """Waits until the closed connections are gone, so that none is left when the event loop ends."""
     counters = driver.counters
 
-    def all_are_gone() -> bool:
+    def give_up_deliveries() -> bool:
+        """Returns whether all connections are gone."""
         for delivery in list(driver.deliveries):
             delivery.give_up("shutdown")
         return not counters.client_connections and not any(counters.broker_connections.values())
 
-    await until(all_are_gone, timeout_s)
+    await until(give_up_deliveries, timeout_s)
 
 
 async def until(done: Callable[[], bool], timeout_s: float, stop_now: asyncio.Event | None = None) -> bool:

@@ -150,7 +150,8 @@ class HandOver:
             is_new = (client.awaits_first_response() or client.connection.awaits_login for client in driver.clients)
             return not (any(listener.acceptor.pending for listener in self._listeners) or any(is_new))
 
-        def all_are_drained() -> bool:
+        def drain_clients() -> bool:
+            """Returns whether all clients are drained."""
             for client in driver.clients:
                 client.drain("drained")
                 # A fetch may wait seconds for records, and is repeated at no cost.
@@ -162,14 +163,15 @@ class HandOver:
             found: list[ClientHandle | Delivery] = [client for client in driver.clients if client.is_delivering]
             return any(sender.sent_acks_zero for sender in (*found, *driver.deliveries))
 
-        def all_are_delivered() -> bool:
+        def close_clients() -> bool:
+            """Returns whether their records are delivered, and their writes proven."""
             for client in driver.clients:
                 client.close("shutdown")
             return not (is_delivering() or has_pending_writes(driver))
 
         await until(all_are_set_up, NEW_CLIENTS_S)
-        await until(all_are_drained, paused_s + responses_s - self._now_s())
-        await until(all_are_delivered, paused_s + PAUSE_S - self._now_s())
+        await until(drain_clients, paused_s + responses_s - self._now_s())
+        await until(close_clients, paused_s + PAUSE_S - self._now_s())
         # A broker need not have closed its side, if its kernel has everything.
         writing = [each.upstream for each in driver.clients if each.sent_acks_zero and not each.closing()]
         for upstream in (*self._undelivered(), *writing):
@@ -186,7 +188,7 @@ def _oldest_request_ms(client: ClientHandle, only: ApiKey | None = None) -> floa
     return min(
         (
             each.arrived_ms
-            for each in client.connection.all_exchanges()
+            for each in client.connection.track_all_exchanges()
             if (each.request.api_key != ApiKey.FETCH if only is None else each.request.api_key == only)
         ),
         default=math.inf,

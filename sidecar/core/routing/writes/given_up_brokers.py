@@ -30,7 +30,6 @@ class GivenUpBrokers:
     """
 
     def __init__(self, purgatory: Purgatory) -> None:
-        self.wait_timeout_ms = purgatory.settings.wait_timeout_ms
         self.node_ids: set[NodeId] = set()
         self._by_api: set[tuple[NodeId, int]] = set()
         self._heads = RecentHeads(purgatory.turn)
@@ -56,9 +55,9 @@ class GivenUpBrokers:
     @property
     def still_awaited(self) -> list[Broker]:
         """The brokers with a position that were not given up."""
-        return self.removed_from(self._cluster.with_position)
+        return self.awaited_among(self._cluster.with_position)
 
-    def removed_from(self, brokers: list[Broker]) -> list[Broker]:
+    def awaited_among(self, brokers: list[Broker]) -> list[Broker]:
         """Returns ``brokers`` without the brokers that were given up."""
         return [broker for broker in brokers if broker.node_id not in self] if self.node_ids else brokers
 
@@ -86,7 +85,7 @@ class GivenUpBrokers:
 
     def add_overdue(self, brokers: Iterable[Broker]) -> tuple[NodeId, ...]:
         """Gives up the brokers that lack the head of ``wait_timeout_ms`` ago, and returns their ids."""
-        due = self._heads.before(self.wait_timeout_ms)
+        due = self._heads.before(self._purgatory.settings.wait_timeout_ms)
         node_ids = tuple(sorted(broker.node_id for broker in brokers if broker.visible < due))
         for node_id in node_ids:
             self.add(node_id)
@@ -104,12 +103,12 @@ class GivenUpBrokers:
 
     def head_confirmed(self, offset: Offset) -> None:
         """Records a new head, to tell later how many milliseconds a broker is behind."""
-        self._heads.add(offset, keep_ms=self.wait_timeout_ms)
+        self._heads.add(offset, keep_ms=self._purgatory.settings.wait_timeout_ms)
 
     def broker_changed(self, broker: Broker) -> None:
         """Waits for a live broker again if the broker lags by at most half the timeout, or reports no position."""
         if broker.node_id in self and broker.up:
-            due = self._heads.before(self.wait_timeout_ms / 2)
+            due = self._heads.before(self._purgatory.settings.wait_timeout_ms / 2)
             if broker.visible >= due or not broker.positions:
                 self.node_ids.remove(broker.node_id)
                 text = f"writes wait for {broker_name(broker.node_id)} again"

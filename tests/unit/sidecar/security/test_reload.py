@@ -219,10 +219,10 @@ async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, cap
     )
     await at.app.reload()
     core = at.app.driver.core
-    assert core.gate.settings.level is Level.EVENTUAL
     assert core.gate.purgatory.settings.level is Level.EVENTUAL
-    assert (core.gate.settings.wait_timeout_ms, core.sessions._sessions_max) == (177, 7)
-    assert core.gate.settings.held_requests_max == 3
+    assert core.gate.purgatory.settings.level is Level.EVENTUAL
+    assert (core.gate.purgatory.settings.wait_timeout_ms, core.sessions._sessions_max) == (177, 7)
+    assert core.gate.purgatory.settings.held_requests_max == 3
     assert said(caplog)[1].startswith("applied: consistency.level, consistency.wait_timeout_ms, ")
     assert said(caplog)[2] == "changed, but not applied until a restart: consistency.scope, state_file"
     assert at.app.driver.counters.reloads == {"needs_restart": 1}

@@ -328,14 +328,14 @@ def test_without_a_head_the_lag_is_that_behind_the_highest_position():
 def returns_with(script, node_id, offset):
     """A broker restarts; returns whether its first position is one of another log."""
     script(ProbeClosed(node_id, "closed"))
-    return script.cluster.is_another_log(PositionReceived(node_id, 0, offset))
+    return script.cluster.detect_another_log(PositionReceived(node_id, 0, offset))
 
 
 def test_without_a_head_a_broker_that_returns_with_less_than_it_ever_had_has_another_log():
     script = without_head(1, 2)
     assert not returns_with(script, 9, 10)
     for node_id in (1, 2):
-        assert not script.cluster.is_another_log(PositionReceived(node_id, 0, 10))
+        assert not script.cluster.detect_another_log(PositionReceived(node_id, 0, 10))
     assert [returns_with(script, 1, offset) for offset in (10, None, 9)] == [False, False, True]
     assert script.cluster.view.head is None
     assert not returns_with(script, 2, 9), "that log is the present one now"
@@ -347,8 +347,8 @@ def test_late_position_below_newer_token_is_same_log():
     read = script.turn.next_seq()
     script.cluster.position_reported(1, process=script.broker(1).incarnation, sent=read, sent_ms=0, offset=15)
     script(ProbeTimedOut(1))
-    assert not script.cluster.is_another_log(PositionReceived(1, late, 12))
-    assert script.cluster.is_another_log(PositionReceived(1, script.turn.next_seq(), 12))
+    assert not script.cluster.detect_another_log(PositionReceived(1, late, 12))
+    assert script.cluster.detect_another_log(PositionReceived(1, script.turn.next_seq(), 12))
 
 
 def test_where_there_is_a_head_no_position_proves_another_log():

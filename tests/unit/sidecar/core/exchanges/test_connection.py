@@ -299,7 +299,7 @@ def test_relayed_requests_count_as_in_flight_and_get_exchanges_only_when_needed(
     assert (connection.in_flight, connection.room(), connection.only_reads_wait) == (3, 7, False)
     assert ids([connection.next_upstream(), connection.next_upstream()]) == [1, 1]
     assert (relay.count, connection.in_flight, connection.room()) == (2, 3, 7)
-    assert ids(connection.all_exchanges()) == [1, 2, 3]
+    assert ids(connection.track_all_exchanges()) == [1, 2, 3]
     assert [exchange.sent_ms for exchange in connection.exchanges] == [0.5] * 3
 
 

@@ -1,5 +1,6 @@
 """The real driver, core and broker pool in the fixture `network`. Discovery runs only if the test starts it."""
 
+from tests.unit.sidecar.net.fakes import NoPorts
 from tidegate.config.sidecar import ClusterSecurity, SidecarConfig
 from tidegate.sidecar.core_settings import core_of
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
@@ -15,6 +16,7 @@ def pooled_driver(bootstrap, security=None, **probe):
     """Returns a driver with these keys of `cluster.probe`."""
     config = SidecarConfig.model_validate({"cluster": {"bootstrap_servers": list(map(str, bootstrap)), "probe": probe}})
     driver = Driver(core_of(config), config)
+    driver.reachability = NoPorts()
     driver.responses = Responses(driver)
     connector = Connector(security or ClusterSecurity(), TIMEOUT_MS, bootstrap=bootstrap)
     driver.broker_pool = BrokerPool(driver, connector, bootstrap)

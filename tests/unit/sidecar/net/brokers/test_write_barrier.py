@@ -5,7 +5,6 @@ import datetime as dt
 import json
 import logging
 from collections.abc import AsyncIterator, Iterator
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -19,9 +18,11 @@ from kio.static.primitive import i16, i32, i32Timedelta
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar import PATIENT
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 from tests.support.workload.acls import erase_acls, write_acls
 from tests.support.workload.exchange import Write
+from tests.unit.sidecar.net import simulated_sidecar
 from tests.unit.sidecar.net.messages import request as request_frame
 from tests.unit.sidecar.running import Running, running, settings
 from tidegate.codec.api_keys import ApiKey
@@ -82,24 +83,13 @@ async def test_response_leaves_when_every_broker_shows_the_write(cluster: FakeCl
 
 
 @pytest.mark.logs("did not wait for")
-async def test_broker_that_is_given_up_is_logged_and_counted(
-    cluster: FakeCluster, caplog: pytest.LogCaptureFixture
-) -> None:
+@in_simulated_time
+async def test_broker_that_is_given_up_is_logged_and_counted(network, caplog):
     caplog.set_level(logging.WARNING)
-    async with running(with_barrier(cluster, "visible")) as sidecar, await connect(sidecar) as client:
-        gate = sidecar.app.driver.core.gate
-        patient = gate.settings
-        await sends_write(sidecar, client)
-        (held,) = gate.barrier.writes.values()
-        # A broker is only blamed if the head was known for half of the wait.
-        await until(lambda: gate.given_up.is_due(held.write.bound, held.since_ms))
-        gate.reconfigure(replace(patient, wait_timeout_ms=1))
-        assert (await client.receive(CreateTopicsResponse)).topics
-        gate.reconfigure(patient)
-        # By the patient timeout, the broker would not be late yet.
-        gate.barrier.given_up.wait_timeout_ms = 1
-        for _ in range(2):
-            assert (await client.ask(CREATE, CreateTopicsResponse)).topics
+    async with simulated_sidecar.simulated(network, consistency={"write_barrier": "visible"}) as sidecar:
+        client = await sidecar.connect(1)
+        for _ in range(3):
+            assert (await client.ask(simulated_sidecar.CREATE))["topics"]
         assert sidecar.app.driver.counters.given_up[2, "late"] == 3
     text = "the response to CreateTopics did not wait for broker 2: not caught up within consistency.wait_timeout_ms"
     assert [line for line in caplog.messages if line == text] == [text]

@@ -282,7 +282,7 @@ async def test_each_search_for_a_coordinator_is_kept_because_its_response_does_n
     with connected() as scene:
         sent = [request(ApiKey.FIND_COORDINATOR, 2, 1, {"key": key}) for key in ("a", "b", "c" * 8179, "d" * 8180)]
         scene.client.data_received(VERSIONS + b"".join(sent))
-        kept = [exchange.request.payload for exchange in scene.client.connection.all_exchanges()[1:]]
+        kept = [exchange.request.payload for exchange in scene.client.connection.track_all_exchanges()[1:]]
         assert len(sent[2]) == 4 + 8192
         assert kept == [each[4:] for each in sent[:3]] + [b""]
 

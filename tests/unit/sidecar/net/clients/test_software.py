@@ -38,7 +38,7 @@ async def ending(name: str) -> bytes:
                 await until(lambda: not session.bound.brokers)
                 session.bound.visible = cluster.commit(seen_by=())
                 gate = sidecar.app.driver.core.gate
-                gate.reconfigure(replace(gate.settings, wait_timeout_ms=1))
+                gate.reconfigure(replace(gate.purgatory.settings, wait_timeout_ms=1))
                 writer.write(NOTHING)
                 return await reader.read()
             finally:

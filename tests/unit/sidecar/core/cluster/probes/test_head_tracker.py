@@ -61,7 +61,7 @@ def test_a_slow_describe_quorum_is_repeated_through_another_broker() -> None:
     assert probes.due(2 * HEDGE_MS, Seq(4), [ONE, TWO]) is None, "nobody is left to ask"
     probes.tracker.compare_with(2 * HEDGE_MS)
     probes.turn.begin(PROBE_SETTINGS.timeout_ms)
-    assert probes.tracker.became_unavailable()
+    assert probes.tracker.update_unavailable()
     assert probes.tracker.wakeup_ms([ONE, TWO]) == PROBE_SETTINGS.election_ms
     probes.turn.begin(PROBE_SETTINGS.election_ms)
     assert probes.tracker.is_outage
@@ -215,12 +215,12 @@ def test_a_failure_names_the_broker_and_the_reason(reason, shown):
 def test_the_head_is_overdue_after_200_ms_and_unavailable_from_the_timeout_until_a_response():
     asking = Asking(ONE, timeout_ms=1000)
     tracker, states = asking.tracker, []
-    assert not tracker.became_unavailable()
+    assert not tracker.update_unavailable()
     asking.ask()
     tracker.compare_with(asking.turn.now_ms)
     for ms in (199, 1, 799, 1, 1):
         asking.wait(ms)
-        states.append((tracker.is_overdue, tracker.became_unavailable()))
+        states.append((tracker.is_overdue, tracker.update_unavailable()))
     assert states == [(False, False), (True, False), (True, False), (True, True), (True, False)]
     assert (tracker.unavailable, tracker.problem) == (True, "no broker has responded to DescribeQuorum within 1000 ms")
     asking.responds(ONE)
@@ -287,7 +287,7 @@ def test_head_is_unavailable_in_comparison(sent_ms, took_ms, unavailable_ms):
     asked_ms = asking.turn.now_ms
     asking.wait(sent_ms + took_ms)
     asking.tracker.compare_with(asked_ms + sent_ms)
-    while not asking.tracker.became_unavailable():
+    while not asking.tracker.update_unavailable():
         asking.wait(100)
     assert asking.turn.now_ms == asked_ms + unavailable_ms
 
@@ -309,7 +309,7 @@ def test_a_refusal_by_all_is_new_once_for_each_time_and_no_unavailability():
         asking.ask()
         tracker.compare_with(asking.turn.now_ms)
         asking.wait(1000)
-        assert tracker.became_unavailable()
+        assert tracker.update_unavailable()
         asking.fails(ONE, refused=True)
         assert [tracker.refused_by_all() for _ in range(2)] == [True, False]
         assert (tracker.unavailable, tracker.is_overdue) == (False, False)

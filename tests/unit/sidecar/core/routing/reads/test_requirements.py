@@ -245,7 +245,7 @@ def test_what_a_read_requires_without_the_writes_of_others_is_kept_apart_while_t
     assert requirements.capture(read).to_probe == set()
     assert read.session_bound.to_probe == {1}, "its promise stands until it has taken the position itself"
     read.bound = None
-    talk.core.gate.reconfigure(replace(talk.core.gate.settings, level=Level.EVENTUAL))
+    talk.core.gate.reconfigure(replace(talk.core.gate.purgatory.settings, level=Level.EVENTUAL))
     requirements.capture(read)
     assert read.session_bound is None
 

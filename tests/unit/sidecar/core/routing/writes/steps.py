@@ -111,7 +111,9 @@ def grants(talk: Conversation, client: ClientConnection) -> list[str]:
 
 
 def reload(talk: Conversation, **changes: Any) -> None:
-    talk.core.reconfigure(replace(talk.core.gate.settings, **changes), sessions_max=100, session_idle_ms=60_000)
+    talk.core.reconfigure(
+        replace(talk.core.gate.purgatory.settings, **changes), sessions_max=100, session_idle_ms=60_000
+    )
 
 
 def cluster_at(*positions, barrier=Barrier.VISIBLE):
