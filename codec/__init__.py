@@ -3,6 +3,18 @@
 Pure: no socket, clock, event loop or configuration, and none of the proxy's decisions. The functions below decode and
 encode whole bodies by API key and version; `codec.headers`, `codec.walk` and `codec.splice` do the hot path's work
 without decoding.
+
+Read `schema` first, and then one table in `messages`. To read a request, `frames` cuts the request from the stream, and
+`headers` reads the header. `registry` finds the table, and `compiled` makes a decoder of the table for that version.
+
+    whole messages         decoding, encoding, layout, memory; `constructs` is their reference
+    long messages          pausing, piecewise, returned
+    reading only a part    skipper, skipping, walk, fields, error_scan, topics, produce_acks, use_requests
+    changing only a part   splice, fixed_length, tags, older_metadata
+    values and names       primitives, uuids, consistency_state, api_keys, error_codes, acl_names, errors
+    client libraries       software, tagless_clients, timeouts
+    Kafka's log format     log
+    `tidegate inspect`     inspect
 """
 
 from collections.abc import Callable, Mapping

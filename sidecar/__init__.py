@@ -1,5 +1,10 @@
 """The sidecar: a proxy that sends each metadata read to a broker that has caught up with what its clients have seen.
 
-`core` makes all decisions, `net` has the connections, `app` composes both from a configuration, and `process` runs
-that.
+A request passes only through `net`, which has the connections, and `core`, which makes all decisions. The modules here
+run those two. Read `app` first, which composes both from a configuration (`core_settings`).
+
+    the process          process, logs, readiness_log, descriptors, memory, systemd
+    SIGHUP               reloading
+    SIGUSR2              upgrade, trial_connection, pinned_sources
+    for the commands     survey, connections
 """

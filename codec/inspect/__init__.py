@@ -6,6 +6,8 @@ decoder; `render.line` prints it. Credentials are not shown (`secrets`).
     text        text_input ------------------.
     capture     pcap > streams > conversation > frame > body > model > render
     segment     segment > batches > records ---------'
+
+Read `model` first. `capture_files` reads the packets for `pcap`, and `compression` expands batches.
 """
 
 from collections.abc import Iterator

@@ -10,4 +10,6 @@
     watching     asks the brokers for their positions
 
 Only `observer`, `following` and `watching` use the event loop.
+
+Read `following` first; a record passes through the table from top to bottom, and ends as a `change`.
 """

@@ -1,6 +1,13 @@
 """The command line: `tidegate COMMAND ...`.
 
 There is one module per command. It is imported only when the command runs, so that `tidegate --help` starts fast.
+
+Read `group` first. For `tidegate lag`, `group` imports the module `lag`, which takes the `cluster_options`, prints a
+table with `pages`, and ends with one of the `exit_codes`. These modules are no commands either:
+
+    input                 admin_options, config_file, backend_packages
+    ending early          interrupts, standard_output
+    `run -- COMMAND`      run_command, run_signals
 """
 
 from __future__ import annotations

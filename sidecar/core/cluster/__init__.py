@@ -1,5 +1,17 @@
 """The state of the cluster: the brokers' metadata positions, the head of the metadata log, and when to probe.
 
-`state` takes the events, and keeps positions and head; `membership` has the brokers, `probes` says when to ask them,
-`lateness` how far they are behind, and `guarantee` what all that means for users. Knows nothing of clients.
+Knows nothing of clients. Read `view` first, which is all that routing sees, and then `state`. For one probe, `probes`
+decides that the probe is due, and adds one of the `actions`. The response returns as one of the `events`. `state`
+applies the rules below, and publishes a new view.
+
+    which brokers there are    membership, roster, broker_lists
+    a broker's position        positions, offset_validator, obstacles
+    the head                   head, leadership, tentative
+    one metadata log           known_log
+    how busy a broker is       load, response_times
+    how late a broker is       lateness
+    whether it has a write     checks
+    what users are told        support, guarantee, error_names
+    for the commands           survey, catching_up
+    identifiers                ids
 """

@@ -4,7 +4,7 @@ A bound is an offset, or a *promise* that a later probe turns into an offset. A 
 head as of any probe sent after event s"; a promise *on a broker* is "at least what that broker had at event s". A
 promise costs no probe of its own: the first probe that is sent after event s resolves the promise for all reads.
 
-Pure values; knows nothing of when probes are sent. `routing.writes` defines head, position, incarnation and event.
+Pure values; knows nothing of when probes are sent. `sidecar.core` defines head, position, incarnation and event.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,1 +1,15 @@
-"""Connections to brokers: one for each client, and the sidecar's own for discovery, probes and routed reads."""
+"""Connections to brokers: one for each client, and the sidecar's own for discovery, probes and routed reads.
+
+For a client's own connection, read `upstream` first. That module owns the socket, and every reason to pause it
+(`Pause`). `reauthentication` renews its login, and `responses` passes the responses of all connections to the core.
+
+For the sidecar's own connections, read `broker_pool` first, which executes the core's actions. A probe goes through
+`broker_monitor` to that broker's `broker_probe`, and a routed read to `channels`. Both have the `connector` open a
+`broker_connection`, which fails with `broker_unavailable`.
+
+    finding the brokers        discovery, description, staggered, idle_pause
+    an overdue probe           probe_trial
+    checking an address        advertised_hosts, node_check
+    which ports refuse         reachability
+    for the commands           cluster_client, waiter
+"""

@@ -1,1 +1,11 @@
-"""TLS and SASL towards the brokers, for the sidecar itself and for clients whose reads are routed."""
+"""TLS and SASL towards the brokers, for the sidecar itself and for clients whose reads are routed.
+
+Read `access` first, which gives a new connection its TLS context and credentials. `sasl` then performs the login.
+`identities` watches the logins of clients, so that a channel can repeat a client's login.
+
+    passwords                secret_file
+    OAuth tokens             token_renewal, token_sources, token_endpoint, aws_tokens, jwt
+    Kerberos                 kerberos, gss
+    brokers' names           canonical_names
+    clients' certificates    client_certificates
+"""

@@ -1,1 +1,16 @@
-"""Metadata never goes back: chooses the broker for each gated read, and holds the read until there is one."""
+"""Metadata never goes back: chooses the broker for each gated read, and holds the read until there is one.
+
+Read `sender` first, which owns a read until the read is sent or given up. Most reads need no decision, and take the
+`fast_path`. Any other read takes these steps:
+
+1. `requirements` copies the session's bound. While the controllers are down, `unresolved_writes` may relax the copy.
+2. `decide` chooses among the `channels` to brokers that satisfy the bound. `slow_brokers` and `busy_channels` may find
+   a quicker choice worth a short wait.
+3. Without such a broker, the read waits in the purgatory (`held_reads`), and each wake-up repeats step 2.
+4. At its deadline, `Sender.give_up` sends the read to a broker that may be behind (`fallback`), or fails the read.
+   `Sender.expire_early` has the causes for giving up sooner. `timeouts` ends a wait that delays records (`stalls`).
+5. `requirements` adds what the response shows to the session's bound. Before that, `position_waits` and
+   `topic_creation` may hold the response.
+
+`token_requests` serves the route `/token`, and `prevented_reads` only counts.
+"""
