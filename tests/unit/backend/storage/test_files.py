@@ -10,18 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.backend.storage.batches import batch, content, run, snapshot
+from tests.unit.backend.storage.batches import content, run, snapshot
+from tests.unit.backend.storage.directories import ELECTION, opened
 from tidegate.backend.raft.batches import SnapshotId
-from tidegate.backend.raft.effects import ElectionState
 from tidegate.backend.storage.errors import CorruptLog, DiskFailed, WrongDirectory
 from tidegate.backend.storage.files import LOG_FOLDER, FileStorage
 
-BATCH_BYTES = len(batch(0).encoded)
-ELECTION = ElectionState(leader_epoch=1, leader_id=1)
 WRITER = """
 import sys
 from pathlib import Path
 from tests.unit.backend.storage.batches import batch
+from tests.unit.backend.storage.directories import ELECTION, opened
 storage = opened(Path(sys.argv[1]))
 storage.write_election_state(ELECTION)
 while True:
@@ -32,6 +31,7 @@ while True:
 ENTERER = """
 import sys
 from pathlib import Path
+from tests.unit.backend.storage.directories import opened
 from tidegate.backend.storage.errors import WrongDirectory
 for _ in sys.stdin:
     try:
@@ -49,10 +49,6 @@ def tries(other: "subprocess.Popen[str]") -> str:
     other.stdin.write("try\n")
     other.stdin.flush()
     return other.stdout.readline()
-
-
-def opened(directory: Path) -> FileStorage:
-    return FileStorage(directory, cluster_id="c", node_id=1, voters=(1,), segment_bytes=20 * BATCH_BYTES)
 
 
 @pytest.fixture
