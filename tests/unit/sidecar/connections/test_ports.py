@@ -24,6 +24,7 @@ pytestmark = pytest.mark.row("6.4")
 def no_more_probes(monkeypatch):
     """Once a probe connection has failed, none is opened again."""
     monkeypatch.setattr(broker_probe.BrokerProbe, "_pause", lambda self, delay_s: asyncio.Event().wait())
+    monkeypatch.setattr(broker_probe.BrokerProbe, "_reconnect_now", lambda self: None)
     monkeypatch.setattr(discovery, "INTERVAL_S", 3600)
     monkeypatch.setattr(discovery, "RETRY_S", 3600)
 
