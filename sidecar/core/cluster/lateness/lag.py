@@ -56,11 +56,11 @@ class Progress:
     incarnation: int
     offset: Offset = UNKNOWN_OFFSET
     sent_ms: float = -inf
-    bound: Lag = Lag()  # noqa: RUF009
+    bound: Lag = Lag()  # noqa: RUF009 - a Lag is immutable
     lacked: Mark | None = None
-    measured: Lag = Lag()  # noqa: RUF009
+    measured: Lag = Lag()  # noqa: RUF009 - a Lag is immutable
     followed: Mark | None = None
-    surge: Offset | None = None
+    surge: Mark | None = None
     is_expected: bool = False
 
     def caught_up(self) -> None:
@@ -79,7 +79,7 @@ class Lags:
         fresh_head: the end of the log when that was last found out.
         source: the broker through which `fresh_head` came.
         unconfirmed: the brokers whose measurement may come from one pause or one large write.
-        surged: the brokers with a new `Progress.surge`. `probes.rounds` empties both sets.
+        surged: the brokers that were found without their `Progress.surge`. `probes.rounds` empties both sets.
     """
 
     def __init__(self) -> None:
@@ -138,7 +138,7 @@ class Lags:
         followed = progress.followed
         if followed is not None and broker.visible >= followed.offset:
             self._measure_time(node_id, progress, sent_ms - followed.known_ms, sent_ms - progress.sent_ms)
-        if progress.surge is not None and broker.visible >= progress.surge:
+        if progress.surge is not None and broker.visible >= progress.surge.offset:
             progress.surge = None
             self.unconfirmed.add(node_id)
         progress.offset = broker.visible
@@ -146,6 +146,9 @@ class Lags:
         progress.sent_ms = max(progress.sent_ms, sent_ms)
         self._update_bound(progress)
         self._measure_records(node_id, progress)
+        if progress.surge is not None:
+            progress.followed = progress.followed or progress.surge
+            self.surged.add(node_id)
 
     def forget(self, node_id: NodeId) -> None:
         """Removes a broker."""
@@ -174,6 +177,8 @@ class Lags:
         if progress.lacked is None or progress.lacked.offset <= progress.offset:
             progress.lacked = self._heads.first_above(progress.offset) or head
         progress.bound = Lag(head.offset - progress.offset, progress.sent_ms - progress.lacked.known_ms)
+        if head.offset - progress.offset > 1.2 * (progress.measured.records or 0) + 2:
+            progress.surge = head
 
     def _measure_records(self, node_id: NodeId, progress: Progress) -> None:
         head = self.fresh_head
@@ -191,18 +196,17 @@ class Lags:
             return
         if progress.followed is None:
             progress.followed = Mark(Offset(progress.offset + records), head_ms)
-        if records > 1.2 * (progress.measured.records or 0) + 2:
-            progress.surge = Offset(progress.offset + records)
-            self.surged.add(node_id)
         # Even an idle log grows, so a broker that lacks only a few records is no longer far behind.
-        progress.measured = Lag(records, min(progress.measured.ms, (records - 1) * NOOP_MS))
+        at_most_ms = (records + 1) * NOOP_MS if records > 1 else 0.0
+        progress.measured = Lag(records, min(progress.measured.ms, at_most_ms))
 
     def _measure_time(self, node_id: NodeId, progress: Progress, at_most_ms: float, gap_ms: float) -> None:
         """The broker shows the followed head, which it lacked at the last probe, ``gap_ms`` earlier."""
         records, former_ms = progress.measured
         at_least_ms = progress.bound.ms
-        if gap_ms <= at_least_ms / 2:
-            lag_ms = at_least_ms
+        if 0 <= gap_ms <= at_least_ms / 2:
+            # The broker got the head between the two probes, and an idle log's head was not new when it arrived here.
+            lag_ms = at_least_ms + min(gap_ms, NOOP_MS / 2)
         elif former_ms > at_most_ms:
             # The lag has fallen, to anywhere between the two probes.
             lag_ms = max(at_least_ms, at_most_ms / 2)

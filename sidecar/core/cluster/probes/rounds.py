@@ -18,7 +18,7 @@ from math import inf
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
-from tidegate.sidecar.core.cluster.lateness.lag import Progress
+from tidegate.sidecar.core.cluster.lateness.lag import LARGE_MS, Progress
 from tidegate.sidecar.core.cluster.lateness.timeline import Mark
 from tidegate.sidecar.core.cluster.probes.recoveries import Recoveries
 from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS, IDLE_HEAD_MS, IDLE_POSITION_MS, OVERDUE_LIMIT_MS
@@ -248,7 +248,9 @@ class Following:
         """Follows those of these brokers that lack a head."""
         for node_id in node_ids:
             progress = self._cluster.lags.progress.get(node_id)
-            if progress is not None and progress.followed is not None:
+            if progress is None or progress.followed is None:
+                continue
+            if node_id not in self._followed or self._followed[node_id][0] is not progress.followed:
                 self._followed[node_id] = progress.followed, -inf
                 self._wakeup_ms = -inf
 
@@ -277,6 +279,7 @@ class Following:
     def _next_ms(self, progress: Progress, head: Mark, sent_ms: float) -> float:
         """Returns the time of the probe after the one at ``sent_ms``."""
         waited_ms = sent_ms - head.known_ms
-        # The lag is probably what it was, so the first two thirds of that time need no probes.
-        gap_ms = max(waited_ms / 3, progress.measured.ms * 2 / 3 - waited_ms, GAP_MS_MIN * self._scale)
+        # The lag is probably what it was, so the first part of a long lag needs no probes.
+        skipped_ms = progress.measured.ms * 2 / 3 - LARGE_MS
+        gap_ms = max(waited_ms / 3, skipped_ms - waited_ms, GAP_MS_MIN * self._scale)
         return sent_ms + min(gap_ms, GAP_MS_MAX * self._scale)

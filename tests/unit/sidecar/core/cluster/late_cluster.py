@@ -32,6 +32,7 @@ class LateCluster(Conversation):
     Attributes:
         head: "answered", "refused" or "silent".
         late_ms: the lateness of each broker.
+        batch_ms: the brokers that apply records only at this interval.
         stuck_since_ms: the brokers that apply nothing.
         sent: the time and the broker of each probe; `HEAD` for DescribeQuorum.
     """
@@ -44,6 +45,7 @@ class LateCluster(Conversation):
         self.head = head
         self.late_ms = dict.fromkeys(range(1, brokers + 1), 0)
         self.stuck_since_ms = {}
+        self.batch_ms = {}
         self.sent = []
         self._random = Random(seed)
         self._record_ms = record_ms
@@ -61,6 +63,8 @@ class LateCluster(Conversation):
 
     def position(self, node_id):
         applied_ms = self.stuck_since_ms.get(node_id, self.now_ms - self.late_ms[node_id])
+        if node_id in self.batch_ms:
+            applied_ms -= applied_ms % self.batch_ms[node_id]
         self._positions[node_id] = max(self._positions[node_id], self.offset_at(applied_ms) - self._trails)
         return self._positions[node_id]
 

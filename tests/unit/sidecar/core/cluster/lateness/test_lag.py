@@ -114,7 +114,7 @@ def late_by_two_seconds():
 
 def test_old_head_keeps_measurement():
     lags = late_by_two_seconds()
-    assert lags.of(probed(lags, 46, sent_ms=30_000)) == Lag(4, 1800)
+    assert lags.of(probed(lags, 46, sent_ms=30_000)) == Lag(4, 2050)
     assert lags.unconfirmed == {1}
 
 

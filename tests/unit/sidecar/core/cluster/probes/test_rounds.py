@@ -58,11 +58,20 @@ def test_steady_lag_and_recovery(late_ms, kind):
     assert not cluster.delay_ms(3)
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_slow_fetches(seed):
+    """Records then arrive in batches, each record between 1.3 and 2.6 s late."""
+    cluster = late(1300, 3, seed=seed)
+    cluster.batch_ms[3] = 1300
+    cluster.run(70_000)
+    assert sum(1000 <= cluster.lag(3).ms <= 3900 for _ in cluster.scrapes(15)) >= 27
+
+
 def test_all_brokers_late():
     cluster = late(15_000, 1, 2, 3)
     for _ in cluster.scrapes(10):
         for node_id in cluster.late_ms:
-            assert 10_000 < cluster.lag(node_id).ms <= 15_000
+            assert 10_000 < cluster.lag(node_id).ms <= 15_250
             assert not cluster.delay_ms(node_id)
 
 
