@@ -7,6 +7,9 @@ steady producer and consumer, and is scraped and checked for readiness. In the r
 requests, from a random moment of the recording on, and with the brokers in another order. The sidecars share some
 hundred connections, enough that none waits for another's response. Meanwhile a direct client creates topics.
 
+The number of requests varies at random, so several sidecars are recorded at once, and their average is compared with
+the budget. `--sidecars` without a number ends the benchmark there.
+
 All of that shares one machine, which a large fleet can keep busy. So the largest is also replayed with nothing but its
 DescribeQuorum requests: only those wait in line with writes, however many cores the brokers have.
 
@@ -49,6 +52,10 @@ CONNECTIONS = 200
 ROUND_S = 5.0
 TARGET_SIDECARS = 10_000
 TARGET_RATIO = 1.2
+RECORDED = 4
+BUDGET_S = 600
+BUDGET = 232
+"""The requests of a sidecar's first ten minutes: a tenth more than the 211 that were recorded without lag rounds."""
 QUIET_S = 3.0
 """Long enough for an election, so a longer pause changes nothing for the lease check."""
 TOPICS = count()
@@ -73,7 +80,7 @@ def create_topic(connection):
 def serve_steadily(sidecar, seconds):
     settings = {"bootstrap.servers": str(sidecar.bootstrap)}
     producer, admin = Producer(settings), SidecarAdmin(sidecar.admin)
-    consumer = Consumer({**settings, "group.id": "steady", "auto.offset.reset": "earliest"})
+    consumer = Consumer({**settings, "group.id": f"steady-{sidecar.admin}", "auto.offset.reset": "earliest"})
     consumer.subscribe(["fleet-0"])
     ends_s, scrape_s, consumed = time.monotonic() + seconds, 0.0, 0
     while time.monotonic() < ends_s:
@@ -96,6 +103,22 @@ async def record(kafka, seconds):
             await asyncio.to_thread(serve_steadily, sidecar, seconds)
     started_s = gateway.own_log[0][0]
     return [(at_s - started_s, *rest) for at_s, *rest in gateway.own_log if at_s - started_s < seconds]
+
+
+async def record_several(kafka, seconds):
+    return await asyncio.gather(*(record(kafka, seconds) for _ in range(RECORDED)))
+
+
+def print_budget(recordings, seconds):
+    totals = [len(recording) for recording in recordings]
+    average = statistics.mean(totals)
+    judged = verdict(average, BUDGET, at_most=True) if seconds == BUDGET_S else "only for ten minutes"
+    # At first, the clients' start causes most requests.
+    idle = statistics.mean(sum(at_s >= 60 for at_s, *_ in recording) for recording in recordings)
+    row = (", ".join(map(str, totals)), f"{average:.0f}", judged, f"{idle:.0f}")
+    print_rows(
+        [("requests of each recorded sidecar", "average", "budget", "after the first minute"), ("---",) * 4, row]
+    )
 
 
 def print_recording(recording, seconds):
@@ -240,7 +263,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Prints the recorded requests, the time of CreateTopics beside each fleet, and that of requests after a pause."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.fleet", description=main.__doc__)
     parser.add_argument("--minutes", type=float, default=10.0, help="of the recording")
-    parser.add_argument("--sidecars", type=int, nargs="+", default=[5000, TARGET_SIDECARS], help="a row for each")
+    parser.add_argument("--sidecars", type=int, nargs="*", default=[5000, TARGET_SIDECARS], help="a row for each")
     parser.add_argument("--rounds", type=int, default=5, help="in which the fleets take turns")
     args = parser.parse_args(arguments)
     seconds = args.minutes * 60
@@ -248,8 +271,12 @@ def main(arguments: Sequence[str] | None = None) -> None:
         kafka.lag_everywhere(CONTROLLER_MS, feed_only=False)
         with socket.create_connection(kafka.brokers[1]) as connection:
             create_topic(connection)
-        recording = asyncio.run(record(kafka, seconds))
+        recordings = asyncio.run(record_several(kafka, seconds))
+        recording = recordings[0]
         print_recording(recording, seconds)
+        print_budget(recordings, seconds)
+        if not args.sidecars:
+            return
         took_ms, rates, busy = with_fleets(kafka, recording, seconds, args.sidecars, args.rounds)
         rows = [("sidecars", "requests a second", "answered", "cores busy", "CreateTopics, median ms", "p90", "ratio")]
         rows.append(("---",) * len(rows[0]))
