@@ -25,6 +25,7 @@ from tests.benchmarks import (
     new_connections,
     proxy_cost,
     quorum,
+    refused_reads,
     scale,
     slow_broker,
     slowest_broker,
@@ -111,6 +112,11 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "reads": Benchmark(
         title="latency of a gated read, on real Kafka",
         run=lambda quick: gated_read.main(["--reads", "100" if quick else "1000"]),
+        needs_kafka=True,
+    ),
+    "refused": Benchmark(
+        title="latency of a read if DescribeQuorum is refused, on real Kafka",
+        run=lambda quick: refused_reads.main(["--rounds", "1"] if quick else []),
         needs_kafka=True,
     ),
     "large-read": Benchmark(
