@@ -1,0 +1,9 @@
+"""The benchmarks, each of which says in its docstring what it measures.
+
+Read `proxy_cost` first. Its `peers` send `exchanges` over several `routes` in alternating `rounds`, and `report` makes
+the tables. These modules also only serve the benchmarks:
+
+    brokers          stub_cluster, topic_cluster, kafka_topics
+    processes        processes, relay
+    jobs of `bulk`   bulk_jobs, bulk_loops
+"""

@@ -1,0 +1,12 @@
+"""Runs the sidecar's core under a virtual clock, and compares the core's state with the truth.
+
+Read `world` first, which runs the `scenario` of one seed. The `application` has its `clients` send `requests`. The
+`driver` reports each request to the core, and executes the actions on `links` to the `brokers`.
+
+    the cluster              metadata_log, suspending_log, registrations, checks, write_errors, faults
+    the driver's parts       channels, probes, heads, identities
+    judging a run            observer, invariants, *_invariants
+    testing the invariants   bugs, *_bugs
+    time and output          clock, trace
+    other simulations        jobs, monitoring, quorum, whole (CONTRIBUTING.md)
+"""

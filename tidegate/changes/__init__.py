@@ -11,5 +11,6 @@
 
 Only `observer`, `following` and `watching` use the event loop.
 
-Read `following` first; a record passes through the table from top to bottom, and ends as a `change`.
+Read `following` first; a record passes from `observer` to `words`, and becomes part of a `change`.
+`texts` formats times, numbers and lists.
 """

@@ -2,7 +2,7 @@
 
 Read `driver` first. When a follower fetches, `requests` turns the replica's message into a Kafka request, which
 `connection_pool` sends. `responses` and `log_batches` decode the response. The replica orders an append, which
-`storage_effects` executes through `async_storage`. `metadata_log` passes the committed records to the node.
+`async_storage` executes with `storage_effects`. `metadata_log` passes the committed records to the node.
 
     the quorum's state       describe_quorum, health
     trimming the log         snapshots

@@ -1,6 +1,6 @@
 """The state of the cluster: the brokers' metadata positions, the head of the metadata log, and when to probe.
 
-Knows nothing of clients. Read `view` first, which is all that routing sees, and then `state`. For one probe, `probes`
+Knows nothing of clients. Read `view` first, by which reads are routed, and then `state`. For one probe, `probes`
 decides that the probe is due, and adds one of the `actions`. The response returns as one of the `events`. `state`
 applies the rules below, and publishes a new view.
 

@@ -1,4 +1,6 @@
 """Decides what waits for brokers, and where gated requests go.
 
 `gate` takes the requests and responses, and `purgatory` holds whatever waits. `reads` and `writes` have the rules.
+`cluster_updates` wakes the waits when a broker or the head changes. `held_responses` has what all held responses share,
+and `settings` the configured limits.
 """

@@ -1,7 +1,8 @@
 """Connections to brokers: one for each client, and the sidecar's own for discovery, probes and routed reads.
 
 For a client's own connection, read `upstream` first. That module owns the socket, and every reason to pause it
-(`Pause`). `reauthentication` renews its login, and `responses` passes the responses of all connections to the core.
+(`Pause`); `net.clients` pauses and resumes for the reasons that concern the client. `reauthentication` renews the
+connection's login, and `responses` passes the responses to clients' requests to the core.
 
 For the sidecar's own connections, read `broker_pool` first, which executes the core's actions. A probe goes through
 `broker_monitor` to that broker's `broker_probe`, and a routed read to `channels`. Both have the `connector` open a

@@ -4,8 +4,8 @@ The controller commits a write, and each broker applies the write later. One cli
 writer, and during a bulk job the first client that uses the change. That is ``write_barrier: auto``, the default; with
 ``on_use``, the writer never waits. Two records decide who waits:
 
-    `Write`       what one write names, and at which brokers the write is proven
-    `UseTable`    when each client first used a topic, group, transactional id or user
+    `write`       what one write names, and at which brokers the write is proven
+    `use_table`   when each client first used a topic, group, transactional id or user
 
 Read `write_barrier` first. `sidecar.core` defines the terms, except for these:
 
