@@ -50,11 +50,15 @@ class Access:
 
     Attributes:
         writer: the client id of all admin clients, whose writes are then one series; None: each has its own.
+        partitions: of each topic. Several partitions have two replicas each; the late broker leads every other one.
+        group_protocol: of the consumers that subscribe.
     """
 
     nodes: Mapping[int, Address]
     late: int
     writer: str | None = None
+    partitions: int = 1
+    group_protocol: str = "classic"
 
     def writer_id(self):
         return self.writer or f"admin-{next(_WRITERS)}"
@@ -70,11 +74,19 @@ class Access:
             "log_level": 0,
         }
 
+    def unsafe_producer(self):
+        """Returns settings with which the late leader acknowledges alone; a prompt follower would prevent a loss."""
+        return self.client() if self.partitions == 1 else {**self.client(), "acks": 1}
+
     def admin(self):
         return AdminClient({**self.client(node_id=min(self.nodes)), "client.id": self.writer_id()})
 
     def topic(self, name, config=None):
-        return NewTopic(name, 1, replica_assignment=[[self.late]], config=config or {})
+        return NewTopic(name, self.partitions, replica_assignment=self.assignment(), config=config or {})
+
+    def assignment(self):
+        replicas = [self.late] if self.partitions == 1 else [self.late, min(self.nodes)]
+        return [replicas[::-1] if index % 2 else replicas for index in range(self.partitions)]
 
 
 def grant_then_produce_and_consume(at, name):
@@ -82,7 +94,8 @@ def grant_then_produce_and_consume(at, name):
     results(admin.create_topics([at.topic(name)]))
     results(admin.create_acls(_acls("bob", name)))
     _produce(at.client("bob"), name, b"order")
-    with closing(Consumer({**at.client("bob"), "group.id": name, "auto.offset.reset": "earliest"})) as consumer:
+    group = {"group.id": name, "group.protocol": at.group_protocol, "auto.offset.reset": "earliest"}
+    with closing(Consumer({**at.client("bob"), **group})) as consumer:
         consumer.subscribe([name])
         record = consumer.poll(TIMEOUT_S)
         assert record is not None, "no record"
@@ -93,7 +106,7 @@ def recreate_then_produce(at, name):
     admin = at.admin()
     results(admin.delete_topics([name]))
     results(admin.create_topics([at.topic(name)]))
-    offset = _produce(at.client(), name, b"new")
+    offset = _produce(at.unsafe_producer(), name, b"new")
     assert offset == 0, "the record is lost: it was appended to the deleted topic"
 
 
@@ -141,11 +154,11 @@ CASES = (
 
 def recreate_under_running_producer(at, name):
     admin = at.admin()
-    with Producer(at.client()) as producer:
-        send_record(producer, name, b"old")
+    with Producer(at.unsafe_producer()) as producer:
+        send_record(producer, name, b"old", 0)
         results(admin.delete_topics([name]))
         results(admin.create_topics([at.topic(name)]))
-        assert send_record(producer, name, b"new") == 0, "the record is lost: it was appended to the deleted topic"
+        assert send_record(producer, name, b"new", 0) == 0, "the record is lost: it was appended to the deleted topic"
 
 
 def ask_for_missing_topic(at, name):
@@ -193,8 +206,10 @@ def java_cases(kafka, group="none"):
             case_name = getattr(case, "__name__", case)
 
             def run(at, name):
-                places = (at.nodes[min(at.nodes)], at.nodes[at.late], at.late)
-                result = send(f"{name}/{case_name}", case_name, *places, group, at.writer_id()).result(2 * TIMEOUT_S)
+                places = (at.nodes[min(at.nodes)], at.nodes[at.late])
+                assignment = ",".join(":".join(map(str, replicas)) for replicas in at.assignment())
+                arguments = (*places, assignment, group, at.writer_id(), at.group_protocol)
+                result = send(f"{name}/{case_name}", case_name, *arguments).result(2 * TIMEOUT_S)
                 assert result == "ok", result
 
             run.__name__ = f"{case_name} in Java"
@@ -268,9 +283,9 @@ def results(futures):
 
 
 def _produce(settings, topic, value):
-    """Sends a record with a new producer; returns its offset."""
+    """Sends a record to partition 0 with a new producer; returns its offset."""
     with Producer(settings) as producer:
-        return send_record(producer, topic, value)
+        return send_record(producer, topic, value, 0)
 
 
 def send_record(producer, topic, value, partition=ANY_PARTITION):

@@ -20,8 +20,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * The cases of `tests/support/change_then_use.py` for the Java clients. For each line
- * `NAME/CASE CASE PROMPT_ADDRESS LATE_ADDRESS LATE_ID GROUP WRITER` it runs a round at once, and prints the first word
- * with `ok` or the error.
+ * `NAME/CASE CASE PROMPT_ADDRESS LATE_ADDRESS ASSIGNMENT GROUP WRITER GROUP_PROTOCOL` it runs a round at once, and
+ * prints the first word with `ok` or the error. The assignment is written as for `kafka-topics.sh`, such as `3:1,1:3`.
  */
 public final class ChangeThenUse {
     private static final Duration TIMEOUT = Duration.ofSeconds(60);
@@ -39,9 +39,9 @@ public final class ChangeThenUse {
         Map<String, Object> settings = login(line[2], "alice", "PLAIN");
         settings.put("client.id", line[6]);
         try (Admin admin = Admin.create(settings)) {
-            Round round = new Round(admin, line[0].split("/")[0], line[3], Integer.parseInt(line[4]));
+            Round round = new Round(admin, line[0].split("/")[0], line[3], line[4]);
             switch (line[1]) {
-                case "grant_then_produce_and_consume" -> round.grant();
+                case "grant_then_produce_and_consume" -> round.grant(line[7]);
                 case "recreate_then_produce" -> round.recreate();
                 case "add_user_then_log_in" -> round.addUser();
                 case "create_then_use_offsets" -> round.useOffsets(line[5]);
@@ -77,8 +77,8 @@ public final class ChangeThenUse {
         }
     }
 
-    private record Round(Admin admin, String name, String late, int lateId) {
-        void grant() throws Exception {
+    private record Round(Admin admin, String name, String late, String assignment) {
+        void grant(String groupProtocol) throws Exception {
             create();
             var entry = new AccessControlEntry("User:bob", "*", AclOperation.ALL, AclPermissionType.ALLOW);
             admin.createAcls(Stream.of(ResourceType.TOPIC, ResourceType.GROUP)
@@ -86,7 +86,7 @@ public final class ChangeThenUse {
                 .all().get();
             produce("bob", "order");
             Map<String, Object> settings = login(late, "bob", "PLAIN");
-            settings.putAll(Map.of("group.id", name, "auto.offset.reset", "earliest"));
+            settings.putAll(Map.of("group.id", name, "group.protocol", groupProtocol, "auto.offset.reset", "earliest"));
             try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
                 consumer.subscribe(List.of(name));
                 check(consumer.poll(TIMEOUT).iterator().next().value().equals("order"), "another record");
@@ -129,10 +129,10 @@ public final class ChangeThenUse {
 
         void recreateUnderProducer() throws Exception {
             try (var producer = producer(login(late, "alice", "PLAIN"))) {
-                producer.send(new ProducerRecord<>(name, "old")).get();
+                producer.send(new ProducerRecord<>(name, 0, null, "old")).get();
                 admin.deleteTopics(List.of(name)).all().get();
                 create();
-                long offset = producer.send(new ProducerRecord<>(name, "new")).get().offset();
+                long offset = producer.send(new ProducerRecord<>(name, 0, null, "new")).get().offset();
                 check(offset == 0, "the record is lost: it was appended to the deleted topic");
             }
         }
@@ -191,12 +191,16 @@ public final class ChangeThenUse {
         }
 
         private void create() throws Exception {
-            admin.createTopics(List.of(new NewTopic(name, Map.of(0, List.of(lateId))))).all().get();
+            Map<Integer, List<Integer>> replicas = new HashMap<>();
+            for (String partition : assignment.split(",")) {
+                replicas.put(replicas.size(), Stream.of(partition.split(":")).map(Integer::valueOf).toList());
+            }
+            admin.createTopics(List.of(new NewTopic(name, replicas))).all().get();
         }
 
         private long produce(String user, String value) throws Exception {
             try (var producer = producer(login(late, user, "PLAIN"))) {
-                return producer.send(new ProducerRecord<>(name, value)).get().offset();
+                return producer.send(new ProducerRecord<>(name, 0, null, value)).get().offset();
             }
         }
 
