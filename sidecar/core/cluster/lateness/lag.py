@@ -215,6 +215,6 @@ class Lags:
         progress.measured = Lag(records, lag_ms)
         progress.followed = None
         has_risen = lag_ms > max(LARGE_MS, 2 * former_ms)
-        has_fallen = former_ms > max(LARGE_MS, at_most_ms)
+        has_fallen = former_ms > max(LARGE_MS, 1.5 * at_most_ms)
         if has_risen or has_fallen:
             self.unconfirmed.add(node_id)
