@@ -53,6 +53,6 @@ def _decided_read(action: Action) -> RecentRead | None:
     match action:
         case Decided(exchange, "forward" | "route" | "unproven"):
             return exchange.recent
-        case Refuse(exchange) | CloseClient(_, "wait_timeout", Exchange() as exchange):
+        case Refuse(exchange) | CloseClient(_, _, Exchange() as exchange):
             return exchange.recent if exchange.recent is not None and exchange.recent.node_id is None else None
     return None

@@ -100,6 +100,15 @@ async def test_only_broker_closes_at_once(network):
         assert (client.responses, client.closed_s) == ([], about(0))
 
 
+@in_simulated_time
+async def test_last_broker_ends_wait(network):
+    async with held_read(network) as (sidecar, client):
+        await stop_own_broker(sidecar)
+        await sidecar.brokers[2].stop()
+        await wait(1)
+        assert (client.responses, client.closed_s) == ([], about(1.5))
+
+
 @with_records
 @in_simulated_time
 async def test_producer_does_not_wait_for_read(network, records):
