@@ -25,6 +25,7 @@ FOLLOWED: Final = {
     "docs/python.md",  # tests/integration/test_python_page.py
     "docs/security.md",  # tests/integration/test_sidecar_acls.py
     "docs/getting-started.md",  # its recipes: tests/integration/test_recipes.py
+    "docs/walkthrough.md",  # tests/integration/test_walkthrough.py
 }
 """Pages whose commands for Kafka and HTTP are run."""
 LINES: Final = [(page, line) for page in PAGES for line in commands(ROOT / page)]
@@ -72,8 +73,12 @@ def is_installed(_: str, arguments: list[str]) -> None:
     assert arguments[0] == "install"
 
 
-def names_a_test(_: str, arguments: list[str]) -> None:
+def names_a_path(_: str, arguments: list[str]) -> None:
     assert all((ROOT / path).exists() for path in arguments)
+
+
+def makes_a_venv(_: str, arguments: list[str]) -> None:
+    assert arguments[:-1] == ["-m", "venv"]
 
 
 def needs_no_check(_page: str, _arguments: list[str]) -> None:
@@ -88,17 +93,22 @@ CHECKS: Final[dict[str, Callable[[str, list[str]], None]]] = {
     "pipx": installs_an_extra,
     "uv": installs_a_tool,
     "helm": is_installed,
-    ".venv/bin/pytest": names_a_test,
+    ".venv/bin/pytest": names_a_path,
     "kafka-topics.sh": is_followed,
     "kafka-acls.sh": is_followed,
     "curl": is_followed,
+    "python": is_followed,
+    "tail": is_followed,
+    "kill": is_followed,
+    "cd": names_a_path,
+    "python3": makes_a_venv,
     **dict.fromkeys((".", "cp", "echo", "grep", "mv", "./application"), needs_no_check),
 }
 
 
 def programs(line: str) -> list[list[str]]:
     """Returns the words of each program in a line, without variables before it and the `$()` around it."""
-    plain = re.sub(r"^\w+=\$\((.*?)\)", r"\1", line)
+    plain = re.sub(r"^\w+=\$\((.*?)\)", r"\1", line.removesuffix(" &"))
     return [shlex.split(re.sub(r"^\w+=\S+ ", "", part), comments=True) for part in plain.split(" | ")]
 
 
