@@ -25,7 +25,7 @@ else
 	@if [ -t 1 ]; then exec $(BIN)/tidegate demo; else exec $(BIN)/tidegate demo --seconds 10; fi
 endif
 
-# The Factory example of docs/python.md on real Kafka with a late broker, with and without the sidecar.
+# The Factory example of docs/reference/python.md on real Kafka with a late broker, with and without the sidecar.
 example: .venv/dev
 	$(BIN)/python -m tests.support.factory_example
 

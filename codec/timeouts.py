@@ -1,9 +1,10 @@
 """The response to a read that timed out: in the sidecar with `on_timeout: error`, and in a linearizable backend.
 
 It is an error response if every tested client raises or retries that; else there is none, and the caller closes the
-connection. The table is the result of tests with real clients (docs/clients.md): an error in Metadata makes running
-consumers give up their partitions, in DescribeUserScramCredentials it crashes librdkafka, and in the other APIs that
-close, some client takes it for a result. After a close, a client retries or raises a connection error.
+connection. The table is the result of tests with real clients (docs/reference/client-libraries.md): an error in
+Metadata makes running consumers give up their partitions, in DescribeUserScramCredentials it crashes librdkafka, and in
+the other APIs that close, some client takes it for a result. After a close, a client retries or raises a connection
+error.
 
 Two clients are exceptions: franz-go retries only if its connection is reset, whatever the API, and kafkajs only if
 Metadata returns LEADER_NOT_AVAILABLE.
@@ -22,7 +23,7 @@ from tidegate.codec.software import Software
 
 
 class OnError(Enum):
-    """How a read that timed out ends; the names are those of the table in docs/clients.md."""
+    """How a read that timed out ends; the names are those of the table in docs/reference/client-libraries.md."""
 
     ERROR = "error"
     """`ERROR_CODE` at the top level, with `error_message` if the API has one, and nothing else."""

@@ -1,7 +1,7 @@
 """Rewrites what only earlier releases accepted into today's keys, before the models see it.
 
-A value that no release implemented stays an error: to ignore it would promise what nothing keeps. CHANGELOG.md
-has the same table for users.
+A value that no release implemented stays an error: to ignore it would promise what nothing keeps.
+docs/reference/upgrading.md has the same table for users.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The sidecar's configuration: every key with its default, its bounds and a description.
 
-The descriptions also appear in the JSON Schema and in docs/configuration.md. Keys and defaults are a public interface:
-add, never rename. Constraints between keys are in `rules`.
+The descriptions also appear in the JSON Schema and in docs/reference/configuration.md. Keys and defaults are a public
+interface: add, never rename. Constraints between keys are in `rules`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Prometheus of compose.yaml. The metrics: docs/operate.md.
+# Prometheus of compose.yaml. The metrics: docs/reference/metrics.md.
 global:
   scrape_interval: 2s
   evaluation_interval: 2s

@@ -1,5 +1,5 @@
 # Restores the stopped backend of compose.yaml from the tar archive on standard input. Runs in the backend's container,
-# whose only writable disk is the volume. The commands: docs/deploy.md.
+# whose only writable disk is the volume. The commands: docs/reference/backend.md.
 set -eu
 cd /var/lib/tidegate
 

@@ -1,4 +1,4 @@
-# The sidecar of compose.yaml's profile kafka, in front of Apache Kafka. All keys: docs/configuration.md.
+# The sidecar of compose.yaml's profile kafka, in front of Apache Kafka. All keys: docs/reference/configuration.md.
 cluster:
   bootstrap_servers: ["kafka-1:9092", "kafka-2:9092", "kafka-3:9092"]
 

@@ -1,4 +1,4 @@
-# The sidecar of compose.yaml, in front of the embedded backend. All keys: docs/configuration.md.
+# The sidecar of compose.yaml, in front of the embedded backend. All keys: docs/reference/configuration.md.
 cluster:
   bootstrap_servers: ["backend:9092", "backend:9093", "backend:9094"]
 

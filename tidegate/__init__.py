@@ -1,6 +1,6 @@
 """Tidegate: a sidecar proxy that ends stale metadata in Apache Kafka, without changes to clients.
 
-For Python programs, docs/python.md has examples:
+For Python programs, docs/reference/python.md has examples:
 
 - `Factory` creates Kafka clients that never read older metadata than another of them has read or written.
 - `ConsistencyContextStore` has what they have seen, as a `ConsistencyContext` that other processes can take over.

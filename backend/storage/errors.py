@@ -5,16 +5,16 @@ None of them can be handled by going on: a node whose disk fails or whose files 
 
 from typing import Final, final
 
-REPLACE: Final = "Replacing a controller's directory in docs/backend.md"
+REPLACE: Final = "Replacing a controller's directory in docs/reference/backend.md"
 START_EMPTY: Final = (
     "Nothing was changed. Move the node's directory away and start it again: it fetches everything from the other "
     f"nodes. For a controller, first read {REPLACE}."
 )
 """What to do about damage that only other nodes can repair."""
-CHANGE_VOTERS: Final = "Changing the controllers in docs/backend.md"
+CHANGE_VOTERS: Final = "Changing the controllers in docs/reference/backend.md"
 LOST_DATA: Final = (
     "The controllers were restored from a backup, or have lost their directories. This node has kept its records. "
-    "Stop all nodes, and restore all of them from one directory: see Backup and restore in docs/backend.md."
+    "Stop all nodes, and restore all of them from one directory: see Backup and restore in docs/reference/backend.md."
 )
 
 

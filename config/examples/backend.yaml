@@ -1,6 +1,6 @@
 # Every key of the backend's configuration with its default, for three controllers and three brokers in one process.
 # Only cluster_id is required and, for each node, id, roles and an address. ${NAME} in any value is replaced by an
-# environment variable. `tidegate check FILE` validates a file. More: docs/backend.md.
+# environment variable. `tidegate check FILE` validates a file. More: docs/reference/backend.md.
 
 cluster_id: "tidegate-example"            # required: the cluster id that clients see
 data_dir: null                            # directory for the metadata log, with one directory a node; null: in memory

@@ -1,5 +1,5 @@
 # Every key of the sidecar's configuration with its default. Only cluster.bootstrap_servers is required. ${NAME} in any
-# value is replaced by an environment variable. `tidegate check FILE` validates a file. More: docs/configuration.md.
+# value is replaced by an environment variable. `tidegate check FILE` validates a file. More: docs/reference/configuration.md.
 
 cluster:
   bootstrap_servers: ["127.0.0.1:9092"]   # required: brokers from which all others are discovered

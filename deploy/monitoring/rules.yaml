@@ -1,5 +1,5 @@
 # Alerts and recorded series for Prometheus 2.42 or later. Each alert says what it means and what to do. The metrics:
-# docs/operate.md and docs/backend.md. A sidecar is one `instance`.
+# docs/reference/metrics.md and docs/reference/backend.md. A sidecar is one `instance`.
 # A short pause of a broker fires no alert, nor does a rolling restart in which each broker is back within four minutes.
 groups:
   - name: tidegate-recorded

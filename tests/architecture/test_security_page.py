@@ -1,4 +1,4 @@
-"""The files that SECURITY.md names are there."""
+"""The files that the table of attacks names are there."""
 
 import re
 from pathlib import Path
@@ -7,6 +7,6 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_named_files_exist() -> None:
-    named = re.findall(r"`([\w./-]+(?:/|\.\w+))`", (ROOT / "SECURITY.md").read_text())
+    named = re.findall(r"`([\w./-]+(?:/|\.\w+))`", (ROOT / "tests/unit/sidecar/security/README.md").read_text())
     assert len(named) > 10
     assert [name for name in named if "/" in name and not (ROOT / name).exists()] == []

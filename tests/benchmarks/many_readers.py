@@ -1,7 +1,7 @@
 """The rate of 24 clients that read Metadata at three healthy brokers, through HAProxy and through the sidecar.
 
 Eight clients are connected to each broker, each with one request in flight, and all share the sidecar's session. The
-routes take turns in rounds of a second. The results are in docs/measurements.md.
+routes take turns in rounds of a second. The results are in docs/reference/measurements.md.
 """
 
 import argparse

@@ -1,7 +1,8 @@
 """What metadata writes cost with default settings: directly and through a sidecar, one at a time and ten at a time.
 
 `python -m tests.benchmarks.write_barrier` starts Kafka with three controllers and three brokers. Nothing else writes
-meanwhile, because every record of the log ends the waits for earlier ones. The results are in docs/measurements.md.
+meanwhile, because every record of the log ends the waits for earlier ones. The results are in
+docs/reference/measurements.md.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 """Runs the admin script on Kafka and on the backend, and compares the responses.
 
 Eligible leader replicas (KIP-966), which a new Kafka 4.4 cluster has, are disabled, because the backend does not have
-them. docs/backend.md explains each of the expected differences.
+them. docs/reference/backend.md explains each of the expected differences.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ def test_documentation_lists_the_expected_differences() -> None:
     assert len(names) >= CASES_MIN
     assert len(names) == len(set(names))
     assert set(names) >= DIFFERENT
-    page = (Path(__file__).parents[2] / "docs/backend.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/backend.md").read_text()
     assert {name for name in names if f"`{name}`" in page} == DIFFERENT
 
 

@@ -43,7 +43,7 @@ class Stack:
 
     def run(self, entrypoint):
         """Runs the page's command that has this entry point."""
-        lines = commands(ROOT / "docs/deploy.md", "Backup and restore in Compose")
+        lines = commands(ROOT / "docs/reference/backend.md", "Backup and restore in Compose")
         (line,) = (line for line in lines if line.startswith(f"{RUN}{entrypoint} backend "))
         script = self._with_folders(line.removeprefix(RUN).replace(" backend ", " ", 1))
         environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}

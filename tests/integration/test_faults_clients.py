@@ -1,4 +1,4 @@
-"""How clients handle reads that time out with `on_timeout: error`, as documented in docs/clients.md.
+"""How clients handle reads that time out with `on_timeout: error`, as documented in docs/reference/client-libraries.md.
 
 The level is linearizable and all controllers are suspended, so that every read times out at every broker. All clients
 connect before that.

@@ -26,7 +26,7 @@ pytestmark = pytest.mark.kafka
 MODULE = "com.sun.security.auth.module.Krb5LoginModule required"
 SERVICE = "kafka/localhost"
 TICKET_S = 12
-(OF_THE_PAGE,) = blocks("properties", ROOT / "docs/security.md", "Kerberos")
+(OF_THE_PAGE,) = blocks("properties", ROOT / "docs/reference/logins.md", "Kerberos")
 APPLICATION = """import json, os, sys, time
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic

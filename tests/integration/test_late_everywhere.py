@@ -1,6 +1,7 @@
 """All brokers lag by more than the wait timeout: clients that create a topic still find it.
 
-How reads time out depends on the client (docs/clients.md). Nightly, because Go and npm download the clients.
+How reads time out depends on the client (docs/reference/client-libraries.md). Nightly, because Go and npm download the
+clients.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""The examples of docs/python.md on real Kafka, one broker of which is late."""
+"""The examples of docs/reference/python.md on real Kafka, one broker of which is late."""
 
 import subprocess
 import sys
@@ -16,7 +16,7 @@ from tidegate.sidecar_admin import SidecarAdmin
 
 pytestmark = pytest.mark.kafka
 
-PAGE: Final = ROOT / "docs/python.md"
+PAGE: Final = ROOT / "docs/reference/python.md"
 JAVA: Final = """
 import java.net.URI;
 import java.net.http.*;

@@ -1,4 +1,4 @@
-"""The fixtures in docs/python.md: the race is lost when the brokers lag, and not through a sidecar."""
+"""The fixtures in docs/reference/python.md: the race is lost when the brokers lag, and not through a sidecar."""
 
 import os
 import subprocess
@@ -13,7 +13,7 @@ from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 @pytest.mark.slow
 def test_the_race_is_lost_every_time(tmp_path: Path) -> None:
-    for block in blocks("python", ROOT / "docs/python.md", "Fixtures for pytest"):
+    for block in blocks("python", ROOT / "docs/reference/python.md", "Fixtures for pytest"):
         name = block.partition("\n")[0].removeprefix("# ")
         (tmp_path / name).write_text(block)
     result = subprocess.run(

@@ -1,4 +1,4 @@
-"""This version accepts what each release wrote, and offers what it offered (CHANGELOG.md).
+"""This version accepts what each release wrote, and offers what it offered (docs/reference/upgrading.md).
 
 A failure here is mended in the product, never in a release's folder.
 """

@@ -1,4 +1,4 @@
-"""`make example`: runs the Factory example of docs/python.md on real Kafka, with and without the sidecar."""
+"""`make example`: runs the Factory example of docs/reference/python.md on real Kafka, with and without the sidecar."""
 
 import subprocess
 import sys
@@ -18,7 +18,7 @@ EXPECTED = "b'first'"
 def code_blocks(topic):
     """Returns the page's code with this topic, and with the users of the test cluster."""
     names = {'"orders"': f'"{topic}"', '"admin': '"alice', '"billing': '"bob', "User:billing": "User:bob"}
-    code = blocks("python", ROOT / "docs/python.md", "Factory")
+    code = blocks("python", ROOT / "docs/reference/python.md", "Factory")
     for written, actual in names.items():
         code = [block.replace(written, actual) for block in code]
     return code

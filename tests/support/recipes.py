@@ -13,6 +13,7 @@ from tests.support.kafka.jars import jars
 
 ROOT: Final = Path(__file__).parents[2]
 PAGE: Final = ROOT / "docs/getting-started.md"
+MANUAL: Final = (ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md")), ROOT / "deploy/kubernetes/README.md")
 TOOLS: Final = {"kafka-topics.sh": "TopicCommand", "kafka-acls.sh": "AclCommand"}
 
 
@@ -58,5 +59,5 @@ def run_in_shell(lines: str, kafka: KafkaCluster, folder: Path) -> str:
     return done.stdout
 
 
-PAGES_WITH_KAFKA = {"README.md": None, "docs/getting-started.md": "The demo", "docs/commands.md": None}
+PAGES_WITH_KAFKA = {"README.md": None, "docs/getting-started.md": "The demo", "docs/reference/commands.md": None}
 """The pages whose commands are run on real Kafka, each with its section if only that section is followed."""

@@ -4,7 +4,7 @@
     pytest_plugins = ["tidegate.testing"]
 
 `lagging_kafka` is a cluster whose brokers lag on demand, so that a race between a change and its reader is lost every
-time. `sidecar_for` starts a sidecar before any cluster, which ends the race. docs/python.md has an example.
+time. `sidecar_for` starts a sidecar before any cluster, which ends the race. docs/reference/python.md has an example.
 """
 
 import sys

@@ -1,6 +1,6 @@
 # The sidecar. In production, name images by digest.
 image: tidegate
-# Its configuration: docs/configuration.md. The sidecar reloads it; pods are replaced only for keys that need a restart.
+# Its configuration: docs/reference/configuration.md. The sidecar reloads it; pods are replaced only for keys that need a restart.
 config:
   cluster:
     # A list of brokers, or auto: those in the file `command_config`, or else kafka-bootstrap.kafka:9092.

@@ -17,7 +17,7 @@ from tidegate.codec.uuids import uuid_text
 
 Body = Mapping[str, Any]
 Resource = dict[str, Any]
-"""The fields of an event that say what was changed; see docs/security.md."""
+"""The fields of an event that say what was changed; see docs/reference/audit-log.md."""
 
 _Named = Iterator[tuple[Resource, int | None]]
 """Resources, each with its error code; None: that of the whole response."""

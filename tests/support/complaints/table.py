@@ -1,6 +1,6 @@
 """Public complaints about stale metadata: what somebody did, what they saw, and what ends it.
 
-It is the list of tests/integration/test_public_complaints.py, and the table in docs/getting-started.md.
+It is the list of tests/integration/test_public_complaints.py, and the table in tests/support/complaints/README.md.
 """
 
 import enum
@@ -134,7 +134,7 @@ COMPLAINTS: Final = (
 
 
 def as_table() -> str:
-    """Returns the table in docs/getting-started.md."""
+    """Returns the table in tests/support/complaints/README.md."""
     rows = ["| Report | What they did | Directly | Needs at least |", "|---|---|---|---|"]
     for each in COMPLAINTS:
         remedy = "the sidecar" if each.remedy is Remedy.SIDECAR else f"`{each.remedy.value}`"

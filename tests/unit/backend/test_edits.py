@@ -345,7 +345,7 @@ def follow_the_manual(script, folder, controllers):
 @pytest.mark.ci
 @pytest.mark.parametrize(("before", "after"), [((13,), THREE), (THREE, (14,))], ids=["grow", "shrink"])
 async def test_manual_changes_controllers(data, before, after):
-    (script,) = blocks("sh", ROOT / "docs/backend.md", "Changing the controllers")
+    (script,) = blocks("sh", ROOT / "docs/reference/backend.md", "Changing the controllers")
     await run(cluster(data, before), "old")
     follow_the_manual(script, data.parent, after)
     assert await run(cluster(data, after), "new") == ["new", "old"]
@@ -353,7 +353,7 @@ async def test_manual_changes_controllers(data, before, after):
 
 @pytest.mark.ci
 async def test_manual_restores_a_backup(data):
-    back_up, put_back = blocks("sh", ROOT / "docs/backend.md", "Backup and restore")
+    back_up, put_back = blocks("sh", ROOT / "docs/reference/backend.md", "Backup and restore")
     await run(cluster(data), "old")
     follow_the_manual(back_up, data.parent, (13,))
     await run(cluster(data), "mistake")

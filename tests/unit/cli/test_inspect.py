@@ -30,7 +30,7 @@ def test_request_from_standard_input() -> None:
 
 
 def test_output_is_as_documented() -> None:
-    (example,) = blocks("console", ROOT / "docs/commands.md", "inspect")
+    (example,) = blocks("console", ROOT / "docs/reference/commands.md", "inspect")
     command, _, shown = example.partition("\n")
     given = command.removeprefix("$ echo ").removesuffix(" | tidegate inspect")
     assert run(given=given).stdout.rstrip() == shown.rstrip()

@@ -22,7 +22,7 @@ CLUSTER: Final = ClusterFacts(
 )
 REASON: Final = "no broker had caught up with the session within 3000 ms"
 MESSAGE: Final = "Tidegate: no broker had caught up with the session within 3000 ms; retry"
-DOC: Final = Path(__file__).parents[3] / "docs/clients.md"
+DOC: Final = Path(__file__).parents[3] / "docs/reference/client-libraries.md"
 DATA: Final = {"tokens", "entries", "config_resources"}
 BROKERS, CONTROLLERS = 1, 2
 

@@ -1,4 +1,4 @@
-"""Generates the tables of keys in docs/configuration.md and docs/backend.md from the models.
+"""Generates the tables of keys in docs/reference/configuration.md and docs/reference/backend.md from the models.
 
 Run `python -m tests.unit.config.documented_keys` after a key has changed.
 """
@@ -17,7 +17,7 @@ from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import AddressMapping, HostPort, PortRange
 
 ROOT: Final = Path(__file__).parents[3]
-PAGES: Final = {"keys": ROOT / "docs/configuration.md", "backend keys": ROOT / "docs/backend.md"}
+PAGES: Final = {"keys": ROOT / "docs/reference/configuration.md", "backend keys": ROOT / "docs/reference/backend.md"}
 MODELS: Final[dict[str, type[BaseModel]]] = {"keys": SidecarConfig, "backend keys": BackendConfig}
 """The models by the markers of their tables."""
 _KINDS: Final = {

@@ -8,7 +8,14 @@ import yaml
 from tests.support.recipes import ROOT, blocks
 from tidegate.config.load import parse_backend, parse_sidecar
 
-PAGES: Final = ("README.md", "docs/backend.md", "docs/commands.md", "docs/configuration.md", "docs/security.md")
+PAGES: Final = (
+    "README.md",
+    "docs/reference/backend.md",
+    "docs/reference/commands.md",
+    "docs/reference/configuration.md",
+    "docs/reference/logins.md",
+    "docs/security.md",
+)
 EXAMPLES: Final = [(page, block) for page in PAGES for block in blocks("yaml", ROOT / page)]
 OF_A_BACKEND: Final = {"cluster_id", "quorum", "security"}
 SIDECAR: Final = {"cluster": {"bootstrap_servers": ["kafka-1:9092"]}}

@@ -24,7 +24,7 @@ def without_newer_dns(policy):
 
 
 FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
-PAGE: Final = FOLDER.parents[1] / "docs/deploy.md"
+PAGE: Final = FOLDER.parents[1] / "deploy/kubernetes/README.md"
 POD_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)
 VERSIONS: Final = ("1.29", "1.37")
 """The first Kubernetes with native sidecars, and the latest one whose schema is known."""

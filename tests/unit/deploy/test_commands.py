@@ -16,13 +16,13 @@ import click
 import pytest
 
 from tests.support.programs import program
-from tests.support.recipes import PAGES_WITH_KAFKA, ROOT, commands
+from tests.support.recipes import MANUAL, PAGES_WITH_KAFKA, ROOT, commands
 from tidegate.cli.group import tidegate
 
-PAGES: Final = ("README.md", *(f"docs/{page.name}" for page in sorted(ROOT.glob("docs/*.md"))))
+PAGES: Final = [str(page.relative_to(ROOT)) for page in MANUAL]
 FOLLOWED: Final = {
     *PAGES_WITH_KAFKA,
-    "docs/python.md",  # tests/integration/test_python_page.py
+    "docs/reference/python.md",  # tests/integration/test_python_page.py
     "docs/security.md",  # tests/integration/test_sidecar_acls.py
     "docs/getting-started.md",  # its recipes: tests/integration/test_recipes.py
     "docs/walkthrough.md",  # tests/integration/test_walkthrough.py

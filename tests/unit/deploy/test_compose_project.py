@@ -8,12 +8,11 @@ import pytest
 import yaml
 
 from tests.support.programs import program
-from tests.support.recipes import ROOT, commands
+from tests.support.recipes import MANUAL, ROOT, commands
 
 pytestmark = pytest.mark.ci
 
 FORMER = ("-f", "deploy/compose.yaml")
-PAGES = [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
 
 
 def project(*options):
@@ -42,7 +41,7 @@ def test_both_commands_have_the_same_services(profile):
 
 
 def test_pages_use_the_named_project():
-    lines = [line for page in PAGES for line in commands(page) if line.startswith("docker compose")]
+    lines = [line for page in MANUAL for line in commands(page) if line.startswith("docker compose")]
     assert "docker compose up --build --wait" in lines
     assert [line for line in lines if "deploy/compose.yaml" in line] == []
 

@@ -49,6 +49,7 @@ def test_compose_example_has_no_cycle_with_its_network_mode(tmp_path: Path) -> N
 PAGES = sorted(
     (
         *ROOT.glob("*.md"),
+        *ROOT.glob("deploy/**/*.md"),
         *ROOT.glob("docs/**/*.md"),
         *(page for page in ROOT.glob("tests/**/*.md") if "node_modules" not in page.parts),
     )

@@ -10,13 +10,13 @@ import yaml
 
 from tests.support.complaints.table import as_table
 from tests.support.programs import program
-from tests.support.recipes import PAGE, blocks
+from tests.support.recipes import ROOT, blocks
 from tests.unit.deploy.manifests import VERSIONS, helm
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 
 def test_complaints_on_the_page_are_those_tested() -> None:
-    assert as_table() in PAGE.read_text()
+    assert as_table() in (ROOT / "tests/support/complaints/README.md").read_text()
 
 
 def test_compose_accepts_the_services(tmp_path):

@@ -1,4 +1,4 @@
-"""Causes the warnings of docs/operate.md that no other test of a running sidecar does."""
+"""Causes the warnings of docs/reference/messages.md that no other test of a running sidecar does."""
 
 import os
 

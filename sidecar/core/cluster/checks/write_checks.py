@@ -2,7 +2,8 @@
 
 `WRITES` has a row for each kind of write. A row turns request and response into checks: what to ask a broker, and how
 to judge its response. An object may look the same in an older state, so a check proves less than a position
-(docs/guarantee.md). Knows nothing of connections, principals or time: `sidecar.core.routing.writes.broker_checks` asks.
+(docs/reference/edge-cases.md). Knows nothing of connections, principals or time:
+`sidecar.core.routing.writes.broker_checks` asks.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping

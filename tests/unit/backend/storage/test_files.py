@@ -197,4 +197,4 @@ def test_controller_without_data_logs_where_to_read(tmp_path: Path, caplog: pyte
         FileStorage(tmp_path, cluster_id="c", node_id=3001, voters=(3001, 3002)).close()
     (message,) = caplog.messages
     assert "controller 3001 starts without data" in message
-    assert "docs/backend.md" in message
+    assert "docs/reference/backend.md" in message

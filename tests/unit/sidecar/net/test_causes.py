@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.support.recipes import section
 from tidegate.sidecar.net.admin.counters import CAUSES
 
-PAGE = Path(__file__).parents[4] / "docs/operate.md"
+PAGE = Path(__file__).parents[4] / "docs/reference/messages.md"
 
 
 def test_every_cause_is_explained() -> None:

@@ -13,7 +13,6 @@ import pytest
 from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster, FakeRequest, HangUp
 from tests.support.fake_login import FakeSasl
-from tests.support.recipes import section
 from tests.support.sidecar import NO_BARRIER
 from tests.support.sidecar_app import ServingSidecar, serving
 from tests.support.state_client import StateClient
@@ -26,7 +25,7 @@ from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
 from tidegate.sidecar.net.clients.dispatcher import GATED_BYTES_MAX
 
-PAGE: Final = Path(__file__).parents[4] / "docs/security.md"
+PAGE: Final = Path(__file__).parents[4] / "docs/reference/audit-log.md"
 ALICE: Final = b"\0alice\0hunter2-alice"
 SECRET: Final = "hunter2"
 
@@ -34,7 +33,7 @@ SECRET: Final = "hunter2"
 def events(file: Path) -> list[dict[str, Any]]:
     """Returns the events of a file, whose fields must all be documented."""
     found = [json.loads(line) for line in file.read_text().splitlines()]
-    cells = re.findall(r"^\| (`[^|]+) \|", section(PAGE, "Audit log"), re.MULTILINE)
+    cells = re.findall(r"^\| (`[^|]+) \|", PAGE.read_text(), re.MULTILINE)
     documented = set(re.findall(r"\w+", " ".join(cells)))
     assert {name for event in found for name in event} <= documented
     assert {event["event"] for event in found} <= documented

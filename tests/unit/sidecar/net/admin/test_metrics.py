@@ -218,7 +218,7 @@ def test_histograms_add_up() -> None:
 
 
 def test_every_metric_has_its_line_in_the_documentation() -> None:
-    page = section(ROOT / "docs/operate.md", "Metrics")
+    page = section(ROOT / "docs/reference/metrics.md", "Metrics")
     total = {name: f"{name}_total" if kind == "counter" else name for name, kind in TYPES.items()}
     assert set(re.findall(r"`tidegate_(\w+)`", page)) == set(total.values())
 
