@@ -14,7 +14,7 @@ Read `sender` first, which owns a read until the read is sent or given up. Most 
 
 A hold ends with an `exchanges.actions.Outcome`, which is a label in the metrics. A new outcome that fails a read also
 needs words in `exchanges.recent_words`, an initial zero in `net.admin.metrics`, and a place in
-docs/reference/admin-api.md and in the alerts of deploy/monitoring. For a read that is sent, `/recent` shows the routing
+docs/reference/metrics.md and in the alerts of deploy/monitoring. For a read that is sent, `/recent` shows the routing
 decision instead of the outcome.
 
 `token_requests` serves the route `/token`, and `prevented_reads` only counts.
