@@ -47,15 +47,19 @@ class AuditedWorld(World):
         return planned if self.healed else PlannedRequest(api_key=self.answer_random.choice(READS))
 
 
-def run(kind, seeds=SEEDS):
+def violations(kind, seeds):
     for seed in range(seeds):
-        AuditedWorld(seed, kind).run()
+        try:
+            AuditedWorld(seed, kind).run()
+        except Violation as violation:
+            yield str(violation)
 
 
 @pytest.mark.parametrize("kind", [Kind.CALM, Kind.RESTARTS])
 @pytest.mark.ci
 def test_no_seed_breaks_an_invariant(kind):
-    run(kind)
+    for seed in range(SEEDS):
+        AuditedWorld(seed, kind).run()
 
 
 def another_authorizer_need_only_show_it(patch):
@@ -98,5 +102,4 @@ def a_lost_broker_leaves_only_a_visible_offset(patch):
 )
 def test_an_invariant_detects_the_bug(bring_back, kind, monkeypatch):
     bring_back(monkeypatch)
-    with pytest.raises(Violation, match="proven_reads_are_fresh"):
-        run(kind, 400)
+    assert any(text.startswith("proven_reads_are_fresh") for text in violations(kind, 400))
