@@ -1,6 +1,6 @@
 """The client software, by its name in ApiVersions requests (KIP-511).
 
-A client can send any name, so it only decides whether an ending of ours is an error, a close or a reset.
+A client can send any name, so it only decides how a connection ends: with an error, a close or a reset, and when.
 """
 
 from enum import Enum
@@ -20,11 +20,12 @@ class Software(Enum):
     """No name: kafkajs, and clients from before Kafka 2.4."""
     FRANZ_GO = "kgo"
     SARAMA = "sarama"
+    KAFKA_PYTHON = "kafka-python"
     OTHER = "other"
     """Any other name."""
 
 
-_NAMED: Final = {each.value: each for each in (Software.FRANZ_GO, Software.SARAMA)}
+_NAMED: Final = {each.value: each for each in (Software.FRANZ_GO, Software.SARAMA, Software.KAFKA_PYTHON)}
 
 
 def software_of(payload: bytes) -> Software:

@@ -1,5 +1,6 @@
 """A client's broker closes while the sidecar holds a request, which would long have returned without the sidecar."""
 
+import asyncio
 import contextlib
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import ignore, wait
 from tests.unit.sidecar.net.late_leader import LIST_TOPICS, LateLeader
+from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, ACKS_ZERO, METADATA, NO_BARRIER, about, simulated
 from tidegate.codec.api_keys import ApiKey
 
@@ -82,6 +84,23 @@ async def test_another_broker_answers_read(network, is_listed):
         await wait(1)
         assert len(client.responses) == len(sidecar.reads(2)) == 1
         assert client.closed_s is not None
+
+
+@pytest.mark.parametrize(("name", "pause_s"), [("kafka-python", 0.1), ("librdkafka", 0)])
+@in_simulated_time
+async def test_pause_before_close(network, name, pause_s):
+    """kafka-python discards a response that it reads together with the close."""
+    async with held_read(network) as (sidecar, _):
+        client = await sidecar.connect(1, first=request(ApiKey.API_VERSIONS, 3, 1, {"client_software_name": name}))
+        response = asyncio.create_task(client.ask(METADATA))
+        await wait(0.01)
+        await stop_own_broker(sidecar)
+        sidecar.catch_up()
+        assert await response
+        responded_s = elapsed_s()
+        await wait(1)
+        assert client.closed_s == about(responded_s + pause_s, late_s=0.01)
+        assert sidecar.close_causes["broker_closed"] == 2
 
 
 @in_simulated_time
