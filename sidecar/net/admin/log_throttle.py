@@ -98,10 +98,14 @@ class LogThrottle:
         """Writes ``subject`` and ``state`` as one line, or counts a repeat if the subject was recently in that state.
 
         The subject's outstanding counts are written before a new state, so that its last line is never an older state.
+        After a warning was written, the recovery is written too, even if the recovery is a repeat.
         """
         text = f"{subject} {state}"
         if (logger.name, text) not in self._lines:
             self._log_repeats_of(subject)
+            for cause, line in list(self._lines.items()):
+                if line.subject == subject and line.level < level:
+                    del self._lines[cause]
         self.log(logger, level, text, subject=subject)
 
     def warn(self, peer: str, text: str) -> None:

@@ -257,3 +257,13 @@ def test_change_writes_the_counts_of_its_subject_first(caplog):
         throttle.log(log, logging.WARNING, f"no route to {name}", subject=name)
     throttle.log_change(log, logging.WARNING, "reached again", "up", "broker 1")
     assert caplog.messages[2:] == ["no route to broker 1 (1 more in the last minute)", "reached again"]
+
+
+def test_recovery_follows_each_warning(caplog):
+    caplog.set_level(logging.INFO)
+    logger = logging.getLogger("tidegate.app")
+    throttle = LogThrottle(lambda delay_s, callback: None)
+    for cause in ("no head", "a quota"):
+        throttle.log_state(logger, logging.WARNING, "now", cause)
+        throttle.log_state(logger, logging.INFO, "now", "full")
+    assert caplog.messages == ["now no head", "now full", "now a quota", "now full"]
