@@ -267,7 +267,7 @@ def _at_arrival(patch: Patch) -> None:
         session, turn = self.requirements.join(connection), self._turn
         exchange = connection.enqueue(request, correlation_id, turn.seq, turn.now_ms)
         if exchange.kind is RequestKind.READ:
-            exchange.bound = required(self.settings.level, session.bound, turn.seq)
+            exchange.bound = required(self.purgatory.settings.level, session.bound, turn.seq)
         self.sender.advance(connection)
 
     patch.setattr(Gate, "request", request)

@@ -62,7 +62,7 @@ def _other_sessions(patch):
     write_barrier=Barrier.ON_USE,
 )
 def _recreated(patch):
-    patch.setattr(WriteBarrier, "_recreates", lambda self, exchange: False)
+    patch.setattr(WriteBarrier, "_recreates", lambda self, exchange, held_writes: False)
 
 
 @bug("own", "writes are acknowledged at once where there is no head", Kind.DEGRADED, "live_brokers_have_the_write")
