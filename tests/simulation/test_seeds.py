@@ -153,6 +153,10 @@ def test_rare_orders_in_outages(seed):
     World(seed, **OUTAGE).run()
 
 
+def test_session_evicted_in_an_outage():
+    World(2893, **OUTAGE_AFTER_WRITE).run()
+
+
 @pytest.mark.no_cover
 @pytest.mark.slow
 @pytest.mark.ci

@@ -227,6 +227,10 @@ class World:
             is_gone = name not in sessions or self._sessions.get(name, sessions[name]) is not sessions[name]
             if is_gone and self._may_be_evicted(name):
                 self._seen[name] = seen.started_again()
+                key = self.generation, name
+                for client in self.driver.clients.values():
+                    if key in client.floor:
+                        client.floor[key] = client.floor[key].started_again()
         self._sessions.update(sessions)
 
     def _may_be_evicted(self, session_name: str) -> bool:
