@@ -11,7 +11,6 @@ import yaml
 from tidegate.config.clients.properties import Property
 from tidegate.config.document import DEPTH_MAX, NODES_MAX
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import DOCUMENT_BYTES_MAX
 from tidegate.config.syntax import explain
 
 Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
@@ -20,8 +19,6 @@ Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
 BUILD_TOKEN: Final = re.compile(r"(?<![^\s\[{,])@(?=[\w.-]{1,200}@)")
 """The start of `@project.version@`, which Maven replaces before the application reads the file."""
 
-_FLAT_CHARS_MAX: Final = 32 * DOCUMENT_BYTES_MAX
-"""Each alias repeats a value, and each property repeats the keys above it, so a small file could fill the memory."""
 _TOO_MANY: Final = f"must have at most {NODES_MAX} values in {DEPTH_MAX} levels"
 _AT: Final = "\ufdd0"
 """Stands for that `@` during parsing, since YAML lets no unquoted value begin with one. It is no character of text."""
@@ -86,11 +83,9 @@ class _Flattener:
         self._name = name
         self._dialect = dialect
         self._nodes = 0
-        self._chars = 0
 
     def flatten(self, path: str, node: yaml.Node, depth: int, doubt: Fault | None) -> Iterator[Property]:
         self._count(depth)
-        self._count_chars(path, node)
         self._refuse_no_break_space(path, node)
         if isinstance(node, yaml.MappingNode):
             for key, value in self._entries(node, depth).values():
@@ -153,12 +148,6 @@ class _Flattener:
         self._nodes += 1
         if self._nodes > 2 * NODES_MAX or depth > DEPTH_MAX:
             raise ConfigError([Fault(name=self._name, reason=_TOO_MANY)])
-
-    def _count_chars(self, path: str, node: yaml.Node) -> None:
-        self._chars += len(path) + (len(node.value) if isinstance(node, yaml.ScalarNode) else 0)
-        if self._chars > _FLAT_CHARS_MAX:
-            reason = f"must have at most {_FLAT_CHARS_MAX} characters when its aliases and nested keys are written out"
-            raise ConfigError([Fault(name=self._name, reason=reason)])
 
     def _property(self, key: str, node: yaml.Node, value: str, doubt: Fault | None) -> Property:
         key, value = key.replace(_AT, "@"), value.replace(_AT, "@")

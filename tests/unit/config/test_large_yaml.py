@@ -33,9 +33,9 @@ def test_parsing_stops_at_limit(text):
     ],
 )
 @pytest.mark.ci
-def test_repeated_text_is_limited(text, dialect):
-    with pytest.raises(ConfigError, match="when its aliases and nested keys are written out"):
-        read_application_yaml(text, NAME, dialect)
+def test_repeated_text_is_read(text, dialect):
+    (document,) = read_application_yaml(text, NAME, dialect)
+    assert any(key.endswith("[999]") for key in document)
 
 
 @pytest.mark.slow
