@@ -35,7 +35,7 @@ def test_parsing_stops_at_limit(text):
 @pytest.mark.ci
 def test_repeated_text_is_read(text, dialect):
     (document,) = read_application_yaml(text, NAME, dialect)
-    assert any(key.endswith("[999]") for key in document)
+    assert sum((key + each.value).count("x") for key, each in document.items() if key != "a") == 40_000 * 1000
 
 
 @pytest.mark.slow
