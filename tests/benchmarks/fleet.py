@@ -1,14 +1,14 @@
 """What a fleet of sidecars costs a cluster: the requests of one are recorded, and replayed for thousands.
 
-    python -m tests.benchmarks.fleet [--minutes 10] [--sidecars 1000 10000]
+    python -m tests.benchmarks.fleet [--minutes 10] [--sidecars 1000 10000] [--baseline CHECKOUT]
 
 The cluster has three brokers, each 2 ms from the controllers. The recorded sidecar has its default settings, serves a
 steady producer and consumer, and is scraped and checked for readiness. In the replay each sidecar sends the same
 requests, from a random moment of the recording on, and with the brokers in another order. The sidecars share some
 hundred connections, enough that none waits for another's response. Meanwhile a direct client creates topics.
 
-The number of requests varies at random, so several sidecars are recorded at once, and their average is compared with
-the budget. `--sidecars` without a number ends the benchmark there.
+The number of requests varies at random and with the machine, so several sidecars are recorded at once, and with
+`--baseline` as many of another version. `--sidecars` without a number ends the benchmark after the recording.
 
 All of that shares one machine, which a large fleet can keep busy. So the largest is also replayed with nothing but its
 DescribeQuorum requests: only those wait in line with writes, however many cores the brokers have.
@@ -19,6 +19,7 @@ Last, the recorded sidecar is timed after pauses, beside one that asks every sec
 import argparse
 import asyncio
 import multiprocessing
+import os
 import random
 import socket
 import statistics
@@ -26,15 +27,18 @@ import sys
 import time
 from collections import Counter, deque
 from collections.abc import Sequence
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, ExitStack
 from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
 import uvloop
 from confluent_kafka import Consumer, Producer
 
 from tests.benchmarks.held_reads import ask
 from tests.benchmarks.report import verdict
+from tests.benchmarks.routes import environment_of
 from tests.support.gateway import Gateway
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import SidecarProcess
@@ -53,9 +57,8 @@ ROUND_S = 5.0
 TARGET_SIDECARS = 10_000
 TARGET_RATIO = 1.2
 RECORDED = 4
-BUDGET_S = 600
-BUDGET = 232
-"""The requests of a sidecar's first ten minutes: a tenth more than the 211 that were recorded without lag rounds."""
+BUDGET = 1.1
+"""The most requests that a sidecar may send for each request of the baseline."""
 QUIET_S = 3.0
 """Long enough for an election, so a longer pause changes nothing for the lease check."""
 TOPICS = count()
@@ -96,29 +99,49 @@ def serve_steadily(sidecar, seconds):
     assert consumed
 
 
-async def record(kafka, seconds):
+async def record(kafka, seconds, environment, starting):
     """Returns the second, the broker and the payload of each request of a sidecar, from its start on."""
-    async with Gateway(kafka.brokers) as gateway:
-        with await asyncio.to_thread(SidecarProcess, gateway.bootstrap) as sidecar:
-            await asyncio.to_thread(serve_steadily, sidecar, seconds)
+    async with AsyncExitStack() as stack:
+        gateway = await stack.enter_async_context(Gateway(kafka.brokers))
+        # All threads share the environment, so one sidecar starts at a time.
+        async with starting:
+            with patch.dict(os.environ, environment):
+                sidecar = stack.enter_context(await asyncio.to_thread(SidecarProcess, gateway.bootstrap))
+        # The default executor has too few threads for all sidecars.
+        with ThreadPoolExecutor(1) as thread:
+            await asyncio.wrap_future(thread.submit(serve_steadily, sidecar, seconds))
     started_s = gateway.own_log[0][0]
     return [(at_s - started_s, *rest) for at_s, *rest in gateway.own_log if at_s - started_s < seconds]
 
 
-async def record_several(kafka, seconds):
-    return await asyncio.gather(*(record(kafka, seconds) for _ in range(RECORDED)))
+async def record_several(kafka, seconds, environments):
+    """Returns the recordings of each version."""
+    # The first consumer makes Kafka create the offsets topic, which no sidecar at a cluster in use waits for.
+    with SidecarProcess(kafka.bootstrap) as first:
+        serve_steadily(first, 15)
+    starting = asyncio.Lock()
+    versions = list(environments) * RECORDED
+    recordings = await asyncio.gather(*(record(kafka, seconds, environments[name], starting) for name in versions))
+    return {name: recordings[index :: len(environments)] for index, name in enumerate(environments)}
 
 
-def print_budget(recordings, seconds):
-    totals = [len(recording) for recording in recordings]
-    average = statistics.mean(totals)
-    judged = verdict(average, BUDGET, at_most=True) if seconds == BUDGET_S else "only for ten minutes"
-    # At first, the clients' start causes most requests.
-    idle = statistics.mean(sum(at_s >= 60 for at_s, *_ in recording) for recording in recordings)
-    row = (", ".join(map(str, totals)), f"{average:.0f}", judged, f"{idle:.0f}")
-    print_rows(
-        [("requests of each recorded sidecar", "average", "budget", "after the first minute"), ("---",) * 4, row]
-    )
+def print_budget(recordings):
+    header = ["requests of each", *recordings]
+    if "baseline" in recordings:
+        header.append("ratio")
+    rows = [header, ["---"] * len(header)]
+    # In the first minute, the clients' start causes most requests.
+    for label, since_s in (("in all", 0), ("after the first minute", 60)):
+        counts = {
+            version: [sum(at_s >= since_s for at_s, *_ in recording) for recording in of_version]
+            for version, of_version in recordings.items()
+        }
+        row = [label, *(", ".join(map(str, each)) for each in counts.values())]
+        if baseline := sum(counts.get("baseline", ())):
+            ratio = sum(counts["sidecar"]) / baseline
+            row.append(f"{ratio:.2f} {verdict(ratio, BUDGET, at_most=True)}")
+        rows.append(row)
+    print_rows(rows)
 
 
 def print_recording(recording, seconds):
@@ -265,16 +288,20 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("--minutes", type=float, default=10.0, help="of the recording")
     parser.add_argument("--sidecars", type=int, nargs="*", default=[5000, TARGET_SIDECARS], help="a row for each")
     parser.add_argument("--rounds", type=int, default=5, help="in which the fleets take turns")
+    parser.add_argument("--baseline", type=Path, help="the checkout of another version, to record at the same time")
     args = parser.parse_args(arguments)
+    environments = {"sidecar": {}}
+    if args.baseline:
+        environments["baseline"] = environment_of(args.baseline)
     seconds = args.minutes * 60
     with KafkaCluster() as kafka:
         kafka.lag_everywhere(CONTROLLER_MS, feed_only=False)
         with socket.create_connection(kafka.brokers[1]) as connection:
             create_topic(connection)
-        recordings = asyncio.run(record_several(kafka, seconds))
-        recording = recordings[0]
+        recordings = asyncio.run(record_several(kafka, seconds, environments))
+        recording = recordings["sidecar"][0]
         print_recording(recording, seconds)
-        print_budget(recordings, seconds)
+        print_budget(recordings)
         if not args.sidecars:
             return
         took_ms, rates, busy = with_fleets(kafka, recording, seconds, args.sidecars, args.rounds)
