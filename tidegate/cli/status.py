@@ -120,8 +120,8 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
     if len(brokers) > rows_max:
         brokers.sort(key=_urgency, reverse=True)
     return Group(
-        Text(_readiness(readiness)),
         *_warnings(brokers),
+        Text(_readiness(readiness)),
         Text(f"{_head(head)}; {len(sessions)} session{'s' * (len(sessions) != 1)}"),
         _table("Brokers", list(map(_broker_cells, brokers)), _BROKER_COLUMNS, "none known yet", rows_max),
         *([Text(_RELATIVE)] if any(row.get("lag_relative") for row in brokers) else []),

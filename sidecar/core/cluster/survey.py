@@ -120,7 +120,10 @@ class Survey:
         if overdue:
             reasons.append(overdue_line(overdue, wait_ms))
         if fenced:
-            reasons.append(f"Fenced, but responding: {broker_names(fenced)}. Check the connection to the controllers.")
+            reasons.append(
+                f"Fenced, but responding: {broker_names(fenced)}. That is normal while a broker starts or stops; "
+                "otherwise check its connection to the controllers."
+            )
         return [verdict, *reasons]
 
     def lag_records(self, position: BrokerPosition) -> int | None:

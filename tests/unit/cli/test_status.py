@@ -254,8 +254,8 @@ def test_given_up_and_fenced_come_first():
     brokers[29] |= {"state": "fenced", "visible_offset": None, "lag_records": None}
     with http_server({**RESPONSES, "/brokers": brokers}) as admin:
         lines = run("--admin", admin).stdout.splitlines()
-    assert lines[1].startswith("broker 27 given up: ")
-    assert lines[2].startswith("broker 28 fenced ")
+    assert lines[0].startswith("broker 27 given up: ")
+    assert lines[1].startswith("broker 28 fenced ")
     rows = [" ".join(line.split()[3:-1]) for line in lines if "127.0.0.1:9092" in line]
     assert rows[:3] == ["given up 41 0 0", "fenced 41 0 0", "fenced - - -"]
 
