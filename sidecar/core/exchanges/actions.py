@@ -145,10 +145,16 @@ class Unanswered:
 
 @dataclass(frozen=True, slots=True)
 class Decided:
-    """For metrics: how a gated request was routed. ``decision``: forward, route, hold, write, unproven."""
+    """For metrics: how a gated request was routed.
+
+    Attributes:
+        decision: forward, route, hold, write or unproven.
+        expects_refusal: the client's own ConsistencyState is invalid, and the broker checks that state.
+    """
 
     exchange: Exchange
     decision: str
+    expects_refusal: bool = False
 
 
 @dataclass(frozen=True, slots=True)

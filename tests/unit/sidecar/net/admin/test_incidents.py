@@ -152,3 +152,16 @@ async def test_counts_refused_client_state(network):
         metrics = scrape(sidecar)
         assert metrics['consistency_errors_total{error="INCONSISTENT_CLUSTER_ID"}'] == 1
         assert metrics["stamped_requests_total"] == 0
+
+
+@pytest.mark.parametrize("is_foreign", [True, False], ids=["another cluster", "above the head"])
+@in_simulated_time
+async def test_refusal_is_not_stale(network, caplog, is_foreign):
+    code = 104 if is_foreign else 10_000
+    async with simulated(network, carries_state=True) as sidecar:
+        amend(sidecar.brokers[1], ApiKey.METADATA, error_code=code)
+        state = ConsistencyState(cluster_id="another" if is_foreign else None, consistency_token=10**9)
+        client = await sidecar.connect()
+        assert (await client.ask(frame(stamp_request(METADATA_WITH_ERROR[4:], state))))["error_code"] == code
+        assert scrape(sidecar)['requests_total{api="Metadata",decision="unproven"}'] == 0
+    assert "possibly stale" not in caplog.text
