@@ -136,7 +136,7 @@ class App:
         self.discovery = pool.discovery
         hosts = frozenset({socket.gethostname(), *(listener.advertised.host for listener in config.listeners)})
         self._admin = Admin(config.admin.bind, self._sources(documents), admin_token(config), hosts)
-        self._reloader = Reloader(self, source, driver.counters.reloads)
+        self._reloader = Reloader(self, source, driver.counters)
         self._readiness_log = ReadinessLog(lambda: on_ready(self._ready_line()), driver.log_throttle)
         self._audit = AuditLog(driver.counters, driver.log_throttle)
         self._use_audit_file(audit_file(config))

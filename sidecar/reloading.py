@@ -12,7 +12,7 @@ Open connections keep their TLS context and credentials, and are closed if their
 import asyncio
 import logging
 import os
-from collections.abc import Iterable, Iterator, MutableMapping
+from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
@@ -30,6 +30,7 @@ from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.tls import TlsContext, files_of, server_context
 from tidegate.daemon_thread import DaemonThread, run_in_daemon_thread
+from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.credentials.access import Access
 
@@ -120,13 +121,13 @@ class Reloader:
 
     Args:
         source: the configuration file; None if the configuration came from arguments.
-        counts: the number of reloads by outcome, see `counters.RELOADS`.
+        counters: where the outcome of each reload is recorded.
     """
 
-    def __init__(self, app: Reloadable, source: Path | None, counts: MutableMapping[str, int]) -> None:
+    def __init__(self, app: Reloadable, source: Path | None, counters: Counters) -> None:
         self._app = app
         self._source = source
-        self._counts = counts
+        self._counters = counters
         self._file_states = _file_states(app.config, source)
         self._unsettled: _FileStates | None = None
         self._replaced: set[Path] = set()
@@ -170,7 +171,8 @@ class Reloader:
                 ended = "needs_restart" if loaded.changes.restart else "done"
                 _log_changes(why, loaded.changes)
             finally:
-                self._counts[ended] += 1
+                self._counters.reloads[ended] += 1
+                self._counters.last_reload_refused = ended == "refused"
                 self._unsettled = None
 
     async def _load_in_thread(self, why: str) -> _Loaded:

@@ -174,7 +174,8 @@ groups:
           summary: "{{ $labels.api }} requests time out at {{ $labels.instance }}."
           description: >-
             No broker caught up within consistency.wait_timeout_ms, so clients got an error or a closed connection. Check
-            which brokers lag, and whether the controllers respond. /held lists the reads that wait now.
+            which brokers lag, and whether the controllers respond. /held lists the reads that wait now. If all are well,
+            a client sends a ConsistencyState of another cluster, or one above the end of the metadata log.
 
       - alert: TidegateReadsMayBeStale
         # Any pause above consistency.stall_limit_ms can leave a running client's refresh unproven. So the alert needs one
@@ -264,10 +265,13 @@ groups:
             lower the limit of this alert.
 
       - alert: TidegateReloadRefused
+        # Sidecars up to 0.6.0 lack the gauge, so their alert lasts for 15 minutes after each refusal.
         expr: >-
-          (tidegate_reloads_total{outcome="refused"}
+          tidegate_reloads_total{outcome="refused"} and on (job, instance) tidegate_last_reload_refused > 0
+          or (tidegate_reloads_total{outcome="refused"}
           and on (job, instance) instance:tidegate_uptime:seconds < 900
           or increase(tidegate_reloads_total{outcome="refused"}[15m])) > 0
+          unless on (job, instance) tidegate_last_reload_refused
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} rejected a changed configuration."

@@ -53,6 +53,7 @@ class Counters(Traffic):
             `sidecar_seconds` and `head_of_line_seconds`.
         head_of_line_seconds: by API key, time that requests and responses waited behind earlier ones, if they did.
         reloads: by outcome of `RELOADS`.
+        last_reload_refused: the files on disk were refused, and no reload has succeeded since.
         audit_events_lost: events that may be missing in the audit log.
         internal_errors: unexpected exceptions.
     """
@@ -80,6 +81,7 @@ class Counters(Traffic):
         self.head_of_line_seconds: defaultdict[int, Histogram] = defaultdict(Histogram)
         self.late_broker_seconds = Histogram()
         self.reloads: defaultdict[str, int] = defaultdict(int)
+        self.last_reload_refused = False
         self.audit_events_lost = 0
         self.internal_errors = 0
 

@@ -317,6 +317,11 @@ class SidecarCollector(Collector):
             counters.reloads,
             zeros=sorted(RELOADS),
         )
+        yield _gauge(
+            "last_reload_refused",
+            "1 from a refused reload until a reload succeeds.",
+            [counters.last_reload_refused],
+        )
         yield _counter(
             "audit_events_lost",
             "Events that may be missing in the audit log.",

@@ -5,7 +5,6 @@ That Kafka's own clients read them alike is in tests/integration/test_secured_cl
 
 import contextlib
 import random
-from collections import Counter
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -17,6 +16,7 @@ from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import Inline
 from tidegate.config.load import from_arguments, load_sidecar, parse_sidecar
+from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.reloading import Reloader
 
 SSL = "security.protocol=SSL\n"
@@ -170,7 +170,7 @@ async def test_a_reload_of_only_the_properties_keeps_the_other_keys():
     applied = []
     app = SimpleNamespace(config=config, reconfigure=lambda new, _: applied.append(new.cluster))
     saved(PLAIN.replace("app", "other"))
-    await Reloader(app, None, Counter()).reload("a test")
+    await Reloader(app, None, Counters()).reload("a test")
     assert [(each.security.sasl.username, each.allowed_hosts) for each in applied] == [("other", ("b",))]
 
 

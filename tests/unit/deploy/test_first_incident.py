@@ -40,7 +40,7 @@ INCIDENTS = {
     "BrokerWithoutPort": ("tidegate_brokers_without_port", ONCE, 2),
     "LimitReached": ("tidegate_connections_closed_total.*too_many_connections", ONCE, 1),
     "CertificateEnds": ("tidegate_certificate_expiration", "86400x40", 2),
-    "ReloadRefused": ('tidegate_reloads_total.*"refused"', ONCE, 1),
+    "ReloadRefused": ('tidegate_reloads_total.*"refused"|tidegate_last_reload_refused', ONCE, 1),
     "AuditEventsLost": ("tidegate_audit_events_lost_total", ONCE, 1),
     "LogLinesDropped": ("tidegate_log_lines_dropped_total", ONCE, 1),
     "InternalError": ("tidegate_internal_errors_total", ONCE, 1),
@@ -110,9 +110,16 @@ def test_incident_before_first_scrape(new_sidecar, expect):
     changed = {series: "2x40" for series in new_sidecar if re.match("|".join(counted.values()), series)}
     young = steady(new_sidecar | {STARTED: "-20"}) | changed
     expect(FIRING, 1, alerts(*counted), young)
-    expect(FIRING, 17, {}, young)
+    # A refused reload is no single event, but lasts until the files are corrected.
+    expect(FIRING, 17, alerts("ReloadRefused"), young)
     # A new Prometheus does not report what an old sidecar counted long ago.
-    expect(FIRING, 1, {}, steady(new_sidecar) | changed)
+    expect(FIRING, 1, {}, steady(new_sidecar) | changed | {"tidegate_last_reload_refused": "0x40"})
+
+
+def test_corrected_reload_ends_alert(new_sidecar, expect):
+    corrected = {'tidegate_reloads_total{outcome="refused"}': "0 1x40", "tidegate_last_reload_refused": "0 1 0x40"}
+    expect(FIRING, 1, alerts("ReloadRefused"), steady(new_sidecar) | corrected)
+    expect(FIRING, 2, {}, steady(new_sidecar) | corrected)
 
 
 async def test_real_timeout_fires(expect):

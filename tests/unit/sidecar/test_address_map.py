@@ -3,7 +3,6 @@
 import asyncio
 import subprocess
 import sys
-from collections import defaultdict
 from types import SimpleNamespace
 
 import pytest
@@ -17,6 +16,7 @@ from tests.support.waiting import until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.load import from_arguments
 from tidegate.config.sidecar import Cluster
+from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.reloading import Reloader, SecurityFiles
 
 
@@ -43,7 +43,7 @@ async def test_the_option_outlasts_a_reload_of_command_config(tmp_path):
     config = from_arguments(bootstrap="a:9092", command_config=file, address_map=["a:9092=127.0.0.1:9"])
     applied = []
     app = SimpleNamespace(config=config, reconfigure=lambda new, _files: applied.extend(new.cluster.address_map))
-    await Reloader(app, None, defaultdict(int)).reload("SIGHUP")
+    await Reloader(app, None, Counters()).reload("SIGHUP")
     assert list(map(str, applied)) == ["a:9092=127.0.0.1:9"]
 
 

@@ -1,13 +1,13 @@
 """A file that is mounted alone keeps its old content when the host replaces it, and the log says so."""
 
 import os
-from collections import Counter
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from tidegate.config.load import load_sidecar
+from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.reloading import Reloader
 
 pytestmark = pytest.mark.row("6.2")
@@ -16,7 +16,7 @@ CONFIG = "cluster: {bootstrap_servers: ['localhost:9092']}"
 
 
 def reloader_of(file):
-    return Reloader(SimpleNamespace(config=load_sidecar(file), reconfigure=lambda *_: None), file, Counter())
+    return Reloader(SimpleNamespace(config=load_sidecar(file), reconfigure=lambda *_: None), file, Counters())
 
 
 def warnings(caplog):

@@ -7,7 +7,6 @@ import os
 import shutil
 import signal
 import ssl
-from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -34,6 +33,7 @@ from tidegate.sidecar import app as product
 from tidegate.sidecar import logs, reloading
 from tidegate.sidecar.app import App
 from tidegate.sidecar.core.sessions.levels import Level
+from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.process import serve
 
 pytestmark = [pytest.mark.ci, pytest.mark.row("6.2")]
@@ -326,11 +326,11 @@ async def test_a_password_file_that_is_a_pipe_does_not_hang_a_reload(tmp_path, c
         scene.write(cluster={**scene.tree["cluster"], "security": {"protocol": "SASL_PLAINTEXT", "sasl": sasl}})
 
     log_in_with(password)
-    counts = Counter()
-    reloader = reloading.Reloader(SimpleNamespace(config=load_sidecar(scene.file)), scene.file, counts)
+    counters = Counters()
+    reloader = reloading.Reloader(SimpleNamespace(config=load_sidecar(scene.file)), scene.file, counters)
     log_in_with(pipe)
     await reloader.reload("a test")
-    assert counts == {"refused": 1}
+    assert counters.reloads == {"refused": 1}
     assert f"{pipe}: is a pipe" in caplog.text
 
 
@@ -362,7 +362,7 @@ async def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> No
         def reconfigure(self, config: Any, secured: Any) -> None:
             obeyed.append((config, secured))
 
-    reloader = reloading.Reloader(App(), None, defaultdict(int))
+    reloader = reloading.Reloader(App(), None, Counters())
     scene.write(limits={"connections": 4})
     await reloader.check_files()
     await reloader.check_files()
@@ -378,22 +378,25 @@ async def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> No
 
 @pytest.mark.logs("reload failed")
 async def test_the_file_of_command_config_is_reloaded_and_failures_are_counted(tmp_path, monkeypatch):
-    file, counts, logins = tmp_path / "client.properties", defaultdict(int), []
+    file = tmp_path / "client.properties"
+    counters = Counters()
+    logins = []
     text = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=app\nsasl.password="
     file.write_text(f"{text}old")
     app = SimpleNamespace(
         config=from_arguments(bootstrap="127.0.0.1:9", command_config=file),
         reconfigure=lambda _, files: logins.append(files.access.credentials.password),
     )
-    reloader = reloading.Reloader(app, None, counts)
+    reloader = reloading.Reloader(app, None, counters)
     for password in ("", "rotated"):
         file.write_text(text + password)
         await reloader.check_files()
         await reloader.check_files()
+        assert counters.last_reload_refused == (password == "")
     monkeypatch.setattr(reloading, "SecurityFiles", None)
     with pytest.raises(TypeError):
         await reloader.reload("a bug")
-    assert (logins, counts) == (["rotated"], {"refused": 2, "done": 1})
+    assert (logins, counters.reloads) == (["rotated"], {"refused": 2, "done": 1})
 
 
 @pytest.mark.logs("the new configuration weakens security")

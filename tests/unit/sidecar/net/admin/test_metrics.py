@@ -68,6 +68,7 @@ TYPES = {
     "log_lines_dropped": "counter",
     "internal_errors": "counter",
     "reloads": "counter",
+    "last_reload_refused": "gauge",
     "request_seconds": "histogram",
     "held_seconds": "histogram",
     "upstream_seconds": "histogram",
@@ -136,6 +137,7 @@ def test_counters_are_shown_under_their_labels() -> None:
     counters.client_connections = 9
     counters.opened["client"] = 10
     counters.reloads["refused"] = 12
+    counters.last_reload_refused = True
     text = text_of(Sidecar(GateSettings()), counters)
     assert value(text, "requests_total", api="Metadata", decision="hold") == 2
     assert value(text, "holds_total", api="Metadata", why="own write", outcome="proven") == 3
@@ -152,6 +154,7 @@ def test_counters_are_shown_under_their_labels() -> None:
     assert value(text, "held_requests", listener="default") == 13
     assert value(text, "certificate_expiration_timestamp_seconds", file="own.pem") == 14
     assert value(text, "reloads_total", outcome="refused") == 12
+    assert value(text, "last_reload_refused") == 1
     assert value(text, "reloads_total", outcome="done") == 0
     assert value(text, "head_of_line_seconds_count", api="Produce") == 0
 
