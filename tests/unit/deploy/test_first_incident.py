@@ -116,6 +116,15 @@ def test_incident_before_first_scrape(new_sidecar, expect):
     expect(FIRING, 1, {}, steady(new_sidecar) | changed | {"tidegate_last_reload_refused": "0x40"})
 
 
+def test_refused_reload_of_older_sidecar(new_sidecar, expect):
+    older = new_sidecar | {'tidegate_reloads_total{outcome="refused"}': "2"}
+    del older["tidegate_last_reload_refused"]
+    young = steady(older | {STARTED: "-20"})
+    expect(FIRING, 1, alerts("ReloadRefused"), young)
+    expect(FIRING, 17, {}, young)
+    expect(FIRING, 1, {}, steady(older))
+
+
 def test_corrected_reload_ends_alert(new_sidecar, expect):
     corrected = {'tidegate_reloads_total{outcome="refused"}': "0 1x40", "tidegate_last_reload_refused": "0 1 0x40"}
     expect(FIRING, 1, alerts("ReloadRefused"), steady(new_sidecar) | corrected)
