@@ -26,6 +26,7 @@ from tests.benchmarks import (
     proxy_cost,
     quorum,
     refused_reads,
+    restarts,
     scale,
     slow_broker,
     slowest_broker,
@@ -117,6 +118,11 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "refused": Benchmark(
         title="latency of a read if DescribeQuorum is refused, on real Kafka",
         run=lambda quick: refused_reads.main(["--rounds", "1"] if quick else []),
+        needs_kafka=True,
+    ),
+    "restarts": Benchmark(
+        title="how long a restart or an upgrade interrupts clients, on real Kafka",
+        run=lambda quick: restarts.main(["--rounds", "1"] if quick else []),
         needs_kafka=True,
     ),
     "large-read": Benchmark(
