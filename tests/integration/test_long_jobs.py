@@ -162,9 +162,12 @@ def test_first_send_to_another_broker_does_not_wait_for_a_bulk_job(kafka, sideca
     assert counters.holds(why="first use") == 0
 
 
-def test_suite_after_a_bulk_job_is_no_bulk_job(sidecar, at, counters, old_topic, topic_name):
+def test_suite_after_a_bulk_job_is_no_bulk_job(kafka, sidecar, at, counters, old_topic, topic_name):
     admin = at.admin()
+    # A bulk job waits for most of its time. Without a late broker, the job of a busy machine may not.
+    kafka.lag(500)
     write_until_bulk(sidecar, partial(change_retention, admin, old_topic))
+    kafka.lag(0)
     for number in range(QUICK_ROUNDS):
         partition = TopicPartition(create(admin, at, topic_name, number), 0)
         (latest,) = results(admin.list_offsets({partition: OffsetSpec.latest()}))

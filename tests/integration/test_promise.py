@@ -1,6 +1,6 @@
 """The guarantee on real Kafka: no read through the sidecar is stale, while the same direct reads are.
 
-Every test with a lagging broker runs the same workload directly at the same time, which must find stale reads. If the
+Every test with a lagging broker runs the same workload directly too, which must find stale reads. If the
 sidecar cannot repeat a client's login, the client's reads are held for its own broker. All others are sent to a broker
 that has caught up, with the client's principal.
 """
@@ -15,7 +15,7 @@ from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import NO_BARRIER, PATIENT, SidecarProcess
 from tests.support.workload import KINDS, Kind, Result, run
-from tests.support.workload.spread import login_settings, run_spread
+from tests.support.workload.spread import login_settings, merged, run_spread
 
 pytestmark = pytest.mark.kafka
 
@@ -91,10 +91,17 @@ class Promise:
         await asyncio.to_thread(cluster.lag, LAG_MS)
         brokers = cluster.sasl_brokers if login else cluster.brokers
         assert sidecar.nodes.keys() == brokers.keys()
+        # Every node derives SCRAM keys for each new token. Direct reads do not wait, so the direct tokens come at once,
+        # and can put all brokers of a busy machine further behind than the sidecar waits. So those tokens come last.
+        tokens = [kind for kind in kinds if kind.name == "create_delegation_token"]
+        others = [kind for kind in kinds if kind not in tokens]
         through, past = await asyncio.gather(
             run_spread(sidecar.nodes, rounds=rounds, copies=COPIES, kinds=kinds, login=login),
-            run(brokers, rounds=ROUNDS, kinds=kinds, login=login, in_parallel=True),
+            run(brokers, rounds=ROUNDS, kinds=others, login=login, in_parallel=True),
         )
+        if tokens:
+            past = merged([past, await run(brokers, rounds=ROUNDS, kinds=tokens, login=login)])
+            await asyncio.to_thread(cluster.wait_caught_up, effective=True)
         assert not faults(through, kinds, rounds * len(brokers)), through.table()
         assert faults(past, kinds, ROUNDS * len(brokers))
         for kind in kinds:
