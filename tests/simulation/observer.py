@@ -143,7 +143,7 @@ class Observer:
 
     @property
     def _unknown(self):
-        return self._world.nodes.keys() - self._world.driver.watched.keys()
+        return self._world.nodes.keys() - self.watched.keys()
 
     def _find_overdue(self):
         world = self._world

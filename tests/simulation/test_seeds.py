@@ -123,6 +123,7 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "broker given up as a writer leaves": 760018126,
     "first response of a leader after a silence": 771013683,
     "clock of a doubted leader is set back": 775000787,
+    "broker of a writer is dropped from the list": 830012534,
 }
 
 
