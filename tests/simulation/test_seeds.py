@@ -124,6 +124,7 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "first response of a leader after a silence": 771013683,
     "clock of a doubted leader is set back": 775000787,
     "broker of a writer is dropped from the list": 830012534,
+    "topic created again just after a broker has joined": 830013350,
 }
 
 

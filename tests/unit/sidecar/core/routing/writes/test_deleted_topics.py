@@ -35,6 +35,19 @@ def test_held_until_all_brokers_show(showing, names):
     assert held(talk) == names
 
 
+@pytest.mark.parametrize(("listed", "names"), [((), "a"), ((1, 2, 3), "a"), ((1, 2), "")])
+def test_held_until_brokers_are_listed(listed, names):
+    talk = deleted("a")
+    talk.lists_at_once = False
+    heads(talk, 11)
+    talk.shows(1, 11)
+    talk.shows(2, 11)
+    talk.wait(pending_writes.QUIET_MS)
+    if listed:
+        talk.listed(*listed)
+    assert held(talk) == names
+
+
 def test_only_create_topics_is_held():
     assert held(deleted("a"), ApiKey.CREATE_PARTITIONS) == ""
 
