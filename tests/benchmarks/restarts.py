@@ -1,4 +1,6 @@
-"""How long clients get no response while the sidecar restarts after SIGKILL, or upgrades after SIGUSR2.
+"""How long clients get no response while the sidecar restarts, or upgrades after SIGUSR2.
+
+A restart is the time from a new process's start to its first response, without a supervisor's or a client's backoff.
 
 The sidecar is pinned to one core, so this needs Linux. Nine busy loops on that core leave the sidecar a tenth, which
 is what a request of `100m` gets on a busy Kubernetes node.
@@ -15,6 +17,7 @@ from itertools import pairwise
 
 from kio.schema.metadata.v12 import MetadataRequest, MetadataResponse
 
+from tests.benchmarks.processes import pinned
 from tests.benchmarks.write_barrier import say
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import RawClientError, ask_once
@@ -26,15 +29,9 @@ READ_INTERVAL_S = 0.1
 TIMEOUT_S = 120
 
 
-@contextmanager
 def on_one_core():
     """Pins the processes that start within the block."""
-    cores = os.sched_getaffinity(0)
-    os.sched_setaffinity(0, {max(cores)})
-    try:
-        yield
-    finally:
-        os.sched_setaffinity(0, cores)
+    return pinned([os.getpid()], max(os.sched_getaffinity(0)))
 
 
 @contextmanager
