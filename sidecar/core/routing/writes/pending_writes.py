@@ -60,6 +60,10 @@ class PendingWrites(DelayedOperation):
         """Returns whether a write that was acknowledged before this event is still pending."""
         return bool(self.writes) and self.writes[0].acknowledged < seq
 
+    def is_shown_everywhere(self, write: Write) -> bool:
+        """Returns whether all awaited brokers show a write, and no other broker can have joined before the write."""
+        return not write.lacks_list and all(map(write.bound.is_shown_by, self.given_up.still_awaited))
+
     def awaited_by(self, use: Use, brokers: Sequence[Broker]) -> list[Write]:
         """Returns the writes that delay a use at any of these brokers, the oldest first."""
         writes = [write for write in self.writes if write.delays(use)]
@@ -115,7 +119,7 @@ class PendingWrites(DelayedOperation):
         if not (write.lacking(self.cluster.with_position) or write.lacks_list):
             return
         earlier = self.expired or write
-        is_shown = all(map(earlier.bound.is_shown_by, self.given_up.still_awaited))
+        is_shown = self.is_shown_everywhere(earlier)
         self.expired = earlier.merged_with(write)
         self.expired.names = Names()
         if is_shown:

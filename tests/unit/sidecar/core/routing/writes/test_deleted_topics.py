@@ -74,12 +74,26 @@ def test_expired_deletion_counts():
     assert held(talk) == "ab"
 
 
-def test_shown_deletion_does_not_return():
-    talk = deleted("a")
-    talk.wait(3000)
+def test_expired_deletions_need_a_list():
+    talk = deleted(*"abc")
+    talk.lists_at_once = False
     heads(talk, 11)
     talk.shows(1, 11)
     talk.shows(2, 11)
+    talk.wait(3000)
+    assert not talk.core.gate.barrier.pending.writes
+    assert held(talk) == "abc"
+
+
+def test_shown_deletion_does_not_return():
+    talk = deleted("a")
+    talk.wait(3000)
+    # The brokers are listed only for a write that is still pending.
+    talk.write(talk.client(1), ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": "other"}]})
+    heads(talk, 11)
+    talk.shows(1, 11)
+    talk.shows(2, 11)
+    talk.wait(pending_writes.QUIET_MS)
     talk.write(talk.client(1), ApiKey.DELETE_TOPICS, {}, {"responses": [{"name": "b"}]})
     talk.wait(3000)
     assert held(talk) == "b"
