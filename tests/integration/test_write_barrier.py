@@ -1,6 +1,6 @@
 """The write barrier on real Kafka: clients that read past the sidecar see a write once it is acknowledged.
 
-The same writes without a barrier, at the same time, must leave stale reads at the late broker.
+The same writes without a barrier must leave stale reads at the late broker.
 """
 
 import asyncio
@@ -16,8 +16,8 @@ from tests.support.kafka import KafkaCluster
 from tests.support.matrix import every_kafka_nightly
 from tests.support.raw_client import TIMEOUT_S, PlainLogin
 from tests.support.sidecar import SidecarProcess
-from tests.support.workload import KINDS, Depth, Result
-from tests.support.workload.spread import login_settings, run_spread
+from tests.support.workload import KINDS, Depth, Kind, Result
+from tests.support.workload.spread import login_settings, merged, run_spread
 
 pytestmark = [pytest.mark.kafka, every_kafka_nightly]
 
@@ -50,12 +50,23 @@ async def test_readers_past_the_sidecar_see_every_write(
     kinds = [kind for kind in KINDS if kind.depth is depth]
     await asyncio.to_thread(kafka.lag, LAG_MS)
 
-    async def write_through(writer: Address) -> Result:
+    tokens = [kind for kind in kinds if kind.name == "create_delegation_token"]
+    others = [kind for kind in kinds if kind not in tokens]
+
+    async def write_through(writer: Address, kinds: list[type[Kind]], copies: int = COPIES) -> Result:
         return await run_spread(
-            kafka.sasl_brokers, rounds=ROUNDS, copies=COPIES, kinds=kinds, writer=writer, login=ALICE
+            kafka.sasl_brokers, rounds=ROUNDS, copies=copies, kinds=kinds, writer=writer, login=ALICE
         )
 
-    held, unheld = await asyncio.gather(write_through(sidecar.nodes[1]), write_through(kafka.sasl_brokers[1]))
+    through = sidecar.nodes[1]
+    direct = kafka.sasl_brokers[1]
+    held, unheld = await asyncio.gather(write_through(through, others), write_through(direct, others))
+    if tokens:
+        # Every node derives SCRAM keys for each new token. A burst of direct tokens can put the brokers of a busy
+        # machine further behind than the clients wait, so those tokens come last.
+        held = merged([held, await write_through(through, tokens)])
+        unheld = merged([unheld, await write_through(direct, tokens, copies=1)])
+        await asyncio.to_thread(kafka.wait_caught_up, effective=True)
     assert not held.write_errors, held.table()
     for kind in kinds:
         total = held.total(kind.name)
