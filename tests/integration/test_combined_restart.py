@@ -128,6 +128,7 @@ def test_job_fails_no_more_than_directly_and_fires_no_alert(tmp_path, record_pro
     with ExitStack() as stack:
         kafka = stack.enter_context(KafkaCluster(combined=True))
         sidecar = stack.enter_context(SidecarProcess(kafka.bootstrap))
+        admin = SidecarAdmin(sidecar.admin)
         routes = both_routes(kafka, sidecar)
         for route in routes:
             raw_topics.create(kafka.brokers[1], route.name, [1, 2, 3])
@@ -148,12 +149,17 @@ def test_job_fails_no_more_than_directly_and_fires_no_alert(tmp_path, record_pro
                     node_is_stopping.clear()
                     kafka.heal()
                     go_on(*works, records=RECORDS_BETWEEN_RESTARTS)
+                # The last scrape stands for the next half hour, so the sidecar has to reconnect first.
+                admin.wait_until(
+                    lambda: all(admin.metric("tidegate_broker_up", node_id=str(each)) for each in kafka.node_ids),
+                    "the sidecar has not found all brokers again",
+                )
             finally:
                 stop.set()
         for job in running:
             job.result()
         records = [work.finish() for work in works]
-        failed_reads = sum(SidecarAdmin(sidecar.admin).holds(outcome=outcome) for outcome in ("error", "close"))
+        failed_reads = sum(admin.holds(outcome=outcome) for outcome in ("error", "close"))
         log = "\n".join(sidecar.log)
 
     record_property("calls", {"direct": dict(direct.outcomes), "sidecar": dict(through.outcomes)})
