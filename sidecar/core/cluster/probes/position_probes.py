@@ -114,10 +114,14 @@ class PositionProbes:
             return None
         return max(probe.took_ms, now_ms - probe.since_ms) if probe.in_flight else probe.took_ms
 
-    def stays_slow(self, node_id: NodeId) -> bool:
-        """Returns whether two responses in a row exceeded the configured timeout; a single one may follow a pause."""
+    def usual_ms(self, node_id: NodeId) -> float:
+        """Returns the shorter of a broker's last two response times, because a single response may follow a pause."""
         probe = self._probes.get(node_id)
-        return probe is not None and min(probe.took_ms, probe.former_took_ms) > self._settings.timeout_ms
+        return 0.0 if probe is None else min(probe.took_ms, probe.former_took_ms)
+
+    def stays_slow(self, node_id: NodeId) -> bool:
+        """Returns whether two responses in a row exceeded the configured timeout."""
+        return self.usual_ms(node_id) > self._settings.timeout_ms
 
     def is_overdue(self, node_id: NodeId) -> bool:
         """Returns whether the probe in flight has exceeded its timeout."""

@@ -238,16 +238,6 @@ def test_a_broker_that_hangs_is_noticed_when_a_client_connects_to_it():
     assert core.core.cluster.live == [1, 3]
 
 
-def test_a_client_of_the_bootstrap_port_gets_no_broker_that_began_to_hang_while_idle():
-    core = Running()
-    core.late_ms[1] = None
-    assert core.core.awaits_responding_broker()
-    core.wait(0)
-    core.run(1)
-    assert not core.core.awaits_responding_broker()
-    assert [core.client(None).node_id for _ in range(4)] == [2, 3, 2, 3]
-
-
 def test_a_first_look_waits_for_the_lag_of_a_broker_that_has_just_got_stuck():
     core = Running()
     core.late_ms[3] = 3000

@@ -1,0 +1,164 @@
+"""Chooses the broker for a client of the bootstrap port.
+
+A direct client tries its bootstrap servers in turn, and passes over a server that does not respond. A client of the
+sidecar has only one address, and some libraries try each address only once. So the sidecar does both for the client:
+
+1. The brokers in the best `Condition` take turns, whatever their load. A broker that is sick without showing it has
+   shed its clients, so the least loaded broker would get every new client, and every retry.
+2. A broker gets a client only if the broker has just responded. Otherwise the broker is probed, and the client waits in
+   the port's queue. A broker whose response is late keeps its turn, and the next brokers are probed.
+3. When no broker is left to wait for, the client gets the best broker that is live.
+
+Knows nothing of sessions: which session a client belongs to shows only in its first request.
+"""
+
+from enum import IntEnum
+from itertools import groupby
+from math import inf
+from typing import Final
+
+from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
+from tidegate.sidecar.core.cluster.lateness.lag import LARGE_MS
+from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.exchanges.turn import Turn
+from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
+
+JUST_MS: Final = 50
+"""How long a response counts, beyond the broker's response time. Clients that connect together share the response."""
+PATIENCE_MS: Final = 100
+"""How long a client waits for the broker whose turn it is, beyond twice the quickest broker's response time."""
+SLOW_BROKER_MS: Final = 5000
+"""How long the response of a broker counts that always takes longer than that. No client waits for such a broker, so
+the response has to last until a client that has failed elsewhere tries again."""
+
+
+class Condition(IntEnum):
+    """How likely a live broker is to serve a new client, the best first."""
+
+    HEALTHY = 0
+    BEHIND = 1
+    FENCED = 2
+    UNIDENTIFIED = 3
+    """A bootstrap server that stands in for the brokers until they are known."""
+
+
+class BootstrapPort:
+    """The turns of the brokers, shared by the bootstrap ports of all listeners."""
+
+    def __init__(self, cluster: Cluster, given_up: GivenUpBrokers, turn: Turn) -> None:
+        self._cluster = cluster
+        self._given_up = given_up
+        self._turn = turn
+        # For each broker, the number of its last client.
+        self._last_client: dict[NodeId, int] = {}
+        self._client_count = 0
+        # When each broker was probed for a client, until the broker responds.
+        self._asked_ms: dict[NodeId, float] = {}
+        # When the latest client arrived. Responses are judged as of then, because a busy event loop or a TLS handshake
+        # may outlast any response.
+        self._arrived_ms = -inf
+        # When the waiting client was last told to wait. After a long gap, that client has left.
+        self._told_to_wait_ms = -inf
+        self._admitted_ms = -inf
+
+    def must_wait(self, now_ms: float) -> bool:
+        """Returns whether the next client has to wait for a probe. The next `Tick` sends the probes."""
+        cluster = self._cluster
+        if now_ms >= self._told_to_wait_ms + cluster.probe_settings.timeout_ms:
+            self._arrived_ms = now_ms
+        live = cluster.roster.live
+        self._asked_ms = {
+            node_id: asked_ms
+            for node_id, asked_ms in self._asked_ms.items()
+            if node_id in live and cluster.probed_ms.get(node_id, -inf) < asked_ms
+        }
+        in_turn = sorted(live, key=lambda node_id: (self._condition(node_id), self._place(node_id)))
+        for _, group in groupby(in_turn if len(live) > 1 else (), self._condition):
+            equals = list(group)
+            if self._awaits_one_of(equals, now_ms):
+                self._told_to_wait_ms = now_ms
+                return True
+            if not all(map(self._is_silent, equals)):
+                break
+        self._told_to_wait_ms = -inf
+        self._admitted_ms = now_ms
+        return False
+
+    def next_broker(self) -> NodeId | None:
+        """Returns the broker for a client that was admitted, and ends that broker's turn; None if no broker is live."""
+
+        def rank(node_id: NodeId) -> tuple[bool, Condition, bool, tuple[int, NodeId]]:
+            has_responded = self._has_just_responded(node_id)
+            return self._is_silent(node_id), self._condition(node_id), not has_responded, self._place(node_id)
+
+        node_id = min(self._cluster.roster.live, key=rank, default=None)
+        if node_id is not None:
+            self._client_count += 1
+            self._last_client[node_id] = self._client_count
+        return node_id
+
+    def forget(self, node_id: NodeId) -> None:
+        """Drops a broker that has left."""
+        self._last_client.pop(node_id, None)
+
+    def _awaits_one_of(self, in_turn: list[NodeId], now_ms: float) -> bool:
+        """Probes the brokers whose turn has come; returns whether a response is worth waiting for."""
+        # A round trip for each client would limit the rate at which a crowd of clients is admitted.
+        is_crowd = now_ms < self._admitted_ms + JUST_MS
+        awaited = 0
+        late = 0
+        for node_id in filter(self._can_be_probed, in_turn):
+            if self._has_just_responded(node_id):
+                return awaited > 0 and not is_crowd
+            # Each late broker is replaced by several, so that a whole zone of silent brokers takes few rounds.
+            if awaited > 2 * late:
+                continue
+            self._ask(node_id, now_ms)
+            if self._is_slow(node_id) or now_ms >= self._asked_ms[node_id] + self._patience_ms:
+                late += 1
+            else:
+                awaited += 1
+        # No broker has just responded, so a late response is worth waiting for too.
+        timeout_ms = self._cluster.probe_settings.timeout_ms
+        return any(now_ms < self._asked_ms.get(node_id, -inf) + timeout_ms for node_id in in_turn)
+
+    def _ask(self, node_id: NodeId, now_ms: float) -> None:
+        if node_id not in self._asked_ms:
+            self._asked_ms[node_id] = now_ms
+            self._cluster.position_probes.measure(node_id, JUST_MS)
+            self._turn.wake_by(now_ms)
+
+    def _condition(self, node_id: NodeId) -> Condition:
+        cluster = self._cluster
+        broker = cluster.view.brokers[node_id]
+        if is_bootstrap(node_id):
+            return Condition.UNIDENTIFIED
+        if node_id in cluster.members.fenced or broker.lists_no_brokers:
+            return Condition.FENCED
+        if self._given_up.includes(node_id) or cluster.lag(broker).ms > LARGE_MS:
+            return Condition.BEHIND
+        return Condition.HEALTHY
+
+    def _place(self, node_id: NodeId) -> tuple[int, NodeId]:
+        return self._last_client.get(node_id, 0), node_id
+
+    def _can_be_probed(self, node_id: NodeId) -> bool:
+        cluster = self._cluster
+        return cluster.view.brokers[node_id].responds and node_id not in cluster.obstacles.refused_logins
+
+    def _has_just_responded(self, node_id: NodeId) -> bool:
+        probes = self._cluster.position_probes
+        counts_ms = probes.usual_ms(node_id) + (SLOW_BROKER_MS if self._is_slow(node_id) else JUST_MS)
+        responded_ms = self._cluster.probed_ms.get(node_id, -inf)
+        return self._arrived_ms < responded_ms + counts_ms and not probes.is_overdue(node_id)
+
+    def _is_silent(self, node_id: NodeId) -> bool:
+        return node_id in self._asked_ms and not self._has_just_responded(node_id)
+
+    def _is_slow(self, node_id: NodeId) -> bool:
+        return self._cluster.position_probes.usual_ms(node_id) > self._patience_ms
+
+    @property
+    def _patience_ms(self) -> float:
+        cluster = self._cluster
+        return min(2 * cluster.response_times.quickest_ms + PATIENCE_MS, cluster.probe_settings.timeout_ms)
