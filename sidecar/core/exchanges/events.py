@@ -8,7 +8,7 @@ from typing import Any
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.checks.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened, ClusterEvent
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, Offset
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Identity, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -96,6 +96,7 @@ class ResponseReceived:
         rejection: why the client does not get this response, so that the read is rerouted.
         new_topics: those in a Metadata response whose leaders may not be ready.
         topic_errors: by name, where topics are missing that the request would create or has created.
+        listed: the brokers in a Metadata response; needed only if `unlisted_brokers.writers_beside` finds a connection.
     """
 
     exchange: Exchange
@@ -106,6 +107,7 @@ class ResponseReceived:
     rejection: Rejection | None = None
     new_topics: NewTopics | None = None
     topic_errors: Mapping[str, int] | None = None
+    listed: frozenset[NodeId] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
