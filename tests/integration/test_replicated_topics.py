@@ -191,6 +191,34 @@ def test_recreated_topic_has_no_offsets(kafka, direct, tmp_path, topic_name):
     assert any(keeps_offset(direct, f"{topic_name}-direct-{n}") for n in range(DIRECT_ROUNDS_MAX))
 
 
+@pytest.mark.parametrize("barrier", ["auto", "on_use"])
+@pytest.mark.parametrize("names_topic", [False, True])
+def test_deleted_topic_has_no_offsets(kafka, direct, tmp_path, topic_name, barrier, names_topic):
+    group = late_group(direct)
+
+    def keeps_offset(at, name):
+        admin = at.admin()
+        asked = [ConsumerGroupTopicPartitions(group, [TopicPartition(name, 0)] if names_topic else None)]
+
+        def is_listed():
+            found = results(admin.list_consumer_group_offsets(asked))[0].topic_partitions
+            return any((each.topic, each.offset) == (name, 7) for each in found)
+
+        writer = direct.admin()
+        create(replace(direct, partitions=4 * PARTITIONS), writer, name)
+        kafka.wait_caught_up(effective=True)
+        results(
+            writer.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, [TopicPartition(name, 0, 7)])])
+        )
+        assert is_listed()
+        results(admin.delete_topics([name]))
+        return is_listed()
+
+    with sidecar_of_alice(kafka, tmp_path, {"write_barrier": barrier, **PATIENT}) as sidecar:
+        assert not any(keeps_offset(replace(direct, nodes=sidecar.nodes), f"{topic_name}-{n}") for n in range(ROUNDS))
+    assert any(keeps_offset(direct, f"{topic_name}-direct-{n}") for n in range(DIRECT_ROUNDS_MAX))
+
+
 @every_kafka_nightly
 def test_wait_covers_followers(kafka, direct, topic_name):
     admin = direct.admin()

@@ -14,6 +14,8 @@ from tidegate.sidecar.core.cluster.ids import Seq
 class Resource(IntEnum):
     """What a name is of; the numbers are those of Kafka's ACLs."""
 
+    ALL_OFFSETS = -2
+    """OffsetFetch has no list of topics, and so asks for all offsets of its group; the name is empty."""
     TOPIC_PATTERN = -1
     """A regular expression that a consumer subscribes to; the coordinator matches it against all topics."""
     TOPIC_ID = 0
@@ -53,12 +55,18 @@ class Names:
             if has_prefix:
                 yield name
 
+    def overlaps(self, other: "Names") -> bool:
+        """Returns whether both sets may have a name in common; two prefixes of the same kind count as that."""
+        share_prefix = not {kind for kind, _ in self.prefixes}.isdisjoint(kind for kind, _ in other.prefixes)
+        return share_prefix or any(self.among(other.exact)) or any(other.among(self.exact))
+
     def has_kind(self, kinds: Collection[Resource]) -> bool:
         """Returns whether any name or prefix in this set is of one of these kinds."""
         return any(kind in kinds for part in (self.exact, self.prefixes) for kind, _ in part)
 
 
 EVERYTHING: Final = Names(prefixes=frozenset((kind, "") for kind in Resource if kind >= Resource.TOPIC))
+ALL_OFFSETS: Final[Name] = (Resource.ALL_OFFSETS, "")
 
 
 def any_of(kind: Resource) -> Names:
@@ -77,6 +85,7 @@ class Use:
         is_metadata: the request is Metadata. Any other request also waits when it repeats the use of a topic that
             has since been created, extended or deleted.
         needs_coordinator_image: a group coordinator looks up the topics in its own copy of the metadata.
+        offsets_of: the topics whose committed offsets the request lists.
     """
 
     since: Mapping[Name, Seq]
@@ -84,6 +93,7 @@ class Use:
     before: Seq
     is_metadata: bool = False
     needs_coordinator_image: bool = False
+    offsets_of: Names = Names()
 
     def is_first(self, name: Name, written: Seq, *, changes_partitions: bool) -> bool:
         """Returns whether this use of a name counts as the client's first since the write at the event ``written``."""

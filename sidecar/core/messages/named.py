@@ -15,7 +15,7 @@ from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.codec.registry import request_table
 from tidegate.codec.schema import Array
 from tidegate.codec.use_requests import BEGINNINGS
-from tidegate.sidecar.core.exchanges.names import EVERYTHING, Name, Names, Resource, any_of
+from tidegate.sidecar.core.exchanges.names import ALL_OFFSETS, EVERYTHING, Name, Names, Resource, any_of
 
 ELEMENTS_MAX: Final = 1024
 """A use is read at once, which takes two milliseconds for so many topics and partitions."""
@@ -80,6 +80,8 @@ def _collect(payload: bytes, offset: int, fields: Fields, found: set[Name], elem
                 found.add((kind, value.hex() if kind is Resource.TOPIC_ID else value))
             continue
         length, offset = part.read_count(payload, offset)
+        if length < 0 and name == "topics":
+            found.add(ALL_OFFSETS)
         for _ in range(length):
             if next(elements) >= ELEMENTS_MAX:
                 raise CodecError(offset, name, f"more than {ELEMENTS_MAX} elements")

@@ -1,11 +1,14 @@
-"""Topics that were created at the same time, of which a group coordinator may not know although their checks passed.
+"""Writes that count as proven, although a group coordinator may not know of them yet.
 
-A broker applies all records that have arrived in one step, and tells its coordinators at the end. So a small topic can
-pass its checks while the broker still creates the logs of a large topic. The writer does not wait for that. Only the
-requests that a coordinator answers from its own image wait, until the broker shows a later record.
+A broker applies all records that have arrived in one step, and tells its coordinators at the end. The writer does not
+wait for that in two cases. Only the requests that would notice wait, until the broker shows a later record:
 
-A write that overlaps no other is not listed: its broker tells the coordinators right after creating the last log, and
-waiting for the next record would cost each new subscription up to half a second.
+- Topics that are created at the same time. A small topic can pass its checks while the broker still creates the logs of
+  a large topic. The requests that a coordinator answers from its own image wait.
+- Deleted topics. A broker shows the deletion before it removes the logs. Requests for the topic's offsets wait.
+
+A creation that overlaps no other is not listed: its broker tells the coordinators right after creating the last log,
+and waiting for the next record would cost each new subscription up to half a second.
 """
 
 from collections import deque
@@ -27,7 +30,7 @@ def mark_overlap(write: Write, unproven: Iterable[Write]) -> None:
 
 
 class OverlappingWrites:
-    """The overlapping writes that are neither held nor pending any more, each for ``wait_timeout_ms``."""
+    """Deletions and overlapping creations that are no longer held or pending, each for ``wait_timeout_ms``."""
 
     def __init__(self, purgatory: Purgatory) -> None:
         self._purgatory = purgatory
@@ -43,10 +46,12 @@ class OverlappingWrites:
         return [write for until_ms, write in self._entries if now_ms < until_ms]
 
     def add(self, write: Write) -> None:
-        """Lists a write if it overlaps another, and checks have proven the write at some broker."""
-        if write.overlaps and write.has_passed_checks:
+        """Lists a deletion, and a write that overlaps another if checks have proven the write at some broker."""
+        awaits_effect = self._purgatory.settings.write_barrier.awaits_effect
+        is_deletion = bool(write.deleted) and awaits_effect and not write.bound.head_promised
+        if is_deletion or (write.overlaps and write.has_passed_checks):
             turn = self._purgatory.turn
-            copy = write.without_checks()
+            copy = write.until_applied()
             copy.acknowledged = write.acknowledged or turn.seq
             self._entries.append((turn.now_ms + self._purgatory.settings.wait_timeout_ms, copy))
 

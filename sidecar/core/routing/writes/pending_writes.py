@@ -72,8 +72,11 @@ class PendingWrites(DelayedOperation):
             # but the group coordinator matches patterns against the topic only later.
             writes = [write.without_checks() for write in writes]
         if use.needs_coordinator_image:
-            earlier = [write for write in self.overlapping.writes if write.delays(use)]
+            earlier = [write for write in self.overlapping.writes if not write.deleted and write.delays(use)]
             writes = earlier + [write.without_checks() if write.overlaps else write for write in writes]
+        if use.offsets_of:
+            deletions = (write for write in (*self.overlapping.writes, *self.writes) if write.deleted)
+            writes += [write.until_applied() for write in deletions if write.deleted.overlaps(use.offsets_of)]
         return [write for write in writes if write.lacking(brokers)]
 
     def required_of_reads(self, connection: ClientConnection, *, names_them: bool) -> Bound | None:

@@ -232,6 +232,15 @@ class Write(DelayedOperation):
         """Returns a copy without checks or their results, so that only a broker's position can prove the copy."""
         return self.merged_with(self)
 
+    def until_applied(self) -> "Write":
+        """Returns a copy that a broker has to apply, also if showing the write itself is enough."""
+        copy = self.without_checks()
+        bound = copy.bound
+        copy.needs_effect = True
+        bound.effective = bound.visible
+        bound.head_effective = max(bound.head, bound.head_failed)
+        return copy
+
     # Checks
 
     def send_checks(self, waiter: DelayedOperation, brokers: Sequence[Broker]) -> float | None:

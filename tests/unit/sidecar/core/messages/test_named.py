@@ -5,11 +5,11 @@ import pytest
 from tests.unit.sidecar.core.messages.sample_requests import payload_of
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.pausing import PAUSE_BYTES, finish
-from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Resource, any_of
+from tidegate.sidecar.core.exchanges.names import ALL_OFFSETS, EVERYTHING, Names, Resource, any_of
 from tidegate.sidecar.core.messages.named import ELEMENTS_MAX, named_by_use
 from tidegate.sidecar.core.messages.requests import read_request
 
-PATTERN, ID, TOPIC, GROUP, TRANSACTION, USER = Resource
+_, PATTERN, ID, TOPIC, GROUP, TRANSACTION, USER = Resource
 A, B, G, T, NOBODY = (TOPIC, "a"), (TOPIC, "b"), (GROUP, "g"), (TRANSACTION, "t"), (USER, "")
 TWO = [{"name": name, "topic": name, "topic_id": name.encode() * 16, "partitions": [{}, {}]} for name in "ab"]
 IDS = (ID, "61" * 16), (ID, "62" * 16)
@@ -32,7 +32,9 @@ USES = [
     (ApiKey.LIST_OFFSETS, 7, {"topics": TWO}, exactly(A, B)),
     (ApiKey.OFFSET_COMMIT, 2, {"group_id": "g", "topics": TWO}, exactly(G, A, B)),
     (ApiKey.OFFSET_COMMIT, 10, {"group_id": "g", "topics": TWO}, exactly(G, *IDS)),
-    (ApiKey.OFFSET_FETCH, 7, {"group_id": "g", "topics": None}, exactly(G)),
+    (ApiKey.OFFSET_FETCH, 7, {"group_id": "g", "topics": None}, exactly(G, ALL_OFFSETS)),
+    (ApiKey.OFFSET_FETCH, 7, {"group_id": "g", "topics": []}, exactly(G)),
+    (ApiKey.OFFSET_FETCH, 9, {"groups": [{"group_id": "g", "topics": None}]}, exactly(G, ALL_OFFSETS)),
     (ApiKey.OFFSET_FETCH, 9, {"groups": [{"group_id": "g", "topics": TWO}]}, exactly(G, A, B)),
     (ApiKey.TXN_OFFSET_COMMIT, 3, {"transactional_id": "t", "group_id": "g", "topics": TWO}, exactly(T, G, A, B)),
     (ApiKey.CONSUMER_GROUP_HEARTBEAT, 1, {"group_id": "g", "subscribed_topic_names": ["a"]}, exactly(G, A)),
