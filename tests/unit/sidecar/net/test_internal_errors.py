@@ -13,16 +13,19 @@ from tests.unit.sidecar.net.simulated_sidecar import (
     NO_BARRIER,
     ON_USE,
     ORDERS,
+    VERSIONS,
     instant,
     simulated,
 )
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.actions import TokenRefusal
+from tidegate.sidecar.core.routing.reads.fast_path import FastPath
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.reads.token_requests import TokenRequest
-from tidegate.sidecar.core.routing.writes.uses import HeldUse
+from tidegate.sidecar.core.routing.writes.uses import HeldUse, Uses
 from tidegate.sidecar.core.routing.writes.write_barrier import HeldWrite, WriteBarrier
 from tidegate.sidecar.net.admin.timings import Timings
+from tidegate.sidecar.net.clients import dispatcher
 
 UNLUCKY_CREATE = request(ApiKey.CREATE_TOPICS, 7, 3, {**ORDERS, "timeout_ms": 600_000}, about="unlucky")
 UNLUCKY_METADATA = request(ApiKey.METADATA, 12, 2, {"topics": [], "allow_auto_topic_creation": False}, about="unlucky")
@@ -110,6 +113,59 @@ async def test_held_use(network, monkeypatch):
         assert sidecar.running.done()
         assert sidecar.counters.internal_errors == 1
         assert sidecar.produced(2) == 1
+
+
+def fail(*_):
+    raise RuntimeError("a bug")
+
+
+async def ends_only(sidecar, unlucky, other):
+    """The records behind the failed wait still arrive, and then the connection ends."""
+    await sleep_until(elapsed_s() + 2)
+    assert unlucky.closed_s is not None
+    assert sidecar.produced(2) == 1
+    assert sidecar.counters.internal_errors == 1
+    assert await other.ask(VERSIONS)
+
+
+@in_simulated_time
+async def test_use_that_cannot_be_held(network, monkeypatch):
+    async with simulated(network, consistency=ON_USE) as sidecar:
+        await sidecar.create_topic()
+        unlucky, other = await sidecar.connect(2), await sidecar.connect(1)
+        asyncio.get_running_loop().set_exception_handler(sidecar.app._unexpected)
+        monkeypatch.setattr(Uses, "hold", fail)
+        await unlucky.send(ACKS_ZERO)
+        await ends_only(sidecar, unlucky, other)
+
+
+@in_simulated_time
+async def test_long_request(network, monkeypatch):
+    def fail_later(_):
+        yield
+        fail()
+
+    async with simulated(network) as sidecar:
+        unlucky, other = await sidecar.connect(2), await sidecar.connect(1)
+        asyncio.get_running_loop().set_exception_handler(sidecar.app._unexpected)
+        monkeypatch.setattr(dispatcher, "read_request", fail_later)
+        names = [{"name": f"topic-{number:04}"} for number in range(1000)]
+        await unlucky.send(request(ApiKey.METADATA, 12, 2, {"topics": names}) + ACKS_ZERO)
+        await ends_only(sidecar, unlucky, other)
+
+
+@in_simulated_time
+async def test_deferred_read(network, monkeypatch):
+    async with simulated(network) as sidecar:
+        unlucky, other = await sidecar.connect(2), await sidecar.connect(1)
+        asyncio.get_running_loop().set_exception_handler(sidecar.app._unexpected)
+        # Other clients' reads have filled this iteration of the event loop.
+        while sidecar.app.driver.slow_reads.admits():
+            pass
+        unlucky.accepted().data_received(METADATA + ACKS_ZERO)
+        assert unlucky.accepted().relay.suspended
+        monkeypatch.setattr(FastPath, "route_of_request", fail)
+        await ends_only(sidecar, unlucky, other)
 
 
 @in_simulated_time
