@@ -28,6 +28,7 @@ from tests.benchmarks import (
     refused_reads,
     restarts,
     scale,
+    short_connections,
     slow_broker,
     slowest_broker,
     starts,
@@ -78,7 +79,9 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     ),
     "connections": Benchmark(
         title="what new connections cost",
-        run=lambda quick: new_connections.main(["--connections", "100"] if quick else []),
+        run=lambda quick: [
+            each.main(["--connections", "100"] if quick else []) for each in (new_connections, short_connections)
+        ],
     ),
     "hostile": Benchmark(
         title="what hostile peers cost honest clients", run=lambda quick: hostile.main(["--quick"] if quick else [])
