@@ -9,6 +9,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+from tidegate.printable import one_line
+
 SHOWN_MAX: Final = 20
 UNKNOWN_KEY: Final = "unknown key"
 
@@ -41,7 +43,7 @@ class Fault:
     def __str__(self) -> str:
         """The line that `tidegate check` prints: `FILE:LINE: key.path: reason`."""
         place = self.name if self.line is None else f"{self.name}:{self.line}"
-        return ": ".join(part for part in (place, self.path, self.reason) if part)
+        return one_line(": ".join(part for part in (place, self.path, self.reason) if part))
 
 
 class ConfigError(Exception):
@@ -51,7 +53,7 @@ class ConfigError(Exception):
         self.faults = sorted(faults, key=lambda fault: fault.line or 0)
         lines = [str(fault) for fault in self.faults[:SHOWN_MAX]]
         if others := self.faults[SHOWN_MAX:]:
-            lines.append(f"{others[0].name}: and {len(others)} more")
+            lines.append(f"{one_line(others[0].name)}: and {len(others)} more")
         super().__init__("\n".join(lines))
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -74,4 +76,4 @@ def dotted(path: KeyPath) -> str:
 def printable(text: str) -> str:
     """Return `text` truncated to 80 characters, with control characters escaped."""
     shown = text if len(text) <= 80 else text[:77] + "..."
-    return shown if shown.isprintable() else ascii(shown)[1:-1]
+    return one_line(shown)

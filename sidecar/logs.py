@@ -9,6 +9,8 @@ import logging
 from datetime import UTC, datetime
 from typing import Final, Literal, TextIO
 
+from tidegate.printable import one_line
+
 LOGGER: Final = "tidegate"
 """The parent of all Tidegate's loggers."""
 
@@ -30,8 +32,8 @@ class TextFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """One line."""
-        line = f"{utc_text(record.created)} {record.levelname} {record.name}: {_one_line(record.getMessage())}"
-        return f"{line} | {_one_line(traceback)}" if (traceback := _traceback(self, record)) else line
+        line = f"{utc_text(record.created)} {record.levelname} {record.name}: {one_line(record.getMessage())}"
+        return f"{line} | {one_line(traceback)}" if (traceback := _traceback(self, record)) else line
 
 
 class JsonFormatter(logging.Formatter):
@@ -57,7 +59,3 @@ def utc_text(time_s: float) -> str:
 
 def _traceback(formatter: logging.Formatter, record: logging.LogRecord) -> str:
     return formatter.formatException(record.exc_info) if record.exc_info else ""
-
-
-def _one_line(text: str) -> str:
-    return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)

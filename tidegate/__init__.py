@@ -24,6 +24,7 @@ keeps the client in `open_clients`, until `flushing` closes the client. Its `sto
 `sidecar_admin`. `waiting` runs on a `private_loop`, with `unpatched` time, and shares `arguments` with the factory.
 
 The servers share `http_server`, `stderr_queue`, `daemon_thread`, `free_ports`, `install_advice` and `builds`.
+`printable` and `printable_console` keep names from controlling the terminal, in all commands and logs.
 """
 
 from importlib import import_module

@@ -17,6 +17,8 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, redirect_stderr
 from typing import Final, final
 
+from tidegate.printable import printable_lines
+
 log = logging.getLogger("tidegate.app")
 
 QUEUE_BYTES_MAX: Final = 1 << 20
@@ -43,8 +45,8 @@ class QueuedStream(io.TextIOBase):
         threading.Thread(target=self._run, name="tidegate log", daemon=True).start()
 
     def write(self, text: str) -> int:
-        """Queues the text, or drops all of it."""
-        data = bytes(text, self._encoding, "backslashreplace")
+        """Queues the text with its control characters escaped, or drops all of it."""
+        data = bytes(printable_lines(text), self._encoding, "backslashreplace")
         with self._changed:
             if self._unwritten_bytes + len(data) > QUEUE_BYTES_MAX:
                 self.dropped_lines += data.count(b"\n")

@@ -27,6 +27,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.log.batches import RecordBatch, read_batches
 from tidegate.config.values import HostPort
+from tidegate.printable import one_line
 from tidegate.sidecar.connections import BrokerConnection, BrokerUnavailable, Connector, error_name
 
 RESPONSE_TIMEOUT_S: Final = 10.0
@@ -199,7 +200,7 @@ class Observer:
             self._controllers.appendleft(leader)
         self._faults[address] = reason
         if not self._has_read and self._faults.keys() >= set(self._controllers):
-            raise ControllersUnreachable("\n".join(f"{at}: {why}" for at, why in self._faults.items()))
+            raise ControllersUnreachable("\n".join(one_line(f"{at}: {why}") for at, why in self._faults.items()))
         if self._has_read:
             self._lost(f"{address}: {reason}; looking for the active controller")
         await self._pause()

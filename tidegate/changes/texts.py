@@ -18,11 +18,6 @@ def time_text(timestamp_ms: int) -> str:
     return time.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def one_line(text: str) -> str:
-    """The text with control characters escaped: names and values come from clients."""
-    return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)
-
-
 def counted(number: int, noun: str) -> str:
     """For example "1 partition" or "12 partitions"."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

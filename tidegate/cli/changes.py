@@ -21,6 +21,7 @@ from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.codec.errors import CodecError
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.sidecar import Cluster
+from tidegate.printable import one_line
 from tidegate.sidecar.connections import Connector
 from tidegate.sidecar.survey import ClusterUnreachable
 
@@ -123,4 +124,4 @@ def _as_object(found: Change | Arrival) -> dict[str, Any]:
 
 
 def _note(text: str) -> None:
-    click.echo(f"tidegate changes: {text}", err=True)
+    click.echo(f"tidegate changes: {one_line(text)}", err=True)

@@ -8,6 +8,7 @@ from tidegate.cli.backend_packages import require_backend_packages
 from tidegate.config.backend import BackendConfig
 from tidegate.config.load import load_any
 from tidegate.config.sidecar import Cluster, SidecarConfig
+from tidegate.printable import one_line
 
 
 @click.command()
@@ -36,7 +37,7 @@ def check(ctx: click.Context, file: str | None, config_file: str | None, files: 
     if files:
         _open_files(ctx, config)
     kind = {BackendConfig: "backend", SidecarConfig: "sidecar", Cluster: "client"}[type(config)]
-    click.echo(f"{file}: valid {kind} configuration")
+    click.echo(f"{one_line(file)}: valid {kind} configuration")
 
 
 def _open_files(ctx: click.Context, config: SidecarConfig | BackendConfig | Cluster) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 
 from tidegate.cli.exit_codes import USAGE
+from tidegate.printable import printable_streams
 
 COMMANDS: Final[Mapping[str, str]] = {
     "run": "Run the sidecar in front of a Kafka cluster.",
@@ -47,14 +48,21 @@ class LazyGroup(click.Group):
             formatter.write_dl(list(COMMANDS.items()))
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command; an invalid configuration ends it with one line for each fault."""
+        """Run the command with its output escaped; an invalid configuration ends it with one line for each fault."""
         from tidegate.config.faults import ConfigError
 
-        try:
-            return super().invoke(ctx)
-        except ConfigError as error:
-            click.echo(error, err=True)
-            ctx.exit(USAGE)
+        # In a pipe, click would otherwise drop the escape sequences of a name instead of letting them be shown.
+        ctx.color = True
+        with printable_streams():
+            try:
+                return super().invoke(ctx)
+            except ConfigError as error:
+                click.echo(error, err=True)
+                ctx.exit(USAGE)
+            except click.ClickException as error:
+                # The message may quote a file's name or content, so show it while the streams still escape.
+                error.show()
+                ctx.exit(error.exit_code)
 
 
 def _print_version(ctx: click.Context, _option: click.Parameter, requested: bool) -> None:

@@ -14,6 +14,7 @@ import click
 from tidegate.cli.exit_codes import NO, USAGE
 from tidegate.codec.inspect import START_BYTES, Fault, UnreadableInput, sections
 from tidegate.codec.inspect.render import line
+from tidegate.printable import one_line
 
 STANDARD_INPUT_BYTES_MAX: Final = 256 << 20
 METADATA_FOLDER: Final = "__cluster_metadata-0"
@@ -56,13 +57,13 @@ def inspect(ctx: click.Context, file: str | None, ports: tuple[int, ...], metada
         with _input(file) as buffer:
             is_metadata = metadata or (file is not None and Path(file).absolute().parent.name == METADATA_FOLDER)
             for section in sections(buffer, ports=frozenset(ports), is_metadata=is_metadata):
-                out.write(f"{section.title}\n")
+                out.write(f"{one_line(section.title)}\n")
                 for item in section.items:
                     wrong = wrong or isinstance(item, Fault)
-                    out.write(f"{line(item, section)}\n")
+                    out.write(f"{one_line(line(item, section))}\n")
                 out.write("\n")
     except UnreadableInput as error:
-        click.echo(f"{file or 'standard input'}: {error}", err=True)
+        click.echo(one_line(f"{file or 'standard input'}: {error}"), err=True)
         ctx.exit(USAGE)
     if wrong:
         ctx.exit(NO)

@@ -9,14 +9,16 @@ from typing import Final
 from rich.console import Console, RenderableType
 from rich.live import Live
 
+from tidegate.printable_console import PrintableConsole
+
 PIPE_WIDTH: Final = 1000
 """A pipe has no width, and lines must not be wrapped."""
 
 
 def create_console() -> Console:
     """Return the console of standard output."""
-    console = Console(highlight=False)
-    return console if console.is_terminal else Console(highlight=False, width=PIPE_WIDTH)
+    console = PrintableConsole()
+    return console if console.is_terminal else PrintableConsole(width=PIPE_WIDTH)
 
 
 @contextmanager

@@ -17,6 +17,7 @@ from tidegate.cli.admin_options import admin_options, sidecar_admin
 from tidegate.cli.exit_codes import UNREACHABLE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.cli.pages import create_console, refreshing
+from tidegate.printable import one_line
 from tidegate.sidecar_admin import SidecarAdmin, SidecarUnreachable
 
 PARTS: Final = ("brokers", "head", "sessions", "held", "recent")
@@ -110,13 +111,30 @@ def _get(admin: SidecarAdmin, part: str) -> Any:
     return document
 
 
+def _shown(admin: SidecarAdmin, part: str) -> Any:
+    """Returns a report with each of its texts on one line; clients and brokers have chosen many of them."""
+    return _escaped(_get(admin, part))
+
+
+def _escaped(value: Any) -> Any:
+    match value:
+        case str():
+            return one_line(value)
+        case list():
+            return [_escaped(item) for item in value]
+        case dict():
+            return {key: _escaped(item) for key, item in value.items()}
+        case _:
+            return value
+
+
 def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
     """Returns all that is shown, the most urgent first: a small terminal cuts off the end."""
-    head = _get(admin, "head")
-    brokers = _get(admin, "brokers")
+    head = _shown(admin, "head")
+    brokers = _shown(admin, "brokers")
     # Those two requests make the sidecar probe, so the guarantee is read after them.
-    readiness = _get(admin, "readyz")
-    sessions = _get(admin, "sessions")
+    readiness = _shown(admin, "readyz")
+    sessions = _shown(admin, "sessions")
     if len(brokers) > rows_max:
         brokers.sort(key=_urgency, reverse=True)
     return Group(
@@ -127,8 +145,8 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
         *([Text(_RELATIVE)] if any(row.get("lag_relative") for row in brokers) else []),
         *_delays(brokers),
         *_response_times(brokers, rows_max),
-        _table("Held requests", _get(admin, "held"), _HELD_COLUMNS, "none", rows_max),
-        _recent(_get(admin, "recent")),
+        _table("Held requests", _shown(admin, "held"), _HELD_COLUMNS, "none", rows_max),
+        _recent(_shown(admin, "recent")),
     )
 
 

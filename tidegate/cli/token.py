@@ -9,6 +9,7 @@ import click
 from tidegate.cli.admin_options import admin_options, sidecar_admin
 from tidegate.cli.exit_codes import NO, UNREACHABLE
 from tidegate.context import ConsistencyContext
+from tidegate.printable import one_line
 
 
 class _Token(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4
@@ -42,8 +43,8 @@ def token(
     try:
         click.echo(str(sidecar_admin(ctx, admin, token_file).context(session, merged)))
     except ValueError as error:
-        click.echo(f"tidegate token: {error}", err=True)
+        click.echo(f"tidegate token: {one_line(str(error))}", err=True)
         ctx.exit(NO)
     except (TimeoutError, ConnectionError) as error:
-        click.echo(f"tidegate token: {error}", err=True)
+        click.echo(f"tidegate token: {one_line(str(error))}", err=True)
         ctx.exit(UNREACHABLE)

@@ -121,7 +121,8 @@ def _addresses(snapshot: Snapshot) -> Table:
         ("with Tidegate", f"bootstrap.servers={snapshot.bootstrap}"),
         ("without", f"bootstrap.servers={snapshot.brokers}"),
         ("Prometheus", "  ".join(f"http://{address}/metrics" for address in snapshot.scraped)),
-        ("more", f"{snapshot.command} status --admin {snapshot.results.admin} --watch"),
+        # As a plain string, a folder such as `[old]` in the command would be read as a style.
+        ("more", Text(f"{snapshot.command} status --admin {snapshot.results.admin} --watch")),
     ]
     for name, value in rows:
         table.add_row(Text(name, style="bold"), value)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shlex
 import shutil
 import signal
 import sys
@@ -20,6 +21,7 @@ from rich.logging import RichHandler
 from tidegate.demo import display, workload
 from tidegate.demo.counts import ReadCounts, Results
 from tidegate.demo.environment import LAGGING, Environment, StartFailed, start_environment
+from tidegate.printable_console import PrintableConsole
 
 REFRESH_S: Final = 0.2
 LINE_S: Final = 1.0
@@ -39,7 +41,7 @@ def run(*, seconds: float | None, lag_ms: int, as_json: bool) -> Results:
         StartFailed: The cluster or the sidecar does not start.
         SetupFailed: The workload does not start.
     """
-    console = Console(stderr=as_json, highlight=False)
+    console = PrintableConsole(stderr=as_json)
     _log_to(console)
     return uvloop.run(_play(console, seconds, lag_ms, quiet=as_json))
 
@@ -98,7 +100,7 @@ def _command() -> str:
     if shutil.which("tidegate") is not None:
         return "tidegate"
     started = Path(sys.argv[0])
-    return str(started) if started.name == "tidegate" else f"{sys.executable} -m tidegate"
+    return shlex.join([str(started)] if started.name == "tidegate" else [sys.executable, "-m", "tidegate"])
 
 
 async def _show(console: Console, environment: Environment, results: Callable[[str], Results], *, quiet: bool) -> None:

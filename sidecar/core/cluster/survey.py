@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.printable import one_line
 from tidegate.sidecar.core.cluster.guarantee import HEAD_DENIED, no_head, verdict_lines
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, Seq, broker_names
 from tidegate.sidecar.core.cluster.state import Cluster
@@ -46,8 +47,7 @@ class BrokerPosition:
     def fault(self) -> str:
         """Returns the reason behind the broker's id and address, without control characters from the cluster."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        text = f"broker {self.node_id} at {host}:{self.port}: {self.reason}"
-        return text if text.isprintable() else ascii(text)[1:-1]
+        return one_line(f"broker {self.node_id} at {host}:{self.port}: {self.reason}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
+from tidegate.printable import one_line
 from tidegate.sidecar.net.credentials.access import CHECK_CERTIFICATE, ClientTls, explain_tls
 
 OTHER_CLUSTER: Final = "other_cluster"
@@ -56,7 +57,8 @@ class BrokerUnavailable(Exception):
     """
 
     def __init__(self, cause: str, message: str) -> None:
-        super().__init__(message)
+        # The message may quote a broker, and callers list one server a line.
+        super().__init__(one_line(message))
         self.cause = cause
 
 
