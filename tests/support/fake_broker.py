@@ -75,6 +75,7 @@ class FakeBroker:
         position: The offset of its metadata image; None to report none.
         versions: The supported versions of each API key, (min, max).
         accepted: The number of connections accepted so far.
+        connections_max: Kafka's `max.connections.per.ip`: further connections are accepted, and closed unread.
         carries_state: Whether it implements the proposal: flexible responses contain cluster id and position.
         queue_s: How long requests wait in its request queue. As in Kafka, a login and the requests before it do not.
     """
@@ -94,6 +95,7 @@ class FakeBroker:
         self.position: int | None = cluster.offset
         self.versions = {int(key): (found[0], found[-1]) for key in ApiKey if (found := known_versions(key))}
         self.accepted = 0
+        self.connections_max: int | None = None
         self.carries_state = False
         self.queue_s = 0.0
         self._encoded_api_versions: tuple[int, Mapping[str, Any], bytes] = -1, {}, b""
@@ -138,7 +140,8 @@ class FakeBroker:
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Awaitable[None] | None:
         """Called at once, so that `stop` knows each connection; `start_server` runs the result in a task."""
-        if self._is_stopped:
+        is_full = self.connections_max is not None and len(self._writers) >= self.connections_max
+        if self._is_stopped or is_full:
             writer.close()
             return None
         self.accepted += 1

@@ -73,8 +73,16 @@ class CatchingUp:
             return [f"the head is unknown: {survey.head.reason}", *unreached]
         if unreached:
             return unreached
-        self.head, self.target, self.unproven = survey.head, max(offsets, default=UNKNOWN_OFFSET), (NO_HEAD,)
+        self.head = survey.head
+        self.target = max(offsets, default=UNKNOWN_OFFSET)
+        self.unproven = (_unproven_without(survey.head),)
         return []
+
+
+def _unproven_without(head: Head | NoHead) -> str:
+    if isinstance(head, NoHead) and head.is_fault:
+        return f"that the brokers have everything that was committed, rather than what some broker had: {head.reason}"
+    return NO_HEAD
 
 
 def _is_unreached(broker: BrokerPosition) -> bool:

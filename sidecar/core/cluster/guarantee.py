@@ -29,6 +29,10 @@ MISDIRECTED: Final = (
     "the advertised address leads to another broker or cluster; give each broker an address of its own in "
     "advertised.listeners, and in any mesh, load balancer or tunnel before it"
 )
+NO_SECOND_CONNECTION: Final = (
+    "DescribeQuorum needs a second connection, which the brokers close before their first response; a connection "
+    "limit is probably reached: raise max.connections.per.ip"
+)
 HEAD_DENIED: Final = "CLUSTER_AUTHORIZATION_FAILED"
 _VERDICTS: Final = {
     ClusterSupport.HEAD: (
@@ -106,13 +110,17 @@ def verdict_lines(support: ClusterSupport, weaknesses: Collection[str]) -> list[
     verdict = _VERDICTS[support]
     if support is ClusterSupport.HEAD and weaknesses:
         verdict = "this cluster offers this login the full guarantee, but it does not hold for all reads now."
+    elif support is ClusterSupport.POSITIONS and NO_SECOND_CONNECTION in weaknesses:
+        verdict = "what this login gets is not known, because the brokers take too few connections from this address."
     return [f"Verdict: {verdict}", *(f"Why not more: {weakness}." for weakness in weaknesses)]
 
 
 def no_head(refusals: Collection[str]) -> str:
     """Returns why there is no head, given what the brokers did with DescribeQuorum."""
-    if others := sorted(set(refusals) - {HEAD_DENIED, ""}):
+    if others := sorted(set(refusals) - {HEAD_DENIED, NO_SECOND_CONNECTION, ""}):
         return f"DescribeQuorum fails ({'; '.join(others)}); ask whoever runs the cluster to serve it to this login"
+    if NO_SECOND_CONNECTION in refusals and HEAD_DENIED not in refusals:
+        return NO_SECOND_CONNECTION
     return (
         "DescribeQuorum is refused: the sidecar's principal lacks Describe on the cluster; "
         "grant it, if the service allows that"

@@ -56,10 +56,12 @@ class NoHead:
 
     Attributes:
         refused: trying again would not help.
+        is_fault: refused in another way than for lack of a permission or of the API, so ``reason`` has the remedy.
     """
 
     reason: str
     refused: bool = False
+    is_fault: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -149,8 +151,10 @@ def head_since(cluster: Cluster, since: Seq) -> Head | NoHead:
     if not cluster.logged_in:
         return NoHead(reason="no broker is connected")
     if not cluster.head_is_refused:
-        return NoHead(reason=tracker.problem or "DescribeQuorum had no response in time")
+        return NoHead(reason=tracker.problem or tracker.silence)
     refusals = set(tracker.refusals.values())
     if refusals == {ErrorCode.UNSUPPORTED_VERSION.name}:
         return NoHead(reason=NO_DESCRIBE_QUORUM, refused=True)
-    return NoHead(reason=_REFUSED if HEAD_DENIED in refusals else no_head(refusals), refused=True)
+    if HEAD_DENIED in refusals:
+        return NoHead(reason=_REFUSED, refused=True)
+    return NoHead(reason=no_head(refusals), refused=True, is_fault=bool(tracker.faulty))

@@ -5,6 +5,7 @@ The messages omit the address: the caller adds it.
 
 import asyncio
 import contextlib
+import errno
 import os
 import socket
 import ssl
@@ -28,10 +29,13 @@ _REASONS: Final[Mapping[str, str]] = MappingProxyType(
         "ours": "the connection was closed by Tidegate",
     }
 )
-_OR_DOWN: Final = " (behind a load balancer, the broker may only be down)"
+_OR_LIMIT: Final = (
+    " (or a connection limit is reached, such as the broker's max.connections.per.ip; "
+    "behind a load balancer, the broker may only be down)"
+)
 _CLOSED_EARLY: Final = (
     "the connection was closed before the ApiVersions response: the port probably requires TLS, or is "
-    "not a Kafka broker's; set cluster.security.protocol to SSL or SASL_SSL, or use another port" + _OR_DOWN
+    "not a Kafka broker's; set cluster.security.protocol to SSL or SASL_SSL, or use another port" + _OR_LIMIT
 )
 _CLOSED_ANONYMOUS: Final = (
     "the connection was closed at the first request after ApiVersions: the listener probably requires SASL; "
@@ -45,7 +49,7 @@ _CLOSED_EARLY_TLS: Final = (
 )
 _CLOSED_IN_TLS: Final = (
     "the connection was closed during the TLS handshake: the port probably does not use TLS; "
-    "set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port" + _OR_DOWN
+    "set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port" + _OR_LIMIT
 )
 
 
@@ -60,6 +64,12 @@ class BrokerUnavailable(Exception):
         # The message may quote a broker, and callers list one server a line.
         super().__init__(one_line(message))
         self.cause = cause
+
+    @property
+    def is_early_close(self) -> bool:
+        """Whether the broker has closed the connection before it sent anything, as it does at a connection limit."""
+        # Callers wrap the message in new errors, and ``cause`` is a published label, which is too coarse.
+        return _OR_LIMIT in str(self)
 
 
 @contextlib.asynccontextmanager
@@ -93,6 +103,8 @@ def connect_error(
             return BrokerUnavailable("connect", "cannot connect: Connection refused")
         case ConnectionError() if tls is not None:
             return BrokerUnavailable("tls", _CLOSED_IN_TLS)
+        case ConnectionResetError() | BrokenPipeError():
+            return BrokerUnavailable("connect", f"cannot connect: {os.strerror(errno.ECONNRESET)}{_OR_LIMIT}")
         case _:
             reason = os.strerror(error.errno) if error.errno else "none of its addresses accepts connections"
             return BrokerUnavailable("connect", f"cannot connect: {reason}")

@@ -13,6 +13,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.catching_up import CatchingUp
 from tidegate.sidecar.core.cluster.checks import topic_checks
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
+from tidegate.sidecar.core.cluster.probes.head_tracker import SUSPECTS
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.cluster_client import ClusterClient
 from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
@@ -103,7 +104,8 @@ def no_response(client: ClusterClient) -> str:
     """Returns what a client was waiting for when the time ran out before its first snapshot, a line for each server."""
     if client.awaited:
         return f"no broker has responded in time: {client.awaited}"
-    return "\n".join(client.unreached()[:_CLAUSES_MAX]) or "the brokers respond, but the head was not found in time"
+    unreached = "\n".join(client.unreached()[:_CLAUSES_MAX])
+    return unreached or f"the brokers respond, but the head was not found in time: {SUSPECTS}"
 
 
 class _Waiter:

@@ -31,7 +31,9 @@ def test_only_a_head_that_was_asked_for_later_belongs_to_a_snapshot():
     script.head(10, epoch=0)
     head = script.cluster.view.head
     assert head_since(script.cluster, head.probe_sent - 1) is head
-    assert head_since(script.cluster, head.probe_sent) == NoHead(reason="DescribeQuorum had no response in time")
+    assert head_since(script.cluster, head.probe_sent) == NoHead(
+        reason="no broker has responded to DescribeQuorum in time"
+    )
 
 
 def test_without_a_broker_or_a_controller_it_is_worth_trying_again():
@@ -39,6 +41,7 @@ def test_without_a_broker_or_a_controller_it_is_worth_trying_again():
     script = connected()
     script.head_fails(1, "NOT_CONTROLLER", refused=False)
     reason = "DescribeQuorum through broker 1 failed: NOT_CONTROLLER"
+    reason += "; the broker responds, so the controllers are probably down, overloaded or cut off from the brokers"
     assert head_since(script.cluster, 0) == NoHead(reason=reason, refused=False)
 
 

@@ -39,6 +39,14 @@ def test_a_failure_to_connect_is_named(error, tls, cause, beginning):
     assert (found.cause, str(found)[: len(beginning)]) == (cause, beginning)
 
 
+@pytest.mark.parametrize("tls", [None, TLS])
+def test_a_reset_may_be_a_connection_limit(tls):
+    error = connect_error(ConnectionResetError(), "10.0.0.1", tls, 70)
+    assert "max.connections.per.ip" in str(error)
+    assert error.is_early_close
+    assert not connect_error(ConnectionRefusedError(), "10.0.0.1", tls, 70).is_early_close
+
+
 @pytest.mark.parametrize(
     ("responses", "known", "words"),
     [

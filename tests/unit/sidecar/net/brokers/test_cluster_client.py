@@ -181,7 +181,7 @@ async def test_a_head_that_hangs_holds_no_position_up(cluster: FakeCluster) -> N
     for broker in cluster.brokers.values():
         broker.handlers[ApiKey.DESCRIBE_QUORUM] = without_answer
     survey = await look(cluster, timeouts=HASTE)
-    assert "no broker has responded to DescribeQuorum" in reason_of(survey)
+    assert "the controllers are probably down" in reason_of(survey)
     assert offsets(survey) == [100, 100, 100]
 
 

@@ -8,7 +8,7 @@ from tests.unit.sidecar.core.conversation import quorum
 from tidegate.sidecar.core.cluster.events import HeadFailed, HeadReceived
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, Verdict
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
-from tidegate.sidecar.core.cluster.probes.head_tracker import RETRY_MS, HeadTracker
+from tidegate.sidecar.core.cluster.probes.head_tracker import RETRY_MS, SUSPECTS, HeadTracker
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.turn import Turn
@@ -205,7 +205,10 @@ def test_after_each_response_that_does_not_count_the_next_broker_is_asked_20_ms_
     assert asked == [1, 2, 3, 1]
 
 
-@pytest.mark.parametrize(("reason", "shown"), [("NOT_CONTROLLER", "NOT_CONTROLLER"), ("", "no response")])
+@pytest.mark.parametrize(
+    ("reason", "shown"),
+    [("NOT_CONTROLLER", f"NOT_CONTROLLER; the broker responds, so {SUSPECTS}"), ("", "no response")],
+)
 def test_a_failure_names_the_broker_and_the_reason(reason, shown):
     asking = Asking(TWO)
     assert not asking.fails(asking.ask(), reason)
@@ -222,7 +225,8 @@ def test_the_head_is_overdue_after_200_ms_and_unavailable_from_the_timeout_until
         asking.wait(ms)
         states.append((tracker.is_overdue, tracker.update_unavailable()))
     assert states == [(False, False), (True, False), (True, False), (True, True), (True, False)]
-    assert (tracker.unavailable, tracker.problem) == (True, "no broker has responded to DescribeQuorum within 1000 ms")
+    assert tracker.unavailable
+    assert tracker.problem.startswith("the brokers respond, but not to DescribeQuorum")
     asking.responds(ONE)
     assert (tracker.unavailable, tracker.problem, tracker.is_overdue) == (False, None, False)
 
@@ -345,3 +349,14 @@ def test_the_brokers_that_the_head_is_wanted_through_take_turns():
         sent = asking.sent[via]
         assert [asking.tracker.was_confirmed_through(via, since) for since in (sent - 1, sent)] == [True, False]
     assert asked in ([2, 3, 2, 3], [3, 2, 3, 2])
+
+
+def test_controllers_are_no_suspects_while_brokers_are_silent():
+    asking = Asking(ONE, timeout_ms=1000)
+    asking.ask()
+    asking.tracker.compare_with(asking.turn.now_ms)
+    asking.responds(ONE)
+    asking.ask()
+    asking.wait(10_000)
+    assert asking.tracker.update_unavailable()
+    assert asking.tracker.problem == "no broker has responded to DescribeQuorum in time"
