@@ -9,5 +9,5 @@ Read `exchange` first. A request arrives as one of the `events`, and becomes an 
     what delays a response      head_of_line
     how a connection ends       lifecycle
     what a request carries      names, consistency_state
-    the report `/recent`        recent_reads, recent_writes, recent_words
+    the report `/recent`        recent_reads, recent_writes, recent_words, recent_causes
 """

@@ -5,19 +5,28 @@ somebody asks. Nearly every read takes the fast path, so of those only a tuple i
 """
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
+from enum import Enum
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason, shown_elsewhere
 
 DECIDED_MAX: Final = 100
 """How many reads are kept that were held, or sent elsewhere, or had to be decided upon for another reason."""
 DIRECT_MAX: Final = 20
 """How many reads are kept that took the fast path."""
+
+
+class Pin(Enum):
+    """Why only the client's own broker may answer a read."""
+
+    DATA = "it asks for that broker's own data"
+    LOGIN = "the sidecar cannot repeat the client's login"
+    EARLIER_WAIT = "another broker had not responded in time, or would have needed pending writes"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -36,6 +45,11 @@ class RecentRead:
             error, close.
         node_id: where it was sent; None: nowhere.
         answered_ms: when the broker responded; None: it has not.
+        own_node_id: the client's own broker; None on the fast path.
+        pin: why no other broker could answer; None: others could.
+        caught_up: of a read that failed or is unproven, another broker that had what the client's own lacked.
+        lacks_head: it still awaited the head.
+        refused_token: the offset in the client's own ConsistencyState, if that is invalid; -1: of another cluster.
     """
 
     api_key: int
@@ -51,6 +65,11 @@ class RecentRead:
     decision: str
     node_id: NodeId | None
     answered_ms: float | None = None
+    own_node_id: NodeId | None = None
+    pin: Pin | None = None
+    caught_up: NodeId | None = None
+    lacks_head: bool = False
+    refused_token: Offset | None = None
 
 
 def recent_read(
@@ -69,6 +88,9 @@ def recent_read(
     request, is_promised = exchange.request, bound.head_promised
     why = bound.head_why if is_promised else bound.why
     offset = UNKNOWN_OFFSET if is_promised else max(bound.visible, bound.effective)
+    own_node_id = exchange.connection.node_id
+    node_id = None if channel is None else channel.node_id
+    is_proven = decision in ("forward", "route")
     return RecentRead(
         api_key=request.api_key,
         api_version=request.api_version,
@@ -81,8 +103,33 @@ def recent_read(
         write=bound.write if why is WaitReason.OWN_WRITE else None,
         brokers=brokers,
         decision=decision,
-        node_id=None if channel is None else channel.node_id,
+        node_id=node_id,
+        own_node_id=own_node_id,
+        pin=_pin_of(exchange),
+        caught_up=None if is_proven else _passed_over(bound, brokers, (own_node_id, node_id)),
+        lacks_head=bool(is_promised),
+        refused_token=bound.client_token if bound.unreachable else None,
     )
+
+
+def _pin_of(exchange: Exchange) -> Pin | None:
+    if exchange.request.pinned:
+        return Pin.DATA
+    if exchange.connection.identity is None:
+        return Pin.LOGIN
+    return Pin.EARLIER_WAIT if exchange.pinned else None
+
+
+def _passed_over(bound: Bound, brokers: Mapping[NodeId, Broker], tried: Container[NodeId | None]) -> NodeId | None:
+    """Returns a broker that shows all that ``bound`` requires; None if none does, or a broker that was tried does."""
+    caught_up = []
+    for broker in brokers.values():
+        promised = shown_elsewhere(bound.promises, broker, covered=True)
+        if broker.up and promised is not None and broker.visible >= max(bound.visible, bound.effective, promised):
+            if broker.node_id in tried:
+                return None
+            caught_up.append(broker.node_id)
+    return min(caught_up, default=None)
 
 
 _Direct = tuple[float, float, int, int, str, Offset, WaitReason, AcknowledgedWrite | None, Broker, str]

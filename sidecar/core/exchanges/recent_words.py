@@ -3,9 +3,11 @@
 from collections.abc import Mapping
 from typing import Final
 
+from tidegate.printable import one_line
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.actions import Outcome, Released
+from tidegate.sidecar.core.exchanges.recent_causes import token_refusal, why_not_elsewhere
 from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
 from tidegate.sidecar.core.exchanges.recent_writes import NAMED_MAX, RecentWrite
 from tidegate.sidecar.core.sessions.apis import api_name
@@ -36,9 +38,18 @@ _HOLD_OUTCOMES: Final = {
 def sentence(read: RecentRead) -> str:
     """Returns what the read required and why, how long it waited, which brokers were behind, and who answered."""
     subject = _subject(read)
-    waited = f"waited {_ms(read.waited_ms)} " if read.held_why is not None else ""
-    positions = _positions(read.brokers, read.offset, fresh=None if read.decision == "unproven" else read.node_id)
-    return f"{subject} {waited}{_requirement(read)}; {positions}; {_outcome(read)}"
+    if read.refused_token is not None:
+        offset = "an offset" if read.refused_token == UNKNOWN_OFFSET else f"offset {_number(read.refused_token)}"
+        return f"{subject} required {offset} ({_WHY[WaitReason.CLIENT_STATE]}); {token_refusal(read)}; {_outcome(read)}"
+    was_held = read.held_why is not None
+    waited = f"waited {_ms(read.waited_ms)} " if was_held else ""
+    # The positions of brokers that could not take the read explain nothing, and nobody has probed them for it.
+    eligible = {n: broker for n, broker in read.brokers.items() if read.pin is None or n == read.own_node_id}
+    hindrances = _hindrances(eligible, read.offset, fresh=None if read.decision == "unproven" else read.node_id)
+    if was_held or read.decision == "unproven":
+        hindrances = ", and ".join(filter(None, (hindrances, why_not_elsewhere(read))))
+    positions = hindrances or _no_hindrance(eligible or read.brokers, read.offset, was_held=was_held)
+    return _clauses(f"{subject} {waited}{_requirement(read)}", positions, _outcome(read))
 
 
 def write_sentence(write: RecentWrite) -> str:
@@ -49,9 +60,12 @@ def write_sentence(write: RecentWrite) -> str:
     if write.waited_for:
         waited += f", last for broker{'s' * (len(write.waited_for) != 1)} {', '.join(map(str, write.waited_for))}"
         waited += " and perhaps others" * (len(write.waited_for) == NAMED_MAX)
-    positions = _positions(write.brokers, UNKNOWN_OFFSET if write.offset is None else write.offset)
+    offset = UNKNOWN_OFFSET if write.offset is None else write.offset
+    positions = _hindrances(write.brokers, offset)
+    if not (positions or write.waited_for):
+        positions = _no_hindrance(write.brokers, offset, was_held=write.outcome is not None)
     outcome = _WRITE_OUTCOMES.get(write.outcome, "answered before all were known to have it")
-    return f"{_subject(write)} {waited}; {positions}; {outcome}"
+    return _clauses(f"{_subject(write)} {waited}", positions, outcome)
 
 
 def hold_sentence(hold: Released) -> str:
@@ -62,6 +76,10 @@ def hold_sentence(hold: Released) -> str:
     client_id = request.client_id or hold.exchange.connection.client_id
     subject = f"{api_name(request.api_key)}{_of_client(client_id)}"
     return f"{subject} waited {_ms(hold.held_ms)} ({hold.why}); {outcome}"
+
+
+def _clauses(*clauses: str) -> str:
+    return "; ".join(filter(None, clauses))
 
 
 def _subject(request: RecentRead | RecentWrite) -> str:
@@ -96,22 +114,28 @@ def _source(read: RecentRead) -> str:
     return f"{whose} {_ms(max(0.0, eligible_ms - write.at_ms))} earlier"
 
 
-def _positions(brokers: Mapping[NodeId, Broker], required: Offset, fresh: NodeId | None = None) -> str:
+def _hindrances(brokers: Mapping[NodeId, Broker], required: Offset, fresh: NodeId | None = None) -> str:
     """Names the brokers that were down, below the required offset or overloaded; the lowest position first.
 
     Args:
         fresh: a broker that is known to have had the offset, even if its last probe is older.
     """
-    if not brokers:
-        return "no broker known"
     clauses = [
         f"broker {broker.node_id} {condition}"
         for broker in sorted(brokers.values(), key=lambda broker: (broker.visible, broker.node_id))
         if (condition := _condition(broker, UNKNOWN_OFFSET if broker.node_id == fresh else required))
     ]
-    if clauses:
-        more = f", and {len(clauses) - BROKERS_MAX} more" if len(clauses) > BROKERS_MAX else ""
-        return ", ".join(clauses[:BROKERS_MAX]) + more
+    more = f", and {len(clauses) - BROKERS_MAX} more" if len(clauses) > BROKERS_MAX else ""
+    return ", ".join(clauses[:BROKERS_MAX]) + more
+
+
+def _no_hindrance(brokers: Mapping[NodeId, Broker], required: Offset, *, was_held: bool) -> str:
+    """Says that nothing spoke against any broker; empty if that would deny the cause of a wait."""
+    if not brokers:
+        return "no broker known"
+    if was_held and required != UNKNOWN_OFFSET:
+        # The positions are from the end of the wait, when the brokers had caught up.
+        return ""
     if len(brokers) == 1:
         return f"broker {next(iter(brokers))} {'up' if required == UNKNOWN_OFFSET else 'not behind'}"
     return f"{len(brokers)} brokers up" if required == UNKNOWN_OFFSET else "no broker behind"
@@ -135,15 +159,23 @@ def _condition(broker: Broker, required: Offset) -> str:
 def _outcome(read: RecentRead) -> str:
     if read.node_id is None:
         return _FAILURES[read.decision]
+    if read.refused_token is not None and _checks_tokens(read):
+        return f"left to broker {read.node_id} to refuse"
     answered = (
         f"answered by {read.node_id}" if read.answered_ms is not None else f"sent to {read.node_id}, no answer yet"
     )
     return f"{answered}, which may have been behind" if read.decision == "unproven" else answered
 
 
+def _checks_tokens(read: RecentRead) -> bool:
+    """Returns whether the read went to the client's own broker, and that broker refuses an invalid token itself."""
+    broker = None if read.node_id is None else read.brokers.get(read.node_id)
+    return read.node_id == read.own_node_id and broker is not None and broker.carries_state
+
+
 def _name(client_id: str) -> str:
     """Returns a client id for a terminal: it may contain anything."""
-    return client_id if client_id.isprintable() else ascii(client_id)
+    return client_id if client_id.isprintable() else f"'{one_line(client_id)}'"
 
 
 def _ms(ms: float) -> str:

@@ -144,7 +144,12 @@ def test_a_write_that_is_not_remembered_is_not_named():
     ],
 )
 def test_names_only_brokers_behind(known, words):
-    assert sentence(replace(READ, brokers=known)).split("; ")[1] == words
+    assert sentence(replace(UNHELD, brokers=known)).split("; ")[1] == words
+
+
+def test_positions_after_a_wait_are_left_out():
+    read = replace(READ, brokers=brokers(b1=1234, b2=1300))
+    assert sentence(read) == f"{WHO} waited 41 ms for offset 1 234 {SOURCE}; answered by 2"
 
 
 @pytest.mark.parametrize(
@@ -155,19 +160,19 @@ def test_names_only_brokers_behind(known, words):
             "proven",
             1234,
             (2,),
-            "waited 41 ms for offset 1 234, last for broker 2; no broker behind; answered when all had it",
+            "waited 41 ms for offset 1 234, last for broker 2; answered when all had it",
         ),
         (
             "client_left",
             None,
             (1, 2, 3, 4),
-            "waited 41 ms, last for brokers 1, 2, 3, 4; 6 brokers up; its client left",
+            "waited 41 ms, last for brokers 1, 2, 3, 4; its client left",
         ),
         (
             "given_up",
             None,
             (1, 2, 3, 4, 5),
-            "waited 41 ms, last for brokers 1, 2, 3, 4, 5 and perhaps others; 6 brokers up; "
+            "waited 41 ms, last for brokers 1, 2, 3, 4, 5 and perhaps others; "
             "answered before all were known to have it",
         ),
     ],

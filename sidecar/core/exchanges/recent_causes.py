@@ -1,0 +1,53 @@
+"""Says why a gated read failed, or went to a broker that may be behind: for its client, the log and `/recent`.
+
+The clauses have no semicolon, because the status page splits a sentence there.
+"""
+
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, broker_name
+from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
+from tidegate.sidecar.core.sessions.bounds import WaitReason
+
+
+def unproven_cause(read: RecentRead | None) -> str:
+    """Returns why a response may be stale. The clause has no duration, so that the log can count its repeats."""
+    if read is not None and read.refused_token is not None:
+        return token_refusal(read)
+    if read is not None and read.lacks_head:
+        return "the head of the metadata log could not be confirmed in time"
+    return late_broker(read, "in time") or "no broker had caught up in time"
+
+
+def token_refusal(read: RecentRead) -> str:
+    """Returns what was wrong with the client's own ConsistencyState."""
+    if read.refused_token == UNKNOWN_OFFSET:
+        return "its token was refused as one of another cluster"
+    return "its token was refused as above the head of the metadata log"
+
+
+def late_broker(read: RecentRead | None, waited: str) -> str | None:
+    """Returns which broker was late, and why no other one answered; None if any could have, had it caught up.
+
+    Args:
+        waited: such as "within 3000 ms".
+    """
+    if read is None or read.own_node_id is None or (why := why_not_elsewhere(read)) is None:
+        return None
+    own = read.brokers.get(read.own_node_id)
+    if read.held_why is WaitReason.NOT_EFFECTIVE:
+        lack = "had not put the session's last change into effect"
+    elif own is not None and UNKNOWN_OFFSET < own.visible < read.offset:
+        lack = "had not caught up with the session"
+    else:
+        lack = "was not known to have caught up with the session"
+    return f"{broker_name(read.own_node_id)} {lack} {waited}, and {why}"
+
+
+def why_not_elsewhere(read: RecentRead) -> str | None:
+    """Returns why no other broker than the client's own took a read; None if that does not explain the outcome."""
+    if read.lacks_head or read.brokers.keys() <= {read.own_node_id}:
+        return None
+    if read.pin is not None:
+        return f"the read could not go elsewhere, because {read.pin.value}"
+    if read.caught_up is not None:
+        return f"the read did not reach {broker_name(read.caught_up)}, which had caught up"
+    return None
