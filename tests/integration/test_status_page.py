@@ -137,6 +137,8 @@ async def test_a_held_write_on_a_narrow_screen() -> None:
                 await browser.until(f"{TEXT}.includes('488 to take effect')")
                 cluster.commit()
                 await client.receive()
+            await browser.until(f"{TEXT}.includes('last for broker')")
+            assert "; ; " not in await browser.evaluate(TEXT)
             await browser.until(rf"/late broker\s+1\s+of 1 held write/.test({TEXT})")
             await browser.send("Emulation.setDeviceMetricsOverride", **size | {"width": 320})
             assert await browser.evaluate("document.documentElement.scrollWidth") <= 320
@@ -189,3 +191,22 @@ async def test_fenced_broker_and_outage():
         async with running(config):
             await browser.until(f"{TEXT}.includes('is not known yet')")
         assert [error for error in browser.errors if AWAY not in error and "503" not in error] == []
+
+
+async def test_late_broker_and_failed_reads():
+    async with FakeCluster(2) as cluster, Browser.start() as browser:
+        cluster.brokers[1].handlers[ApiKey.UPDATE_FEATURES] = lambda request: {}
+        consistency = {"write_barrier": "none", "wait_timeout_ms": 100, "on_timeout": "error"}
+        config = settings(cluster.brokers[1].address, consistency=consistency)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            await browser.open(f"http://{config.admin.bind}/")
+            cluster.commit(seen_by=(1,))
+            await browser.until(f"{STATE} === 'Broker 2 behind'")
+            async with await StateClient.open((sidecar.bootstrap.host, sidecar.first_port)) as client:
+                cluster.commit(seen_by=())
+                await client.ask(ApiKey.UPDATE_FEATURES, 1, {"timeout_ms": 600_000})
+                for _ in range(6):
+                    await client.ask(ApiKey.DESCRIBE_CLUSTER, 1, {"endpoint_type": 1})
+            await browser.until(f"{TEXT}.includes('6 reads failed.')")
+            assert browser.errors == []

@@ -33,6 +33,12 @@ RECENT_MAX: Final = 10
 """How many different ones of the last requests are shown."""
 NAMED_MAX: Final = 5
 """How many brokers are named in a line or a cell."""
+LATE_MS: Final = 1000
+"""A broker with this lag is named at the top. Healthy brokers of Kafka 3.9 trail by half of this."""
+LAG_VERDICT_S: Final = 2.5
+"""How long the output waits to see whether a broker that lacks records is late: `LATE_MS`, and a further probe."""
+TRAILING_RECORDS_MAX: Final = 2
+"""So many records an idle log gains within `LATE_MS`."""
 
 Row: TypeAlias = Mapping[str, Any]
 
@@ -59,9 +65,13 @@ def status(ctx: click.Context, admin: str, token_file: str | None, watch: bool, 
             with until_ctrl_c():
                 _await_verdict(target)
                 _print_lines(target) if as_json else _refresh(target)
+        elif as_json:
+            _await_verdict(target)
+            _print_line(target)
         else:
             _await_verdict(target)
-            _print_line(target) if as_json else create_console().print(_page(target))
+            _await_lags(target)
+            create_console().print(_page(target))
     except SidecarUnreachable as error:
         click.echo(f"tidegate status: {error}", err=True)
         ctx.exit(UNREACHABLE)
@@ -80,6 +90,28 @@ def _may_hang(broker: Row) -> bool:
     """Returns whether a broker's probe is overdue, while only an old probe says that the broker is up."""
     is_old = (broker.get("probe_age_ms") or 0) > OLD_PROBE_MS
     return broker.get("state") == "up" and bool(broker.get("avoided")) and is_old
+
+
+def _await_lags(admin: SidecarAdmin) -> None:
+    """Waits until each broker that lacks records has got them, or is late.
+
+    An idle sidecar has only just learned of these records, so it cannot tell a late broker from one large write.
+    """
+    deadline_s = time.monotonic() + LAG_VERDICT_S
+    brokers = _get(admin, "brokers")
+    awaited = {
+        row.get("node_id"): row["visible_offset"] + row["lag_records"]
+        for row in brokers
+        if row.get("visible_offset") is not None and (row.get("lag_records") or 0) > TRAILING_RECORDS_MAX
+    }
+
+    def is_undecided(row: Row) -> bool:
+        lacks_records = (row.get("visible_offset") or 0) < awaited.get(row.get("node_id"), 0)
+        return lacks_records and _is_awaited(row) and not _is_late(row)
+
+    while any(map(is_undecided, brokers)) and time.monotonic() < deadline_s:
+        time.sleep(POLL_S)
+        brokers = _get(admin, "brokers")
 
 
 def _print_line(admin: SidecarAdmin) -> None:
@@ -184,14 +216,28 @@ def _warnings(brokers: Sequence[Row]) -> list[Text]:
     given_up = [row.get("node_id") for row in brokers if row.get("given_up")]
     responding = [row for row in brokers if row.get("visible_offset") is not None]
     fenced = [row.get("node_id") for row in responding if row.get("state") == "fenced"]
+    late = [row for row in brokers if _is_awaited(row) and _is_late(row)]
+    # A lag is a lower bound until the broker has caught up once.
+    lag_s = min((row["lag_ms"] for row in late), default=0) // 1000
+    behind = f"at least {lag_s} s behind: recent changes are missing there"
     return [
         Text(f"broker{'s' * (len(node_ids) > 1)} {_cell(node_ids)} {condition}", style="bold yellow")
         for node_ids, condition in (
             (given_up, "given up: acknowledged changes may be missing there"),
             (fenced, "fenced by the controllers, but still responding"),
+            ([row.get("node_id") for row in late], behind),
         )
         if node_ids
     ]
+
+
+def _is_awaited(broker: Row) -> bool:
+    """Returns whether writes wait for a broker."""
+    return broker.get("state") == "up" and not broker.get("given_up")
+
+
+def _is_late(broker: Row) -> bool:
+    return (broker.get("lag_ms") or 0) >= LATE_MS
 
 
 def _urgency(broker: Row) -> tuple[bool, bool, int]:

@@ -1,14 +1,19 @@
 """`tidegate status` with a fake admin listener."""
 
+import asyncio
 import json
+import re
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
 
+from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
+from tests.support.waiting import until
 from tests.unit.cli.fake_admin import BROKER, RESPONSES, http_server
+from tests.unit.sidecar.running import running, settings
 from tidegate.cli import status as command
 from tidegate.cli.group import tidegate
 
@@ -207,3 +212,25 @@ def test_given_up_and_fenced_come_first():
 def test_relative_lag_is_marked():
     with http_server({**RESPONSES, "/brokers": [{**BROKER, "lag_relative": True}]}) as admin:
         assert "relative to the most advanced broker" in run("--admin", admin).stdout
+
+
+def test_late_brokers_come_first():
+    lags = {1: (1, 500), 2: (32, 16_200), 3: (40, 20_000), 4: (40, 20_000)}
+    brokers = [{**BROKER, "node_id": n, "lag_records": records, "lag_ms": ms} for n, (records, ms) in lags.items()]
+    brokers[3]["given_up"] = True
+    with http_server({**RESPONSES, "/brokers": brokers}) as admin:
+        lines = run("--admin", admin).stdout.splitlines()
+    assert lines[0].startswith("broker 4 given up: ")
+    assert lines[1] == "brokers 2, 3 at least 16 s behind: recent changes are missing there"
+
+
+@pytest.mark.slow
+async def test_lag_that_was_just_found_is_named():
+    async with FakeCluster(2) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
+        await sidecar.ready()
+        for _ in range(32):
+            cluster.commit(seen_by=(1,))
+        known = sidecar.app.driver.core.cluster
+        await until(lambda: known.lag(known.view.brokers[2]).records == 32)
+        result = await asyncio.to_thread(run, "--admin", str(sidecar.app.config.admin.bind))
+    assert re.match(r"broker 2 at least \d+ s behind: .*\nready, guarantee full\n", result.stdout)

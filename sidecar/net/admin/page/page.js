@@ -11,6 +11,7 @@ const HELD_MAX = 4;
 const BROKERS_MAX = 50;
 const NAMED_MAX = 5;
 const LATE_MS = 100;
+const FAR_BEHIND_MS = 1000;
 const IDLE_RECORD_MS = 500;
 const TONES = { error: "bad", close: "bad", unproven: "warn", given_up: "warn", stalled: "warn" };
 const TOKEN = "tidegate-admin-token";
@@ -117,10 +118,12 @@ function showReadiness({ ready, guarantee, reasons }, brokers, head) {
   const givenUp = brokers.filter((broker) => broker.given_up);
   // A fenced broker that does not respond has no clients, as during a restart.
   const fenced = brokers.filter((broker) => broker.state === "fenced" && broker.visible_offset !== null);
+  const late = brokers.filter((broker) => broker.state === "up" && !broker.given_up && broker.lag_ms >= FAR_BEHIND_MS);
   if (!ready) showState("Not ready", "bad");
   else if (guarantee !== "full") showState(`Guarantee ${guarantee}`, guarantee === "degraded" ? "warn" : "bad");
   else if (givenUp.length) showState(`${named(givenUp)} given up`, "warn");
   else if (fenced.length) showState(`${named(fenced)} fenced`, "warn");
+  else if (late.length) showState(`${named(late)} behind`, "warn");
   else if (head.pending) showState("Checking", "quiet");
   else showState("Guarantee full", "good");
   const lines = reasons.length ? [reasons.join("; ")] : [];
@@ -129,6 +132,10 @@ function showReadiness({ ready, guarantee, reasons }, brokers, head) {
   }
   if (fenced.length) {
     lines.push(`${named(fenced)} ${fenced.length === 1 ? "is" : "are"} fenced, but still responding. Check the connection to the controllers.`);
+  }
+  if (late.length) {
+    const lag = age(Math.min(...late.map((broker) => broker.lag_ms)));
+    lines.push(`${named(late)} ${late.length === 1 ? "is" : "are"} at least ${lag} behind, so recent changes are missing there.`);
   }
   notice(lines.join("\n"));
 }
@@ -156,8 +163,9 @@ function showWaits(metrics) {
   const prevented = total(gated);
   const reads = sum(metrics, "tidegate_request_seconds_count", sameApi(gated));
   const unproven = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "unproven");
+  const failed = total(samples(metrics, "tidegate_holds_total").filter(sameApi(gated)).filter(({ outcome }) => TONES[outcome] === "bad"));
   const allWrites = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "write");
-  const isNeedless = !prevented && !unproven && !early && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
+  const isNeedless = !prevented && !unproven && !failed && !early && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
   at("prevented").textContent = isNeedless ? "None needed" : number(prevented);
   at("prevented").classList.toggle("words", isNeedless);
   at("prevented-detail").textContent = (isNeedless
@@ -165,6 +173,7 @@ function showWaits(metrics) {
     : `of ${count(reads, "metadata read")}.`)
     + (prevented ? " Their own broker lacked a change that the application had made." : "")
     + (prevented || allWrites ? "" : " The application has changed no metadata yet.")
+    + (failed ? ` ${count(failed, "read")} failed.` : "")
     + (unproven ? ` ${count(unproven, "read")} went to a broker that may have been behind.` : "");
   at("wait").textContent = average(sum(metrics, "tidegate_held_seconds_sum", sameApi(gated)), reads);
 }
@@ -327,7 +336,7 @@ function showRecent(reads) {
     const [what, where, outcome] = clauses(unbroken(read.text));
     return element("li", {},
       element("time", {}, read.ago_ms < 1000 ? "now" : `${age(read.ago_ms)} ago`),
-      element("div", {}, `${what}; `, element("span", {}, `${where}; `), toned(outcome, toneOf(read)),
+      element("div", {}, `${what}; `, element("span", {}, where && `${where}; `), toned(outcome, toneOf(read)),
         element("span", {}, more ? `; ${count(more, read.decision === "write" ? "more write" : "more read")} like it` : "")));
   }));
   if (!shown.length) at("recent").append(empty("No metadata has been read yet."));
@@ -351,11 +360,14 @@ function alike(reads) {
   return [...groups.values()];
 }
 
-// The last two clauses have no semicolon in them; a client id in the first may.
+// The last two clauses have no semicolon in them; a client id in the first may. The middle clause may be missing.
 function clauses(text) {
   const last = text.lastIndexOf("; ");
   const second = text.lastIndexOf("; ", last - 1);
-  return [text.slice(0, second), text.slice(second + 2, last), text.slice(last + 2)];
+  const middle = second < 0 ? "" : text.slice(second + 2, last);
+  // Only the first clause says that the request waited, or what it required.
+  if (!middle || / (waited|required|was not held)\b/.test(middle)) return [text.slice(0, last), "", text.slice(last + 2)];
+  return [text.slice(0, second), middle, text.slice(last + 2)];
 }
 
 function showDemo(demo) {
