@@ -112,7 +112,8 @@ async def test_error_response_has_the_reason_and_keeps_the_connection(
             response = await connection.ask(DESCRIBE_CLUSTER, DescribeClusterResponse)
             assert response.error_code is ErrorCode.request_timed_out
             said = re.fullmatch(
-                r"Tidegate: no broker had caught up with the session within (\d+) ms; retry",
+                rf"Tidegate: broker {kafka.lagging_broker} had not caught up with the session within (\d+) ms, and the "
+                "read could not go elsewhere, because the sidecar cannot repeat the client's login; retry",
                 response.error_message or "",
             )
             assert said is not None, response.error_message

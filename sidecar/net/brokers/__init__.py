@@ -12,5 +12,6 @@ For the sidecar's own connections, read `broker_pool` first, which executes the 
     an overdue probe           probe_trial
     checking an address        advertised_hosts, node_check
     which ports refuse         reachability
+    at a connection limit      early_closes
     for the commands           cluster_client, waiter
 """

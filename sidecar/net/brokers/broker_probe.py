@@ -29,6 +29,7 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeDelayed,
     ProbeOpened,
 )
+from tidegate.sidecar.core.cluster.guarantee import NO_SECOND_CONNECTION
 from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq, broker_name
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
@@ -47,6 +48,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
 )
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.description import cluster_id_in, describe, ids_differ
+from tidegate.sidecar.net.brokers.early_closes import warn_of_early_close
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.node_check import NodeCheck
 from tidegate.sidecar.net.brokers.probe_trial import ProbeTrial
@@ -239,7 +241,12 @@ class BrokerProbe:
             BrokerUnavailable: with the cause.
         """
         host, port, _, _ = await self.endpoint()
-        connection = await self._connector.open(self._server, [HostPort(host, port)], priority)
+        try:
+            connection = await self._connector.open(self._server, [HostPort(host, port)], priority)
+        except BrokerUnavailable as error:
+            if error.is_early_close and self._probe_connection is not None:
+                warn_of_early_close(self._owner.log_throttle, self.node_id)
+            raise
         await connection.log_in(login, self._connector.timeout_ms)
         # Before a login that its listener requires, a broker takes no second ApiVersions request.
         if login is not None or (self._connector.access.login is None and self._probe_connection is not None):
@@ -536,6 +543,8 @@ class BrokerProbe:
             connect_ms = (time.monotonic() - ordered_s) * 1000
             response = await connection.call(ApiKey.DESCRIBE_QUORUM, version, METADATA_LOG)
         except BrokerUnavailable as error:
+            if error.is_early_close:
+                return failed(refused=True, reason=NO_SECOND_CONNECTION, is_fault=True)
             return failed(refused=True, reason=CLOSED if error.cause == "closed" else str(error), is_fault=True)
         error_code = error_of(response)
         if not error_code and (quorum := QuorumDescription.from_response(response)) is not None:

@@ -5,6 +5,7 @@ connections, and what the sidecar uses up its clients lack.
 """
 
 import asyncio
+import shlex
 from collections import deque
 from collections.abc import Hashable, Sequence
 from enum import Enum
@@ -202,10 +203,10 @@ class Connector:
             return "check the address, and that Kafka runs there"
         try:
             # A broker may advertise any text, and this one may be pasted into a shell.
-            option = f"--map-address {HostPort.parse(str(server))}=HOST:PORT (in YAML, cluster.address_map)"
+            mapping = shlex.quote(f"{HostPort.parse(str(server))}=HOST:PORT")
         except ValueError:
             return "correct the broker's advertised.listeners"
-        return f"behind a tunnel or a published port, add {option}"
+        return f"behind a tunnel or a published port, add --map-address {mapping} (in YAML, cluster.address_map)"
 
     def _explained(self, error: BrokerUnavailable, server: HostPort) -> BrokerUnavailable:
         """Adds the address that was dialled instead, and the remedy: callers show only the advertised address."""

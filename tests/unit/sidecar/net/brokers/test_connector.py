@@ -154,6 +154,11 @@ async def test_an_address_that_has_responded_gives_the_reason(network):
             f"{UNKNOWN}; behind a tunnel or a published port, add --map-address other:9092=HOST:PORT "
             "(in YAML, cluster.address_map)",
         ),
+        (
+            "::1",
+            "cannot connect: Connection refused; "
+            + map_address("[::1]:9092").replace("[::1]:9092=HOST:PORT", "'[::1]:9092=HOST:PORT'"),
+        ),
         ("any; text", f"{UNKNOWN}; {CORRECT_LISTENERS}"),
         ("127.0.0.1", f"cannot connect: Connection refused; {map_address('127.0.0.1:9092')}"),
     ],
