@@ -81,6 +81,7 @@ def create_client(
     made = client(settings) if library == "confluent-kafka" else client(**settings)
     made._may_call_back = is_polled and has_callbacks
     made._pending_calls = set()
+    made._wrappers = {}
     made._open_clients = clients
     clients.add(made, keep=role == "consumer")
     return made
@@ -183,16 +184,28 @@ def _noting_callbacks(producer: Any) -> Any:
 def _tracking_attribute(admin: Any, name: str) -> Any:
     """The `__getattribute__` of confluent-kafka's admin client: methods keep their futures in `_pending_calls`.
 
-    A mock in the place of a method is returned as it is, so that a test can ask the mock for its calls.
+    The result is a bound method, as the library's is. A mock in the place of a method is returned as it is, so that a
+    test can ask the mock for its calls. So is whatever the program has assigned to the instance.
     """
     found = object.__getattribute__(admin, name)
     # Without `_open_clients`, the program has instantiated this class, or a subclass, without the factory.
     if name.startswith("_") or not isinstance(found, MethodType) or admin._open_clients is None:
         return found
+    if name in vars(admin) or found.__self__ is not admin:
+        return found
+    # Not `found.__func__`, which would bypass a tracer's proxy of the method.
+    definition = next(vars(each)[name] for each in type(admin).__mro__ if name in vars(each))
+    # Equality and `WeakMethod` need the same wrapper each time. A global cache would keep every patch alive.
+    wrapper = admin._wrappers.get(id(definition)) or admin._wrappers.setdefault(id(definition), _tracking(definition))
+    return MethodType(wrapper, admin)
 
-    @wraps(found)
-    def call_and_track(*args: Any, **options: Any) -> Any:
-        result = found(*args, **options)
+
+def _tracking(definition: Any) -> Callable[..., Any]:
+    """Return a function that calls a method of the admin class, and keeps its futures until they are done."""
+
+    @wraps(definition)
+    def call_and_track(admin: Any, /, *args: Any, **options: Any) -> Any:
+        result = definition.__get__(admin, type(admin))(*args, **options)
         for each in result.values() if isinstance(result, dict) else [result]:
             if isinstance(each, futures.Future):
                 admin._pending_calls.add(each)

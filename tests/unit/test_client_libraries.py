@@ -1,7 +1,11 @@
-"""A factory's clients obey the patches of their library's classes, as the library's own clients do."""
+"""A factory's clients can be inspected and patched like the library's own clients."""
 
+import gc
+import inspect
 import socket
+import weakref
 from concurrent.futures import Future
+from types import MethodType
 from unittest import mock
 
 import confluent_kafka
@@ -19,6 +23,73 @@ def factory():
         host, port = silent.getsockname()
         with Factory(ConsistencyContextStore.empty(), f"{host}:{port}") as made:
             yield made
+
+
+def public_methods(client):
+    return {name: each for name, each in inspect.getmembers(client, inspect.ismethod) if not name.startswith("_")}
+
+
+def test_admin_has_librarys_methods(factory):
+    admin = factory.admin()
+    ours = public_methods(admin)
+    theirs = public_methods(AdminClient({"bootstrap.servers": factory.bootstrap}))
+    assert "create_topics" in theirs
+    for name, method in theirs.items():
+        assert ours[name].__self__ is admin
+        assert (ours[name].__name__, ours[name].__doc__) == (name, method.__doc__)
+        assert inspect.signature(ours[name]) == inspect.signature(method)
+
+
+def test_admin_methods_are_equal(factory):
+    admin = factory.admin()
+    method = admin.create_topics
+    assert {method} == {admin.create_topics}
+    assert method not in (admin.delete_topics, factory.admin().create_topics)
+
+
+def test_weak_method_outlives_patch(factory):
+    admin = factory.admin()
+    reference = weakref.WeakMethod(admin.delete_topics)
+    with mock.patch.object(AdminClient, "delete_topics", autospec=True):
+        admin.delete_topics(["orders"])
+    gc.collect()
+    assert reference() == admin.delete_topics
+
+
+def test_restored_method_is_equal(factory):
+    admin = factory.admin()
+    original = admin.delete_topics
+    admin.delete_topics = mock.Mock()
+    admin.delete_topics = original
+    assert admin.delete_topics == original
+
+
+def test_proxy_of_method_is_called(factory, monkeypatch):
+    """The wrappers of wrapt, which tracers use, pass for methods, but their `__func__` is the untraced function."""
+    original = AdminClient.delete_topics
+    calls = []
+
+    class Proxy:
+        __class__ = MethodType
+
+        def __init__(self, method):
+            self._method = method
+
+        def __getattr__(self, name):
+            return getattr(self._method, name)
+
+        def __call__(self, *args, **options):
+            calls.append(args)
+            return self._method(*args, **options)
+
+    class Traced:
+        def __get__(self, instance, owner):
+            return Proxy(original.__get__(instance, owner))
+
+    monkeypatch.setattr(AdminClient, "delete_topics", Traced())
+    admin = factory.admin()
+    assert isinstance(admin.delete_topics(["orders"], request_timeout=0.01)["orders"], Future)
+    assert calls == [(["orders"],)]
 
 
 def test_admin_obeys_later_patch(factory):
