@@ -43,6 +43,8 @@ def explain(error: yaml.MarkedYAMLError, text: str) -> tuple[int, str]:
     mark = error.problem_mark or error.context_mark
     last = mark.line + 1 if mark else 1
     lines = [_COMMENT.sub(r"\1", line[:_LINE_LENGTH_MAX]) for line in text.splitlines()[:last]]
+    if mark and text[mark.index : mark.index + 1] == "\t" and text[mark.index - mark.column : mark.index].strip():
+        return last, "has a tab; type a space instead"
     steps = 0
     for number in range(len(lines), 0, -1):
         steps += len(lines[number - 1]) ** 2

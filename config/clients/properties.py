@@ -25,8 +25,8 @@ _LINE_END: Final = re.compile(r"\r\n?|\n")
 _BLANKS: Final = " \t\f\r\n"
 _OF_YAML: Final = re.compile(r"""[{\s]*["']?(cluster|cluster_id|security|protocol|ssl|sasl)["']?\s*:""")
 _PROPERTY: Final = re.compile(r"\s*(export |%[\w,-]+\.)?[\w.-]+\s*=|\w+\.[\w.]+[\s:]")
-_SECTION_OF_FRAMEWORK: Final = re.compile(r"""["']?(spring|quarkus|%[\w,-]+)(\.[\w.-]+)?["']?:\s*([#&{].*)?$""")
-_SECTION_OF_ANY: Final = re.compile(r"""["']?(kafka|kafka-streams|mp)(\.[\w.-]+)?["']?:\s*([#&{].*)?$""")
+_SECTION_OF_FRAMEWORK: Final = re.compile(r"""["']?(spring|quarkus|%[\w,-]+)(\.[\w.-]+)?["']?\s*:\s*([#&{].*)?$""")
+_SECTION_OF_ANY: Final = re.compile(r"""["']?(kafka|kafka-streams|mp)(\.[\w.-]+)?["']?\s*:\s*([#&{].*)?$""")
 _KEY_OF_FRAMEWORK: Final = re.compile(r"""["']?(spring|quarkus|mp|kafka)\.[\w.-]+["']?:\s""")
 _WORD_OF_FRAMEWORK: Final = re.compile(r"(?:^|\r)[ \t]*(%|(spring|quarkus|mp|kafka|kafka-streams)\.)", re.MULTILINE)
 _ASSIGNMENT: Final = re.compile(r"[%\w.,-]+\s*=")
@@ -114,10 +114,12 @@ def are_properties(content: bytes, name: str = "") -> bool:
 def is_yaml(content: bytes, name: str) -> bool:
     """Whether a file is the YAML of an application, which may have keys of its own that are also Tidegate's."""
     lines = _LINE_END.split(decode(content, "latin-1"))
-    if any(map(_ASSIGNMENT.match, lines)):
-        return False
     is_named = name.endswith((".yaml", ".yml"))
-    if any(map(_SECTION_OF_FRAMEWORK.match, lines)) or (is_named and any(map(_KEY_OF_FRAMEWORK.match, lines))):
+    has_section = any(map(_SECTION_OF_FRAMEWORK.match, lines))
+    # The further lines of a quoted value need no indentation, and may look like properties.
+    if any(map(_ASSIGNMENT.match, lines)) and not (is_named and has_section):
+        return False
+    if has_section or (is_named and any(map(_KEY_OF_FRAMEWORK.match, lines))):
         return not name.endswith(".properties") or any(line.startswith(" ") for line in lines)
     has_kafka = any(map(_SECTION_OF_ANY.match, lines)) and any(map(_OF_KAFKA.search, lines))
     is_ours = any(_OF_YAML.match(line) for line in lines if not line.startswith((" ", "\t")))

@@ -11,7 +11,7 @@ Only what ordinary projects use is followed. Whatever else could set a value giv
 doubt is refused if it is needed. tests/differential/test_frameworks.py compares the results with the frameworks' own.
 
 Read `application` first; a file passes through the table from top to bottom. The values come from `sources`,
-`application_yaml` and `placeholders`, and for Spring from `spring_binding` and `spring_profiles`.
+`application_yaml`, `snake_yaml` and `placeholders`, and for Spring from `spring_binding` and `spring_profiles`.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,7 +15,7 @@ from tidegate.config.clients.properties import PropertiesFile, Property, is_yaml
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
-from tidegate.config.frameworks.application_yaml import Dialect
+from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
 from tidegate.config.frameworks.clients import OF_LOGIN, PLAIN_FILE, PROTOCOL, SERVERS, Client, Settings, choose
 from tidegate.config.frameworks.command_line import assignments
 from tidegate.config.frameworks.own_prefixes import is_secure, own_protocol
@@ -24,13 +25,17 @@ log = logging.getLogger("tidegate.config")
 
 
 def _top_level(words: str) -> re.Pattern[str]:
-    return re.compile(rf"""^["']?(?:{words})["']?[.:]|^[ \t]+(?:{words})\.[^\s:=]*[ \t]*=""", re.MULTILINE)
+    return re.compile(rf"""^["']?(?:{words})["']?(?:\.|[ \t]*:)|^[ \t]+(?:{words})\.[^\s:=]*[ \t]*=""", re.MULTILINE)
 
 
 _OF_SPRING: Final = _top_level("spring")
 _OF_SPRINGS_KAFKA: Final = _top_level(r"spring\.(?:kafka|cloud\.stream)")
 _OF_QUARKUS: Final = _top_level(r"""(?:%[\w,-]+\.)?(?:quarkus|mp|kafka-streams)|%[\w,-]+(?:\.kafka|(?=["']))""")
 _OF_ANY: Final = _top_level("kafka")
+_HIDDEN_TOP_LEVEL: Final = re.compile(r"(?:\A|^---)(?:[ \t]*+(?:#.*)?\n)*+[ {]", re.MULTILINE)
+"""A document of YAML whose first key is indented, or within braces."""
+_KEY_START: Final = 100
+"""So many characters of a key are enough to tell its framework."""
 _SETS_SPRINGS_KAFKA: Final = re.compile(r"spring[._](kafka|cloud[._]stream)[._]", re.IGNORECASE)
 _MISPLACED: Final = "is not where the framework looks for it, so nothing is secured"
 _PROFILE_OPTIONS_MAX: Final = 3
@@ -45,7 +50,8 @@ def application_properties(
         ConfigError: the brokers or the login depend on something that is not followed.
     """
     file, content = Path(given.name), given.content
-    dialect = _dialect(file, content, environment, command)
+    texts = _texts(file, content)
+    dialect = _dialect(file, content, texts, environment, command)
     plain = {} if is_yaml(content, file.name) else given.of_client()
     is_evident = has_usual_name(file) or any(key.startswith(("spring.kafka.", "quarkus.", "mp.")) for key in plain)
     is_plain = PROTOCOL in plain or (SERVERS in plain and dialect == "unknown" and f"kafka.{PROTOCOL}" not in plain)
@@ -84,11 +90,10 @@ def _refuse_protocol(unknown: Client) -> None:
         raise ConfigError([protocol.fault(reason)])
 
 
-def _dialect(file: Path, content: bytes, environment: Mapping[str, str], command: Sequence[str]) -> Dialect | None:
+def _dialect(
+    file: Path, content: bytes, texts: list[str], environment: Mapping[str, str], command: Sequence[str]
+) -> Dialect | None:
     """Return None for the file of a plain client. If the file itself does not tell, its neighbours may."""
-    texts = [_text(content)]
-    if has_usual_name(file):
-        texts += _texts([other for other in listed(file.parent) if has_usual_name(other) and other != file])
     for text in (texts[0], "\n".join(texts)):
         if _OF_QUARKUS.search(text) and not _OF_SPRINGS_KAFKA.search(text):
             return "quarkus"
@@ -101,16 +106,25 @@ def _dialect(file: Path, content: bytes, environment: Mapping[str, str], command
     return "spring" if any(_SETS_SPRINGS_KAFKA.match(each.key) for each in assignments(command)) else "unknown"
 
 
-def _text(content: bytes) -> str:
-    return decode(content, "latin-1").replace("\r", "\n")
+def _texts(file: Path, content: bytes) -> list[str]:
+    """Return the text of the file, and then that of each neighbour that the application may read."""
+    texts = [_text(file, content)]
+    neighbours = [other for other in listed(file.parent) if has_usual_name(other) and other != file]
+    for other in neighbours[:FILES_MAX] if has_usual_name(file) else ():
+        # The file of a profile that is not active may be closed to this user.
+        with contextlib.suppress(ConfigError):
+            texts.append(_text(other, read_bytes(other)) if other.is_file() else "")
+    return texts
 
 
-def _texts(files: list[Path]) -> Iterable[str]:
-    for file in files[:FILES_MAX]:
-        try:
-            yield _text(read_bytes(file)) if file.is_file() else ""
-        except ConfigError:
-            continue  # That of a profile that is not active may be closed to this user.
+def _text(file: Path, content: bytes) -> str:
+    """Return a text in which the top-level keys begin their lines, even if the file is indented as a whole, or JSON."""
+    text = decode(content, "latin-1").replace("\r", "\n")
+    if _HIDDEN_TOP_LEVEL.search(text) and is_yaml(content, file.name):
+        with contextlib.suppress(ConfigError):
+            documents = read_application_yaml(decode(content, "utf-8"), str(file), "unknown")
+            text += "".join({f"\n{key[:_KEY_START]}=" for document in documents for key in document})
+    return text
 
 
 def _whichever_options_count(application: Application) -> list[list[Client]] | None:

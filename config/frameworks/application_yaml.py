@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any, Final, Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 import yaml
 
 from tidegate.config.clients.properties import Property
 from tidegate.config.document import DEPTH_MAX, NODES_MAX
 from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.frameworks import snake_yaml
 from tidegate.config.syntax import explain
 
 Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
@@ -19,7 +20,9 @@ Dialect: TypeAlias = Literal["spring", "quarkus", "unknown"]
 BUILD_TOKEN: Final = re.compile(r"(?<![^\s\[{,])@(?=[\w.-]{1,200}@)")
 """The start of `@project.version@`, which Maven replaces before the application reads the file."""
 
-_TOO_MANY: Final = f"must have at most {NODES_MAX} values in {DEPTH_MAX} levels"
+CHARACTERS_MAX: Final = 50_000_000
+"""The limit for the names and values of a file, with its aliases written out: fifty times the largest file."""
+
 _AT: Final = "\ufdd0"
 """Stands for that `@` during parsing, since YAML lets no unquoted value begin with one. It is no character of text."""
 _TAG: Final = "tag:yaml.org,2002:"
@@ -39,7 +42,7 @@ def read_application_yaml(text: str, name: str, dialect: Dialect) -> list[dict[s
     """
     flattener = _Flattener(name, dialect)
     try:
-        documents = _BoundedLoader(BUILD_TOKEN.sub(_AT, text), name).documents()
+        documents = snake_yaml.documents(BUILD_TOKEN.sub(_AT, text), name)
         return [{each.key: each for each in flattener.flatten("", document, 0, None)} for document in documents]
     except yaml.MarkedYAMLError as error:
         line, reason = explain(error, text)
@@ -50,32 +53,10 @@ def read_application_yaml(text: str, name: str, dialect: Dialect) -> list[dict[s
     raise ConfigError([fault])
 
 
-class _BoundedLoader(yaml.SafeLoader):
-    """Stops early in a file that is far too large: PyYAML needs hundreds of bytes for each node.
-
-    The limits are wider than those of `_Flattener`, because merges and repeated keys remove levels and values.
-    """
-
-    def __init__(self, text: str, name: str) -> None:
-        super().__init__(text)
-        self._name = name
-        self._values = 0
-        self._depth = 0
-
-    def documents(self) -> Iterator[yaml.Node]:
-        while self.check_node() and (document := self.get_node()) is not None:
-            yield document
-
-    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
-        is_key = parent is not None and index is None
-        if not is_key:
-            self._values += 1
-        if self._values > 2 * NODES_MAX or self._depth > 4 * DEPTH_MAX:
-            raise ConfigError([Fault(name=self._name, reason=_TOO_MANY)])
-        self._depth += 1
-        node = super().compose_node(parent, index)
-        self._depth -= 1
-        return node
+def read_application_json(text: str, name: str) -> list[dict[str, Property]]:
+    """Return the properties in Spring's `spring.application.json`; raises as `read_application_yaml`."""
+    # JSON is YAML, except that tabs may indent it. Within its strings, a tab has to be escaped.
+    return read_application_yaml(text.replace("\t", " "), name, "spring")
 
 
 class _Flattener:
@@ -83,9 +64,11 @@ class _Flattener:
         self._name = name
         self._dialect = dialect
         self._nodes = 0
+        self._characters = 0
 
     def flatten(self, path: str, node: yaml.Node, depth: int, doubt: Fault | None) -> Iterator[Property]:
         self._count(depth)
+        self._count_characters(path, node)
         self._refuse_no_break_space(path, node)
         if isinstance(node, yaml.MappingNode):
             for key, value in self._entries(node, depth).values():
@@ -147,7 +130,14 @@ class _Flattener:
     def _count(self, depth: int) -> None:
         self._nodes += 1
         if self._nodes > 2 * NODES_MAX or depth > DEPTH_MAX:
-            raise ConfigError([Fault(name=self._name, reason=_TOO_MANY)])
+            raise ConfigError([Fault(name=self._name, reason=snake_yaml.TOO_MANY)])
+
+    def _count_characters(self, path: str, node: yaml.Node) -> None:
+        """An alias repeats a value, and a long key is repeated in the name of everything below it."""
+        self._characters += len(path) + (len(node.value) if isinstance(node, yaml.ScalarNode) else 0)
+        if self._characters > CHARACTERS_MAX:
+            reason = f"must have at most {CHARACTERS_MAX} characters, with its aliases and full names written out"
+            raise ConfigError([Fault(name=self._name, reason=reason)])
 
     def _property(self, key: str, node: yaml.Node, value: str, doubt: Fault | None) -> Property:
         key, value = key.replace(_AT, "@"), value.replace(_AT, "@")

@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from tidegate.config.frameworks.application_yaml import read_application_yaml
+from tidegate.config.frameworks.application_yaml import read_application_json
 
 COMMAND: Final = "the command"
 _ASSIGNMENT: Final = re.compile(r"""(--|-D)?([\w%][\w%.,"\[\]-]*)=(.*)""", re.DOTALL)
@@ -42,7 +42,7 @@ def _assignments(words: Sequence[str], depth: int) -> Iterator[Assignment]:
         if not _BEFORE_SCRIPT.fullmatch(before) and (found := _ASSIGNMENT.fullmatch(word)):
             sign, key, inner = found.groups()
             if key.lower().replace("_", ".") == "spring.application.json":
-                for document in read_application_yaml(inner, COMMAND, "spring"):
+                for document in read_application_json(inner, COMMAND):
                     yield from (Assignment(each.key, each.value, is_variable=False) for each in document.values())
                 continue
             yield Assignment(key, inner, is_variable=sign is None)

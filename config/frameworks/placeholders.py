@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Final
 
 from tidegate.config.clients.properties import Property
-from tidegate.config.faults import ConfigError
+from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.frameworks.application_yaml import CHARACTERS_MAX
 from tidegate.config.redaction import shown_variable
 
 _DOLLAR: Final = {True: re.compile(r"\\\$\{|\$\{"), False: re.compile(r"\\\$|\$\$|\$\{")}
@@ -18,14 +19,30 @@ _REPLACEMENTS_MAX: Final = 100
 _VALUE_LENGTH_MAX: Final = 1 << 20
 
 
-def resolved(setting: Property, look_up: Callable[[str], Property | None], *, is_spring: bool) -> Property:
-    """Return a setting without placeholders, or with a doubt that says which cannot be replaced."""
-    if setting.doubt:
-        return setting
-    try:
-        return replace(setting, value=_Resolver(setting, look_up, is_spring).expand(setting.value))
-    except ConfigError as error:
-        return replace(setting, doubt=error.faults[0])
+class Placeholders:
+    """Replaces the placeholders in the settings of one configuration, up to a limit for all settings together."""
+
+    def __init__(self, look_up: Callable[[str], Property | None], *, is_spring: bool) -> None:
+        self._look_up = look_up
+        self._is_spring = is_spring
+        self._characters = 0
+
+    def resolved(self, setting: Property) -> Property:
+        """Return a setting without placeholders, or with a doubt that says which cannot be replaced."""
+        if setting.doubt:
+            return setting
+        try:
+            return replace(setting, value=_Resolver(setting, self._counted, self._is_spring).expand(setting.value))
+        except ConfigError as error:
+            return replace(setting, doubt=error.faults[0])
+
+    def _counted(self, name: str) -> Property | None:
+        found = self._look_up(name)
+        self._characters += len(found.value) if found else 0
+        if found and self._characters > CHARACTERS_MAX:
+            reason = f"placeholders must insert at most {CHARACTERS_MAX} characters in all"
+            raise ConfigError([Fault(name=found.source, line=found.line, reason=reason)])
+        return found
 
 
 class _Resolver:

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.frameworks.placeholders import resolved
+from tidegate.config.frameworks.placeholders import Placeholders
 from tidegate.config.frameworks.sources import (
     ELSEWHERE,
     FILES_MAX,
@@ -78,6 +78,7 @@ class Config:
 
     def __init__(self, application: Application) -> None:
         self._application = application
+        self._placeholders = Placeholders(self.raw, is_spring=False)
         self._profiles: list[str] | Fault = []
         self._sources = self._load()
         self._profiles = self._selected()
@@ -90,7 +91,7 @@ class Config:
     def get(self, name: str, key: str | None = None) -> Property | None:
         """Return a value without placeholders, under the name `key`."""
         setting = self.raw(name)
-        return setting and resolved(replace(setting, key=key or name), self.raw, is_spring=False)
+        return setting and self._placeholders.resolved(replace(setting, key=key or name))
 
     def raw(self, name: str) -> Property | None:
         """Return a value as it is written: the strongest profile's, unless a stronger source has one for all."""
@@ -236,7 +237,7 @@ class Config:
         application, locations = self._application, self._either("config.locations")
         if locations is None:
             return
-        locations = resolved(replace(locations, doubt=None), self.raw, is_spring=False)
+        locations = self._placeholders.resolved(replace(locations, doubt=None))
         doubt = at(locations, "imports a file that sets a profile, brokers or a login, which is not followed")
         for entry in split(locations)[:FILES_MAX]:
             name = re.sub("^file:(//)?", "", entry)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from tidegate.config.clients.properties import Property
-from tidegate.config.frameworks.placeholders import resolved
+from tidegate.config.frameworks.placeholders import Placeholders
 from tidegate.config.frameworks.sources import Document, ambiguous, first, with_doubt
 
 CONDITIONAL: Final = "selects profiles, from a document that has a condition itself; Spring Boot 3 refuses that too"
@@ -120,6 +120,7 @@ class Binder:
         """`is_early`: the profiles are not yet known. Until then, the name in a placeholder has one spelling."""
         self.sources = sources
         self._is_early = is_early
+        self._placeholders = Placeholders(self._placeholder, is_spring=True)
 
     def get(self, name: str, key: str | None = None) -> Property | None:
         """Return a value, under the name `key`."""
@@ -135,7 +136,7 @@ class Binder:
 
     def resolved(self, setting: Property | None, key: str) -> Property | None:
         """Return a setting under the name `key`, and without placeholders."""
-        return setting and resolved(replace(setting, key=key), self._placeholder, is_spring=True)
+        return setting and self._placeholders.resolved(replace(setting, key=key))
 
     def _placeholder(self, name: str) -> Property | None:
         if not self._is_early and _CANONICAL.fullmatch(name):

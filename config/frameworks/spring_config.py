@@ -14,7 +14,7 @@ from typing import Final
 
 from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.frameworks.application_yaml import BUILD_TOKEN, read_application_yaml
+from tidegate.config.frameworks.application_yaml import BUILD_TOKEN, read_application_json
 from tidegate.config.frameworks.sources import (
     ELSEWHERE,
     FILES_MAX,
@@ -76,7 +76,7 @@ class _Loader:
     def _json(self) -> Iterator[Source]:
         name = "SPRING_APPLICATION_JSON"
         doubt = Fault(name=name, reason="sets a profile, brokers or a login, which is not followed there")
-        for document in read_application_yaml(self._application.environment.get(name, ""), name, "spring"):
+        for document in read_application_json(self._application.environment.get(name, ""), name):
             yield Source(doubted(document, doubt))
 
     def _files(self, profiles: list[str] | Fault) -> list[Source]:

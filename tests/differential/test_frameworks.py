@@ -19,9 +19,11 @@ import pytest
 from tests.differential.frameworks import projects
 from tests.differential.frameworks.loaders import Loaders
 from tests.support.kafka.jars import VERSIONS
+from tests.unit.config import written_yaml
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 from tidegate.config.files import read_token
+from tidegate.config.frameworks.application_yaml import read_application_yaml
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("frameworks")]
 
@@ -140,3 +142,13 @@ def test_strimzi_logs_in_alike_or_is_refused(loaders, cases, record_property):
         outcomes["equal"] += 1
     record_property("outcomes", dict(outcomes))
     assert outcomes["equal"] > CASES / 3, outcomes
+
+
+@pytest.mark.parametrize("name", written_yaml.FILES)
+def test_yaml_is_read_as_by_spring(loaders, tmp_path, name):
+    text = written_yaml.FILES[name]
+    real = loaders.ask(kind="yaml", folder=tmp_path, environment={}, text=text)
+    documents = read_application_yaml(text, "application.yaml", "spring")
+    found = [{key: each.value for key, each in document.items() if key} for document in documents]
+    assert list(filter(None, found)) == real["result"]
+    assert "local" in (real["result"][-1].get(f"spring.kafka.bootstrap-servers{index}") for index in ("", "[0]"))

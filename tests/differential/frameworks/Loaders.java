@@ -33,15 +33,18 @@ import org.springframework.boot.autoconfigure.kafka.KafkaProperties;
 import org.springframework.boot.context.config.ConfigDataEnvironmentPostProcessor;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.source.ConfigurationPropertySources;
+import org.springframework.boot.env.YamlPropertySourceLoader;
+import org.springframework.core.env.EnumerablePropertySource;
 import org.springframework.core.env.StandardEnvironment;
+import org.springframework.core.io.ByteArrayResource;
 import org.springframework.core.io.DefaultResourceLoader;
 import org.springframework.kafka.core.ConsumerFactory;
 import org.springframework.kafka.core.KafkaAdmin;
 import org.springframework.kafka.core.ProducerFactory;
 
 /**
- * Prints the port of an issuer on loopback. Then it answers each line of JSON, {kind, folder, environment, channels, jaas},
- * with {result} or {error}. The folder is the application's class path.
+ * Prints the port of an issuer on loopback. Then it answers each line of JSON, {kind, folder, environment, channels, jaas,
+ * text}, with {result} or {error}. The folder is the application's class path.
  */
 public class Loaders {
     static final ObjectMapper JSON = new ObjectMapper();
@@ -77,6 +80,7 @@ public class Loaders {
             try (var classPath = new URLClassLoader(folder, Loaders.class.getClassLoader())) {
                 Object result = switch (order.get("kind").asText()) {
                     case "spring" -> spring(classPath);
+                    case "yaml" -> yaml(order.get("text").asText());
                     case "quarkus" -> quarkus(classPath, order.get("channels"));
                     default -> strimzi(order.get("jaas").asText());
                 };
@@ -119,6 +123,20 @@ public class Loaders {
                 settings.put("jaas", List.of(properties.getJaas().getLoginModule(), properties.getJaas().getOptions()));
             }
             result.add(settings);
+        }
+        return result;
+    }
+
+    /** Returns the properties of each document that is not empty. */
+    static Object yaml(String text) throws Exception {
+        var result = new ArrayList<Map<String, String>>();
+        var file = new ByteArrayResource(text.getBytes(StandardCharsets.UTF_8));
+        for (var source : new YamlPropertySourceLoader().load("application.yaml", file)) {
+            var properties = new HashMap<String, String>();
+            for (String name : ((EnumerablePropertySource<?>) source).getPropertyNames()) {
+                properties.put(name, String.valueOf(source.getProperty(name)));
+            }
+            result.add(properties);
         }
         return result;
     }

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.document import DEPTH_MAX, NODES_MAX, read_document
 from tidegate.config.faults import ConfigError
 from tidegate.config.frameworks.application_yaml import read_application_yaml
@@ -36,6 +37,29 @@ def test_parsing_stops_at_limit(text):
 def test_repeated_text_is_read(text, dialect):
     (document,) = read_application_yaml(text, NAME, dialect)
     assert sum((key + each.value).count("x") for key, each in document.items() if key != "a") == 40_000 * 1000
+
+
+@pytest.mark.parametrize("dialect", ["spring", "quarkus"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        pytest.param("a: &a " + "x" * 100_000 + "\nb: [" + "*a," * 600 + "]", id="value"),
+        pytest.param("a: &a " + "x" * 100_000 + "\nb: [" + "{*a : 1}," * 600 + "]", id="alias as key"),
+        pytest.param("? " + "x" * 100_000 + "\n: [" + "{}," * 600 + "]", id="key"),
+    ],
+)
+def test_characters_are_limited(text, dialect):
+    with pytest.raises(ConfigError, match="must have at most 50000000 characters"):
+        read_application_yaml(text, NAME, dialect)
+
+
+@pytest.mark.parametrize("prefix", ["spring.kafka.properties.", "kafka."])
+def test_placeholders_are_limited(tmp_path, prefix):
+    file = tmp_path / "application.properties"
+    settings = "".join(f"{prefix}ssl.a{number}=${{long}}.\n" for number in range(110))
+    file.write_text(f"long={'x' * 500_000}\n{prefix}security.protocol=SSL\n{settings}")
+    with pytest.raises(ConfigError, match=":1: placeholders must insert at most 50000000 characters"):
+        load_cluster("broker", file)
 
 
 @pytest.mark.slow
