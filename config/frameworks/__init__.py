@@ -1,6 +1,6 @@
 """Finds the brokers and the login that a Spring Boot or Quarkus application takes from its configuration.
 
-    application                      which framework it is
+    application, other_frameworks    which framework it is
     command_line                     what the arguments of the command may set
     spring_config, quarkus_config    which value a name has, by files, profiles and variables
     spring_kafka, quarkus_kafka      the settings of each of the application's clients, under Kafka's names

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -18,8 +19,9 @@ from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_con
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
 from tidegate.config.frameworks.clients import OF_LOGIN, PLAIN_FILE, PROTOCOL, SERVERS, Client, Settings, choose
 from tidegate.config.frameworks.command_line import assignments
+from tidegate.config.frameworks.other_frameworks import OtherFramework, find_other_framework
 from tidegate.config.frameworks.own_prefixes import is_secure, own_protocol
-from tidegate.config.frameworks.sources import FILES_MAX, Application, first, has_usual_name, listed
+from tidegate.config.frameworks.sources import FILES_MAX, SUFFIXES, Application, first, has_usual_name, listed
 
 log = logging.getLogger("tidegate.config")
 
@@ -31,6 +33,7 @@ def _top_level(words: str) -> re.Pattern[str]:
 _OF_SPRING: Final = _top_level("spring")
 _OF_SPRINGS_KAFKA: Final = _top_level(r"spring\.(?:kafka|cloud\.stream)")
 _OF_QUARKUS: Final = _top_level(r"""(?:%[\w,-]+\.)?(?:quarkus|mp|kafka-streams)|%[\w,-]+(?:\.kafka|(?=["']))""")
+_ONLY_OF_QUARKUS: Final = _top_level(r"(?:%[\w,-]+\.)?quarkus")
 _OF_ANY: Final = _top_level("kafka")
 _HIDDEN_TOP_LEVEL: Final = re.compile(r"(?:\A|^---)(?:[ \t]*+(?:#.*)?\n)*+[ {]", re.MULTILINE)
 """A document of YAML whose first key is indented, or within braces."""
@@ -50,14 +53,15 @@ def application_properties(
         ConfigError: the brokers or the login depend on something that is not followed.
     """
     file, content = Path(given.name), given.content
-    texts = _texts(file, content)
-    dialect = _dialect(file, content, texts, environment, command)
+    dialect, other = _framework(file, content, environment, command)
     plain = {} if is_yaml(content, file.name) else given.of_client()
     is_evident = has_usual_name(file) or any(key.startswith(("spring.kafka.", "quarkus.", "mp.")) for key in plain)
     is_plain = PROTOCOL in plain or (SERVERS in plain and dialect == "unknown" and f"kafka.{PROTOCOL}" not in plain)
     if dialect is None or (is_plain and not (is_evident and dialect != "unknown")):
         return plain
-    application = Application(file=file, content=content, dialect=dialect, environment=environment, command=command)
+    application = Application(
+        file=file, content=content, dialect=dialect, environment=environment, command=command, other_framework=other
+    )
     # The later ones are the application's own keys. They count only if the framework is told nothing about Kafka.
     *candidates, (unknown,) = _whichever_options_count(application) or _candidates(application)
     for index, clients in enumerate(candidates):
@@ -70,6 +74,8 @@ def application_properties(
             ignored = _first_secure(each.settings.get(PROTOCOL) for each in (*others, unknown))
             if ignored and not _first_secure(each.settings.get(PROTOCOL) for each in clients):
                 log.warning("%s", ignored.fault(_MISPLACED))
+            if needs_servers and dialect == "unknown" and other is None:
+                _warn_of_guess(application, index, found)
             return found
     # `client_settings` refuses what looks like a login in the wrong place.
     choose(candidates[0], needs_servers=False)
@@ -77,6 +83,35 @@ def application_properties(
     if ignored := unknown.settings.get(PROTOCOL):
         log.warning("%s", ignored.fault(_MISPLACED))
     return {key: each for key, each in plain.items() if not re.match(r"%|spring\.", key) and key != SERVERS}
+
+
+def _warn_of_guess(application: Application, reading: int, found: Settings) -> None:
+    """Say so if Quarkus's default profile has changed the result, although nothing shows that the project is Quarkus's.
+
+    Args:
+        reading: the index among the `_candidates` of the clients that `found` is from.
+    """
+    main = application.file
+    files = [str(file) for suffix in SUFFIXES if os.path.isfile(file := main.with_name(f"{main.stem}-prod{suffix}"))]
+    if not files:
+        return
+    with_default = _candidates(application)[reading][-1].settings
+    without = _candidates(replace(application, default_profiles=()))[reading][-1].settings
+    changed = [name for name in found if _value(with_default, name) != _value(without, name)]
+    if not changed:
+        return
+    source = found[SERVERS if SERVERS in changed else changed[0]].source
+    log.warning(
+        "%s: its %s taken on a guess: nothing shows the framework, and Quarkus would use the profile prod. "
+        "Name the file of the profile that you mean, set QUARKUS_PROFILE, or name the brokers with --bootstrap",
+        # The main file may have a placeholder for a value of the profile's file.
+        source if source in files else files[0],
+        "brokers are" if SERVERS in changed else "login is",
+    )
+
+
+def _value(settings: Settings, name: str) -> str | None:
+    return settings[name].value if name in settings else None
 
 
 def _first_secure(protocols: Iterable[Property | None]) -> Property | None:
@@ -90,20 +125,30 @@ def _refuse_protocol(unknown: Client) -> None:
         raise ConfigError([protocol.fault(reason)])
 
 
-def _dialect(
-    file: Path, content: bytes, texts: list[str], environment: Mapping[str, str], command: Sequence[str]
-) -> Dialect | None:
-    """Return None for the file of a plain client. If the file itself does not tell, its neighbours may."""
+def _framework(
+    file: Path, content: bytes, environment: Mapping[str, str], command: Sequence[str]
+) -> tuple[Dialect | None, OtherFramework | None]:
+    """Return how to read the file, or None for that of a plain client; and the framework, if it is not a known one.
+
+    If the file itself does not tell, its neighbours may. Variables come last, since they may be for another project.
+    """
+    texts = _texts(file, content)
     for text in (texts[0], "\n".join(texts)):
         if _OF_QUARKUS.search(text) and not _OF_SPRINGS_KAFKA.search(text):
-            return "quarkus"
+            if any(map(_ONLY_OF_QUARKUS.search, texts)):
+                return "quarkus", None
+            # Other frameworks have MicroProfile's keys too.
+            return "quarkus", find_other_framework(texts, environment, command, needs_key=True)
         if _OF_SPRING.search(text):
-            return "spring"
+            return "spring", None
     if not (is_yaml(content, file.name) or any(map(_OF_ANY.search, texts))):
-        return None
+        return None, None
+    if other := find_other_framework(texts, environment, command, needs_key=False):
+        return "unknown", other
     if "QUARKUS_PROFILE" not in environment and any(name.startswith("SPRING_") for name in environment):
-        return "spring"
-    return "spring" if any(_SETS_SPRINGS_KAFKA.match(each.key) for each in assignments(command)) else "unknown"
+        return "spring", None
+    sets_springs_kafka = any(_SETS_SPRINGS_KAFKA.match(each.key) for each in assignments(command))
+    return "spring" if sets_springs_kafka else "unknown", None
 
 
 def _texts(file: Path, content: bytes) -> list[str]:

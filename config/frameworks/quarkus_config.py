@@ -1,6 +1,7 @@
 """Which value a name has in Quarkus, by the rules of SmallRye Config: sources with ordinals, and `%profile.`.
 
 The files beside the given one are followed. Those in other folders, and those that are imported, only raise doubts.
+The files of other frameworks are read by the same rules, except that no profile is assumed for them.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Final, NamedTuple
 
 from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.frameworks.other_frameworks import OtherFramework
 from tidegate.config.frameworks.placeholders import Placeholders
 from tidegate.config.frameworks.sources import (
     ELSEWHERE,
@@ -35,6 +37,8 @@ from tidegate.config.frameworks.sources import (
 )
 
 _PROFILES_MAX: Final = 100
+_OF_PROFILE: Final = 270
+"""An ordinal above those of the main files, and below those of variables."""
 _OF_SERVER: Final = re.compile(r"quarkus\.(kubernetes-config|spring-cloud-config|consul-config)\.enabled")
 
 
@@ -83,6 +87,9 @@ class Config:
         self._sources = self._load()
         self._profiles = self._selected()
         self._sources = self._load()
+        if application.other_framework and not self._is_confirmed(application.other_framework):
+            self._profiles = []
+            self._sources = sorted([*self._load(), *self._of_any_profile()], key=lambda source: -source.ordinal)
         self._sources[:0] = self._imports()
         for key in filter(_OF_SERVER.fullmatch, self.names()):
             if (enabled := self.get(key)) and enabled.value != "false":
@@ -138,7 +145,9 @@ class Config:
     def _found(self, name: str) -> list[_Found]:
         found = [_Found(source.ordinal, setting) for source in self._sources if (setting := source.get(name))]
         for index, (one, other) in enumerate(pairwise(found)):
-            if one.ordinal == other.ordinal and one.setting.value != other.setting.value:
+            # Two settings with doubts keep their values, so that `first` names the setting that differs.
+            are_doubted = one.setting.doubt and other.setting.doubt
+            if one.ordinal == other.ordinal and one.setting.value != other.setting.value and not are_doubted:
                 reason = f"is also set in {place(other.setting)}, which has the same rank; keep one"
                 found[index] = _Found(one.ordinal, ambiguous(one.setting, reason))
         return found
@@ -153,8 +162,11 @@ class Config:
         return found
 
     def _all_profiles(self) -> set[str]:
+        return {"prod", "dev", *self._profiles_in_keys()}
+
+    def _profiles_in_keys(self) -> set[str]:
         keys = (key for source in self._sources for key in source.document if key.startswith("%"))
-        return {"prod", "dev", *(profile.strip() for key in keys for profile in key[1:].partition(".")[0].split(","))}
+        return {profile.strip() for key in keys for profile in key[1:].partition(".")[0].split(",")}
 
     def _selected(self) -> list[str] | Fault:
         """Return the profiles, the strongest last, or why they are not known."""
@@ -176,12 +188,44 @@ class Config:
             if named and (selection is None or selection.line is not None) and named not in split(selection):
                 add([named])
             else:
-                add(_names(selection) if selection else ["prod"])
+                add(_names(selection) if selection else list(self._application.default_profiles))
         except ConfigError as error:
             return error.faults[0]
         if selection and named and named not in profiles:
             return at(selection, "selects other profiles than the one in the name of the file")
         return profiles
+
+    def _is_confirmed(self, framework: OtherFramework) -> bool:
+        """Whether the file's name, or the other framework's own variable, selects the same files as Quarkus's rules."""
+        if self._application.named_profile:
+            return True
+        if isinstance(self._profiles, Fault) or not framework.selections:
+            return False
+        file = self._application.file
+        existing = {*profiles_in(file.parent, file.stem), *self._profiles_in_keys()}
+        ours = [name for name in self._profiles if name in existing]
+        theirs = ([name.strip() for name in selection.split(",")] for selection in framework.selections)
+        return all([name for name in names if name in existing] == ours for names in theirs)
+
+    def _of_any_profile(self) -> Iterator[_Source]:
+        """Return what another framework may read for a profile, with doubts: files, and keys with `%profile.`."""
+        application = self._application
+        assert application.other_framework is not None
+        main = application.file
+        reason = (
+            f"counts only in some environments, and the sidecar does not follow how {application.other_framework.name} "
+            "selects them; to use the file of an environment, name that file"
+        )
+        doubt = Fault(name="", reason=reason)
+        has_profiles = application.has_usual_name or main.stem == "bootstrap"
+        for profile in profiles_in(main.parent, main.stem) if has_profiles else ():
+            for suffix in SUFFIXES:
+                file = main.with_name(f"{main.stem}-{profile}{suffix}")
+                yield _Source(_OF_PROFILE, application.read_unfollowed(file, None, doubt))
+        for source in self._sources:
+            for key, setting in source.document.items():
+                if key.startswith("%"):
+                    yield _Source(_OF_PROFILE, [doubted({key.partition(".")[2]: setting}, doubt)])
 
     def _either(self, name: str, profile: str = "") -> Property | None:
         """Return a setting of the configuration itself, which also has a name of SmallRye's."""

@@ -16,6 +16,7 @@ from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
 from tidegate.config.frameworks.command_line import COMMAND, assignments
+from tidegate.config.frameworks.other_frameworks import OtherFramework
 
 log = logging.getLogger("tidegate.config")
 
@@ -55,6 +56,8 @@ class Application:
     Attributes:
         command: the arguments of the program that is run, if any.
         passed_on: those of the `profile_options` that are assumed to reach the application; None if that is open.
+        other_framework: the project is evidently neither Spring Boot's nor Quarkus's, whatever the `dialect`.
+        default_profiles: those of Quarkus if nothing selects any.
         warnings: those that have been logged.
     """
 
@@ -64,6 +67,8 @@ class Application:
     environment: Mapping[str, str]
     command: Sequence[str] = ()
     passed_on: Sequence[Property] | None = None
+    other_framework: OtherFramework | None = None
+    default_profiles: tuple[str, ...] = ("prod",)
     warnings: set[str] = field(default_factory=set)
 
     @property

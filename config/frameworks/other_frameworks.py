@@ -1,0 +1,63 @@
+"""Recognises frameworks whose files look like those of Quarkus, but whose rules for profiles are not followed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from tidegate.config.clients.properties import java_options
+from tidegate.config.frameworks.command_line import assignments
+
+_NAMES: Final = "micronaut|helidon|ktor|grails"
+_KEY: Final = re.compile(
+    rf"""^["']?({_NAMES})["']?[ \t]*[.:]|^[ \t]+({_NAMES})\.[^\s:=]*[ \t]*=|connector[.:= \t]+(helidon)-kafka""",
+    re.MULTILINE,
+)
+_VARIABLE: Final = re.compile(
+    r"(micronaut)[._](?:environments|config[._]files|env[._]deduction|application[._]name)"
+    r"|(helidon)[._]config[._]profile|(ktor|grails)[._]env",
+    re.IGNORECASE,
+)
+"""Not every name with such a prefix: SDKMAN sets `MICRONAUT_HOME` for all projects of a developer."""
+_SELECTS_PROFILES: Final = re.compile(r".*[._](environments|profile|env)", re.IGNORECASE)
+_GOAL: Final = re.compile(r"(?<!\S)mn:run(?!\S)")
+
+
+class OtherFramework(NamedTuple):
+    """A framework that is neither Spring Boot nor Quarkus.
+
+    Attributes:
+        selections: the value of each variable and option that selects its profiles, with commas between the names.
+    """
+
+    name: str
+    selections: tuple[str, ...]
+
+
+def find_other_framework(
+    texts: Iterable[str], environment: Mapping[str, str], command: Sequence[str], *, needs_key: bool
+) -> OtherFramework | None:
+    """Return the framework that the keys of these files, the variables or the command show.
+
+    Args:
+        needs_key: the files suggest Quarkus, so a variable is more likely meant for another project.
+    """
+    settings = [
+        *environment.items(),
+        *((each.key, each.value) for each in java_options(environment)),
+        *((each.key, each.value) for each in assignments(command)),
+    ]
+    variables = [(found, value) for key, value in settings if (found := _VARIABLE.fullmatch(key))]
+    names = [_name(found) for found in map(_KEY.search, texts) if found]
+    if not needs_key:
+        names += [_name(found) for found, _ in variables]
+        names += ["Micronaut"] if _GOAL.search(" ".join(command)) else []
+    if not names:
+        return None
+    own = [(found[0], value) for found, value in variables if _name(found) == names[0]]
+    return OtherFramework(names[0], tuple(value for key, value in own if _SELECTS_PROFILES.fullmatch(key)))
+
+
+def _name(found: re.Match[str]) -> str:
+    return "".join(found.groups("")).title()

@@ -1,0 +1,136 @@
+"""Quarkus's default profile is not applied to another framework's project, and not silently to an unknown one's."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tidegate.config.faults import ConfigError
+from tidegate.config.load import from_arguments
+
+MAIN = "application.yml"
+PROD = "application-prod.yml"
+DEV = "application-dev.yml"
+PROPERTIES = "application.properties"
+MICRONAUT = "micronaut:\n  application:\n    name: orders\n"
+TLS = "kafka:\n  security:\n    protocol: SSL\n"
+
+
+def kafka(host):
+    return f"kafka:\n  bootstrap:\n    servers: {host}\n"
+
+
+UNKNOWN = {MAIN: kafka("local"), PROD: kafka("prod")}
+OF_MICRONAUT = UNKNOWN | {MAIN: MICRONAUT + kafka("local")}
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch):
+    """Saves files, sets the variables among them, and returns the cluster for the first file."""
+    monkeypatch.chdir(tmp_path)
+    for name in os.environ:
+        if name.startswith(("SPRING_", "QUARKUS_", "MICRONAUT_", "KAFKA_", "JAVA_OPTS")):
+            monkeypatch.delenv(name)
+
+    def cluster(files, command="", bootstrap=None):
+        for name, text in files.items():
+            if name.isupper():
+                monkeypatch.setenv(name, text)
+            else:
+                Path(name).write_text(text)
+        return from_arguments(command_config=next(iter(files)), command=command.split(), bootstrap=bootstrap).cluster
+
+    return cluster
+
+
+def host(cluster):
+    (server,) = cluster.bootstrap_servers
+    return server.host
+
+
+@pytest.mark.parametrize(
+    ("files", "command", "place", "framework"),
+    [
+        (OF_MICRONAUT, "", f"{PROD}:3", "Micronaut"),
+        (OF_MICRONAUT | {"MICRONAUT_ENVIRONMENTS": "dev"}, "", f"{PROD}:3", "Micronaut"),
+        (OF_MICRONAUT | {DEV: kafka("local")}, "", f"{PROD}:3", "Micronaut"),
+        (OF_MICRONAUT | {"QUARKUS_PROFILE": "prod"}, "", f"{PROD}:3", "Micronaut"),
+        (OF_MICRONAUT | {"SPRING_PROFILES_ACTIVE": "prod"}, "", f"{PROD}:3", "Micronaut"),
+        (OF_MICRONAUT | {"MICRONAUT_ENVIRONMENTS": "prod"}, "java -Dmicronaut.environments=a", PROD, "Micronaut"),
+        (OF_MICRONAUT | {DEV: kafka("dev"), "MICRONAUT_ENVIRONMENTS": "prod,dev"}, "", f"{DEV}:3", "Micronaut"),
+        (UNKNOWN | {"MICRONAUT_ENVIRONMENTS": "dev"}, "", f"{PROD}:3", "Micronaut"),
+        (UNKNOWN | {"JAVA_OPTS": "-Dmicronaut.environments=dev"}, "", f"{PROD}:3", "Micronaut"),
+        (UNKNOWN, "java -Dmicronaut.environments=dev -jar a.jar", f"{PROD}:3", "Micronaut"),
+        (UNKNOWN, "./mvnw mn:run", f"{PROD}:3", "Micronaut"),
+        (UNKNOWN | {DEV: MICRONAUT}, "", f"{PROD}:3", "Micronaut"),
+        ({MAIN: MICRONAUT, DEV: kafka("dev")}, "", f"{DEV}:3", "Micronaut"),
+        ({MAIN: MICRONAUT + kafka("${host}") + "host: a", PROD: "host: b"}, "", f"{PROD}:1", "Micronaut"),
+        ({PROPERTIES: "micronaut.server.port=1\nkafka.bootstrap.servers=a", DEV: kafka("b")}, "", DEV, "Micronaut"),
+        (UNKNOWN | {MAIN: "ktor:\n  development: true\n" + kafka("local")}, "", f"{PROD}:3", "Ktor"),
+        (
+            {
+                PROPERTIES: "mp.messaging.incoming.a.connector=helidon-kafka\nkafka.bootstrap.servers=local\n"
+                "%prod.kafka.bootstrap.servers=prod"
+            },
+            "",
+            f"{PROPERTIES}:3",
+            "Helidon",
+        ),
+    ],
+)
+def test_neighbour_with_other_brokers_is_refused(run, files, command, place, framework):
+    with pytest.raises(ConfigError, match=f"^{place}.* {framework} .*name that file.*--bootstrap"):
+        run(files, command)
+    assert host(run(files, command, bootstrap="named")) == "named"
+
+
+def test_neighbour_with_other_login_is_refused(run):
+    with pytest.raises(ConfigError, match=f"^{PROD}:3: .*Micronaut.*a plain properties file"):
+        run(OF_MICRONAUT | {PROD: TLS}, bootstrap="named")
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({MAIN: MICRONAUT + kafka("local")}, "local"),
+        (OF_MICRONAUT | {PROD: kafka("local"), DEV: "logger:\n  level: debug\n"}, "local"),
+        (OF_MICRONAUT | {"KAFKA_BOOTSTRAP_SERVERS": "named"}, "named"),
+        ({"orders.yml": MICRONAUT + kafka("local"), "orders-prod.yml": kafka("prod")}, "local"),
+        ({DEV: kafka("dev")} | OF_MICRONAUT, "dev"),
+        ({PROD: ""} | OF_MICRONAUT | {DEV: kafka("dev")}, "prod"),
+        (OF_MICRONAUT | {DEV: kafka("dev"), "MICRONAUT_ENVIRONMENTS": "k8s, prod"}, "prod"),
+        (OF_MICRONAUT | {DEV: kafka("dev"), "MICRONAUT_ENVIRONMENTS": "dev", "QUARKUS_PROFILE": "dev"}, "dev"),
+        (UNKNOWN | {MAIN: "quarkus:\n  a: b\n" + kafka("local"), "MICRONAUT_ENVIRONMENTS": "dev"}, "prod"),
+        (UNKNOWN | {"QUARKUS_PROFILE": "prod", "MICRONAUT_HOME": "/opt/micronaut"}, "prod"),
+        (UNKNOWN | {"QUARKUS_PROFILE": "dev"}, "local"),
+        ({PROD: ""} | UNKNOWN, "prod"),
+        (UNKNOWN | {PROD: kafka("local")}, "local"),
+        ({MAIN: kafka("local"), DEV: kafka("dev")}, "local"),
+    ],
+)
+def test_settled_brokers_need_no_warning(run, files, expected, caplog):
+    assert host(run(files)) == expected
+    assert caplog.messages == []
+
+
+def test_broken_neighbour_is_a_warning(run, caplog):
+    assert host(run({MAIN: MICRONAUT + kafka("local"), DEV: "a: ["})) == "local"
+    (warning,) = caplog.messages
+    assert warning.startswith(f"{DEV}:1: not YAML")
+
+
+@pytest.mark.parametrize(
+    ("files", "expected", "guess"),
+    [
+        (UNKNOWN, "prod", "brokers are"),
+        (UNKNOWN | {"MICRONAUT_HOME": "/opt/micronaut"}, "prod", "brokers are"),
+        ({MAIN: kafka("${host}") + "host: local", PROD: "host: prod"}, "prod", "brokers are"),
+        (UNKNOWN | {PROD: TLS}, "local", "login is"),
+    ],
+)
+def test_guess_is_named(run, files, expected, guess, caplog):
+    run(files, bootstrap="named")
+    assert caplog.messages == []
+    assert host(run(files)) == expected
+    (warning,) = caplog.messages
+    assert warning.startswith(f"{PROD}: its {guess} taken on a guess")
