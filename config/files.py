@@ -7,6 +7,7 @@ shown that may be the secret itself, given in the place of its file.
 from __future__ import annotations
 
 import codecs
+from collections.abc import Iterable
 from pathlib import Path, PosixPath
 from typing import Final, TypeAlias, final
 
@@ -24,17 +25,21 @@ class Inline:
     """A secret or a certificate that was given in the place of a file; as text, it says only where.
 
     Not a dataclass, which pydantic would dump with its content.
+
+    Attributes:
+        alternatives: for the password of a private key, others to try if this password does not open the key.
     """
 
-    def __init__(self, place: str, text: str) -> None:
+    def __init__(self, place: str, text: str, alternatives: Iterable[str] = ()) -> None:
         self._place = place
         self.content = text.encode(errors="surrogatepass")
+        self.alternatives: tuple[Inline, ...] = tuple(Inline(place, each) for each in alternatives)
 
     def __repr__(self) -> str:
         return self._place
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Inline) and self.content == other.content
+        return isinstance(other, Inline) and (self.content, self.alternatives) == (other.content, other.alternatives)
 
     def __hash__(self) -> int:
         return hash(self.content)

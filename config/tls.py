@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
 
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import DefaultTrustStore, Source, file_error, read_secret
+from tidegate.config.files import DefaultTrustStore, Inline, Source, file_error, read_secret
 from tidegate.config.sidecar import ClientAuth, Ssl
 
 if TYPE_CHECKING:
@@ -138,6 +138,20 @@ def _load_authorities(context: TlsContext, ca_file: Source, password_file: Sourc
 
 
 def _load_certificate(context: TlsContext, cert_file: Source, files: Ssl) -> None:
+    """Try each password that a client's properties may mean; if none fits, raise the error of the first."""
+    password = files.key_password_file
+    errors = []
+    for each in (password, *(password.alternatives if isinstance(password, Inline) else ())):
+        try:
+            _load_with_password(context, cert_file, files.model_copy(update={"key_password_file": each}))
+        except ConfigError as error:
+            errors.append(error)
+        else:
+            return
+    raise errors[0]
+
+
+def _load_with_password(context: TlsContext, cert_file: Source, files: Ssl) -> None:
     key_file = files.key_file or cert_file
     certificates = _pem(cert_file, "CERTIFICATE", "certificate", files.key_password_file, own=True)
     key = _pem(key_file, "PRIVATE KEY", "private key", files.key_password_file, own=True)

@@ -30,6 +30,7 @@ log = logging.getLogger("tidegate.config")
 
 _OF_SECURITY: Final = re.compile(r"(ssl|sasl)[._-]|security\.protocol$", re.IGNORECASE)
 _LIKE_PROTOCOL: Final = re.compile(r"^protocol$|security[._-]?protocol", re.IGNORECASE)
+_TRUE_TO_LIBRDKAFKA: Final = ("true", "t", "1")
 _MECHANISMS: Final = get_args(get_args(SaslMechanism)[0])
 _IAM_HANDLERS: Final = ("IAMClientCallbackHandler", "IAMOAuthBearerLoginCallbackHandler")
 _STRIMZI_HANDLER: Final = "JaasClientOauthLoginCallbackHandler"
@@ -140,19 +141,28 @@ def _stores(settings: Translation) -> None:
     else:
         settings.copy_default_trust_store("ssl.ca_file", "ssl.ca_password_file")
     settings.copy("ssl.crl_file", "ssl.crl.location", read=as_path)
+    if all(settings.has(f"ssl.{part}.location") for part in ("keystore", "certificate", "key")):
+        # librdkafka loads the key store last, and so replaces the certificate and the key.
+        settings.take("ssl.key.location")
     key = settings.copy_file("ssl.key_file", ("ssl.key.location",), ("ssl.keystore.key", "ssl.key.pem"))
     if settings.copy_file(
         "ssl.cert_file",
         ("ssl.keystore.location", "ssl.certificate.location"),
         ("ssl.keystore.certificate.chain", "ssl.certificate.pem"),
     ):
-        settings.copy("ssl.key_password_file", "ssl.key.password", "ssl.keystore.password", read=Property.inline)
+        # Java opens the key with the first of these passwords. librdkafka opens a key store with only the second.
+        of_key = settings.take("ssl.key.password")
+        of_store = settings.take("ssl.keystore.password")
+        if password := of_key or of_store:
+            settings.put("ssl.key_password_file", password.inline(fallback=of_store), password)
     elif key:
         settings.faults.append(key.fault("needs ssl.keystore.certificate.chain or ssl.certificate.location"))
 
 
 def _handshake(settings: Translation) -> None:
-    settings.choice("enable.ssl.certificate.verification", ("true",), "name the brokers' authority in ssl.ca.location")
+    verification = settings.take("enable.ssl.certificate.verification")
+    if verification and verification.value.lower() not in _TRUE_TO_LIBRDKAFKA:
+        settings.faults.append(verification.fault("must be true; name the brokers' authority in ssl.ca.location"))
     if check := settings.remaining.get("ssl.endpoint.identification.algorithm"):
         algorithm = settings.choice(check.key, ("https", "none"), "empty is the same as none")
         settings.put("ssl.verify_hostname", algorithm == "https", check)

@@ -1,8 +1,8 @@
 """Reads a file of client properties as its own client would, and keeps the line of each.
 
 Java's have escapes, continuation lines and config providers, and are ISO 8859-1. librdkafka's, as `kcat -F` reads them,
-are UTF-8 lines in which a backslash is a backslash. The names in a file tell which it is. What the properties mean is
-in `client_settings`.
+are plain lines of UTF-8; see `kcat_lines`. The names in a file tell which it is. What the properties mean is in
+`client_settings`.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Final
 
 import javaproperties
 
+from tidegate.config.clients import kcat_lines
 from tidegate.config.clients.system_properties import properties_in
 from tidegate.config.faults import ConfigError, Fault, printable
 from tidegate.config.files import Inline, decode, read_bytes, read_text
@@ -36,7 +37,10 @@ _JAVA_VARIABLES: Final = ("JAVA_OPTS", "JAVA_OPTS_APPEND", "JAVA_TOOL_OPTIONS", 
 _OF_JAVA: Final = re.compile(r"\s*(sasl\.jaas\.config|ssl\.truststore\.|config\.providers)")
 _OF_LIBRDKAFKA: Final = re.compile(
     r"\s*(sasl\.(username|password|mechanisms|oauthbearer\.method)|ssl\.(ca|certificate|key)\.(location|pem))\s*="
+    # Java refuses a `\u` without four hexadecimal digits.
+    r"|\s*ssl\.keystore\.password=(?:[^\\]|\\[^u])*+\\u(?![0-9a-fA-F]{4})"
 )
+_KEY_PASSWORDS: Final = ("ssl.key.password", "ssl.keystore.password")
 _VARIABLE: Final = re.compile(r"\$\{([^{}:]*):(?:([^{}:]*):)?([^{}]*)\}")
 """`${provider:[path:]key}` (KIP-297)."""
 _CONTINUATIONS_MAX: Final = 5000
@@ -51,6 +55,7 @@ class Property:
         is_optional: the file is of use without it, so a fault in it is only a warning.
         doubt: why the application may take another value; see `frameworks`.
         jaas_entry: the entry of a JAAS file that the setting is from; faults name it instead of `sasl.jaas.config`.
+        other_readings: of a key's password, what other programs would make of its line. The key shows which is right.
     """
 
     source: str
@@ -60,6 +65,7 @@ class Property:
     is_optional: bool = False
     doubt: Fault | None = None
     jaas_entry: str = ""
+    other_readings: tuple[str, ...] = field(default=(), repr=False)
 
     def fault(self, reason: str) -> Fault:
         """Return a fault of this property."""
@@ -72,9 +78,11 @@ class Property:
             path = path.replace(name, self.jaas_entry, 1)
         return Fault(name=self.source, line=self.line, path=path, reason=reason)
 
-    def inline(self) -> Inline:
-        """Return the value in the place of a file."""
-        return Inline(str(Fault(name=self.source, line=self.line, path=self.key, reason="")), self.value)
+    def inline(self, fallback: Property | None = None) -> Inline:
+        """Return the value in the place of a file; for a key's password, `fallback` is another that may be meant."""
+        place = str(Fault(name=self.source, line=self.line, path=self.key, reason=""))
+        others = (*self.other_readings, *((fallback.value, *fallback.other_readings) if fallback else ()))
+        return Inline(place, self.value, [each for each in dict.fromkeys(others) if each and each != self.value])
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,8 +107,14 @@ class PropertiesFile:
         """
         lines = _LINE_END.split(decode(self.content, "utf-8"))
         if any(map(_OF_LIBRDKAFKA.match, lines)) and not any(map(_OF_JAVA.match, lines)):
-            return {each.key: each for each in _of_librdkafka(lines, self.name)}
-        return _of_java(self.content, self.name, "latin-1")
+            found = _of_librdkafka(lines, self.name)
+        else:
+            found = _of_java(self.content, self.name, "latin-1")
+        # A file with only a key store may be for either client.
+        for key in _KEY_PASSWORDS:
+            if (password := found.get(key)) and password.line:
+                found[key] = replace(password, other_readings=kcat_lines.readings(lines[password.line - 1]))
+        return found
 
 
 def are_properties(content: bytes, name: str = "") -> bool:
@@ -234,14 +248,9 @@ def _look_up(provider: Property, path: str, key: str) -> str | None:
             raise ConfigError([provider.fault(reason)])
 
 
-def _of_librdkafka(lines: list[str], name: str) -> Iterator[Property]:
-    for number, line in enumerate(lines, 1):
-        key, equals, value = line.strip(_BLANKS).partition("=")
-        if not key or key.startswith("#"):
-            continue
-        if not equals:
-            raise ConfigError([Fault(name=name, line=number, reason="must be NAME=VALUE, on one line")])
-        yield Property(source=name, line=number, key=key.strip(), value=value.strip(_BLANKS))
+def _of_librdkafka(lines: list[str], name: str) -> dict[str, Property]:
+    settings = kcat_lines.read_lines(lines, name)
+    return {key: Property(source=name, line=number, key=key, value=value) for key, (number, value) in settings.items()}
 
 
 def _of_java(content: bytes, name: str, encoding: str) -> dict[str, Property]:

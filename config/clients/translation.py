@@ -55,6 +55,10 @@ class Translation:
         self._tree: dict[str, Any] = {"ssl": {}, "sasl": {}}
         self._origins: dict[str, Property] = {}
 
+    def has(self, name: str) -> bool:
+        """Whether a property remains, and is not empty."""
+        return name in self.remaining and bool(self.remaining[name].value)
+
     def take(self, *names: str) -> Property | None:
         """Take properties that mean the same, and return the first that is not empty."""
         found = [provided(self.remaining.pop(name), self.remaining) for name in names if name in self.remaining]

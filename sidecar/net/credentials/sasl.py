@@ -21,6 +21,7 @@ from typing import Any, Final, Protocol, Self
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.config.clients.kcat_lines import backslash_advice
 from tidegate.config.files import read_secret, read_token
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.sidecar.core.cluster.error_names import error_name
@@ -228,7 +229,7 @@ async def _authenticate(connection: SaslConnection, credentials: Credentials | R
             who = (
                 f" as {credentials.username!r}" if isinstance(credentials, Credentials) and credentials.username else ""
             )
-            remedy = _CHECK_BROKER if mechanism == "GSSAPI" and isinstance(credentials, Credentials) else ""
+            remedy = _remedy(credentials) if isinstance(credentials, Credentials) else ""
             raise LoginFailed(f"SASL {mechanism} login{who} failed: {_printable(reason)}{remedy}")
         lifetime_ms = response.get("session_lifetime_ms", 0)
         return bytes(response["auth_bytes"])
@@ -246,6 +247,10 @@ async def _authenticate(connection: SaslConnection, credentials: Credentials | R
         case _:
             await _scram(credentials, exchange)
     return lifetime_ms
+
+
+def _remedy(credentials: Credentials) -> str:
+    return _CHECK_BROKER if credentials.mechanism == "GSSAPI" else backslash_advice(credentials.password, "password")
 
 
 async def known_credential(connection: SaslConnection, mechanism: str, username: str) -> tuple[bytes, int] | None:

@@ -11,6 +11,7 @@ import urllib.request
 from typing import Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
+from tidegate.config.clients.kcat_lines import backslash_advice
 from tidegate.config.files import SECRET_BYTES_MAX, read_secret
 from tidegate.config.sidecar import Sasl, Ssl
 from tidegate.config.tls import client_context
@@ -97,6 +98,8 @@ def request_token(sasl: Sasl) -> bytes:
     code = _OAUTH_ERROR.fullmatch(str(fields.get("error")))
     is_retriable = is_cut_off if is_success else status not in _NOT_RETRIED
     remedy = "" if is_retriable else "; check its URL, the client's id and secret, and the scope"
+    if not is_retriable and sasl.client_secret_file:
+        remedy += backslash_advice(read_secret(sasl.client_secret_file, "client_secret_file"), "secret")
     reason = f"{endpoint} responds with HTTP {status} and {code[0] if code else 'no token'}{remedy}"
     raise NoToken(reason, is_retriable=is_retriable)
 

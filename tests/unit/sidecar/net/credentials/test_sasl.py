@@ -363,3 +363,10 @@ async def test_a_kerberos_login_that_never_ends_is_given_up_and_its_ticket_is_re
         await login(broker, await with_token(Credentials(mechanism="GSSAPI", tickets=tickets)))
     assert [body["auth_bytes"] for _, _, body in broker.asked[1:]] == [b"ticket", b"more", b"more", b"more"]
     assert tickets.refused.called
+
+
+@pytest.mark.parametrize(("password", "is_mentioned"), [(r"YWI\=", True), (r"a\:b", True), (r"a\b", False)])
+async def test_failed_login_mentions_escape(password, is_mentioned):
+    broker = ScriptedBroker(scram_server("SCRAM-SHA-256", PASSWORD))
+    reason = await failure(broker, credentials("SCRAM-SHA-256", password=password))
+    assert ("the password was sent with its backslash" in reason) is is_mentioned

@@ -86,3 +86,10 @@ def test_only_an_endpoint_on_another_host_is_asked_through_the_proxy(monkeypatch
     monkeypatch.setattr(socket, "create_connection", connect := Mock(side_effect=ConnectionRefusedError))
     failure(at(f"https://{host}/token", token_endpoint_ca_file=Authority(tmp_path).ca_file))
     assert connect.call_args.args[0][0] == asked
+
+
+def test_refused_secret_mentions_escape(issuer):
+    issuer.response = 401, {"error": "invalid_client"}
+    reason, _ = failure(at(issuer.url).model_copy(update={"client_secret_file": Inline("", r"YWI\=")}))
+    assert "the secret was sent with its backslash" in reason
+    assert "YWI" not in reason

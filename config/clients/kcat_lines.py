@@ -1,0 +1,82 @@
+"""Reads the lines of a file for librdkafka, as `kcat -F` does (`read_conf_file` in kcat.c). Knows nothing of Java.
+
+kcat drops a backslash before `:` and `=`, because Java's tools write one there. Other programs pass such a file's
+values to librdkafka as they are, so the backslash is dropped only where the file shows that it is an escape.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from tidegate.config.faults import ConfigError, Fault
+
+_BLANKS: Final = " \t\f\r\n"
+_ESCAPE: Final = re.compile(r"(?<!\\)\\++(?=[:=])")
+_SERVERS: Final = ("bootstrap.servers", "metadata.broker.list")
+_ALIASES: Final = (
+    _SERVERS,
+    ("sasl.mechanism", "sasl.mechanisms"),
+    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
+)
+"""To librdkafka, each pair is one setting, so the later line counts."""
+_TOKEN_ENDPOINT: Final = "sasl.oauthbearer.token.endpoint.url"  # noqa: S105 - the name of a setting
+_PATH_OF_SERVER: Final = re.compile(r"(://[^/,]*)/[^,]*")
+_MISSING_HOST: Final = re.compile(r"(^|, *|://)(?=:\d+ *(?:,|$))")
+
+
+class Line(NamedTuple):
+    """The value of a setting, and the number of its line, counted from 1."""
+
+    number: int
+    value: str
+
+
+def read_lines(lines: Sequence[str], name: str) -> dict[str, Line]:
+    """Return the settings by their names.
+
+    Raises:
+        ConfigError: a line has no `=`.
+    """
+    settings: dict[str, Line] = {}
+    for number, line in enumerate(lines, 1):
+        key, equals, value = line.strip(_BLANKS).partition("=")
+        if not key or key.startswith("#"):
+            continue
+        if not equals:
+            raise ConfigError([Fault(name=name, line=number, reason="must be NAME=VALUE, on one line")])
+        settings[key.strip()] = Line(number, value.strip(_BLANKS))
+    for aliases in _ALIASES:
+        present = sorted((key for key in aliases if key in settings and settings[key].value), key=settings.__getitem__)
+        for overridden in present[:-1]:
+            del settings[overridden]
+    has_escapes = any("\\:" in settings[key].value for key in _SERVERS if key in settings)
+    for key, (number, value) in settings.items():
+        plain = without_escapes(value) if has_escapes or key == _TOKEN_ENDPOINT else value
+        settings[key] = Line(number, _plain_servers(plain) if key in _SERVERS else plain)
+    return settings
+
+
+def readings(line: str) -> tuple[str, str]:
+    """Return the value in a line as it is written, and as kcat reads it."""
+    value = line.partition("=")[2].strip(_BLANKS)
+    return value, without_escapes(value)
+
+
+def without_escapes(text: str) -> str:
+    """Return a text as kcat reads it, which repeats the replacement until no backslash precedes `:` or `=`."""
+    return _ESCAPE.sub("", text)
+
+
+def backslash_advice(secret: str, noun: str) -> str:
+    """Return what to add to the message of a failed login if kcat would have sent another secret; otherwise nothing."""
+    if not _ESCAPE.search(secret):
+        return ""
+    return f"; the {noun} was sent with its backslash, which kcat would drop; if that is an escape, remove it"
+
+
+def _plain_servers(servers: str) -> str:
+    """librdkafka ignores the path in `SSL://host:9093/path`, and takes `:9092` for a port of localhost."""
+    return _MISSING_HOST.sub(r"\1localhost", _PATH_OF_SERVER.sub(r"\1", servers))
