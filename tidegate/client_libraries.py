@@ -191,7 +191,8 @@ def _tracking_attribute(admin: Any, name: str) -> Any:
     # Without `_open_clients`, the program has instantiated this class, or a subclass, without the factory.
     if name.startswith("_") or not isinstance(found, MethodType) or admin._open_clients is None:
         return found
-    if name in vars(admin) or found.__self__ is not admin:
+    is_own = found.__self__ is admin
+    if name in vars(admin) or not is_own:
         return found
     # Not `found.__func__`, which would bypass a tracer's proxy of the method.
     definition = next(vars(each)[name] for each in type(admin).__mro__ if name in vars(each))

@@ -50,7 +50,7 @@ class _Loader(yaml.SafeLoader):
             self._values += 1
         if self._values > 2 * NODES_MAX or self._depth > 4 * DEPTH_MAX:
             raise ConfigError([Fault(name=self._name, reason=TOO_MANY)])
-        event = self.peek_event()
+        event = self.peek_event()  # type: ignore[no-untyped-call]  # the stubs lack its types
         if not isinstance(event, yaml.AliasEvent):
             # An anchor may be defined again, as happens when a section is copied.
             self.anchors.pop(event.anchor, None)
@@ -76,7 +76,7 @@ class _Loader(yaml.SafeLoader):
         while self.peek(length) not in _NOT_IN_ANCHOR:
             length += 1
         if length == 1 or self.peek(length) not in _AFTER_ANCHOR:
-            return super().scan_anchor(token_class)
+            return super().scan_anchor(token_class)  # type: ignore[no-untyped-call]  # the stubs lack its types
         start_mark = self.get_mark()
         name = self.prefix(length)[1:]
         self.forward(length)

@@ -48,12 +48,14 @@ def test_repeated_text_is_read(text, dialect):
         pytest.param("? " + "x" * 100_000 + "\n: [" + "{}," * 600 + "]", id="key"),
     ],
 )
+@pytest.mark.ci
 def test_characters_are_limited(text, dialect):
     with pytest.raises(ConfigError, match="must have at most 50000000 characters"):
         read_application_yaml(text, NAME, dialect)
 
 
 @pytest.mark.parametrize("prefix", ["spring.kafka.properties.", "kafka."])
+@pytest.mark.ci
 def test_placeholders_are_limited(tmp_path, prefix):
     file = tmp_path / "application.properties"
     settings = "".join(f"{prefix}ssl.a{number}=${{long}}.\n" for number in range(110))
