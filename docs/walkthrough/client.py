@@ -1,15 +1,26 @@
-"""Creates a topic and reads it back, with an ordinary Kafka client: `python client.py HOST:PORT`."""
+"""Makes two changes and reads each back from broker 1, with an ordinary Kafka client: `python client.py HOST:PORT`."""
 
 import sys
+import time
 import uuid
 
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
-admin = AdminClient({"bootstrap.servers": sys.argv[1], "client.id": "orders-app"})
+settings = {"bootstrap.servers": sys.argv[1], "client.id": "orders-app"}
+writer = AdminClient(settings)
+
+# A client reads from a random broker. Take a client that has drawn the late broker.
+reader = AdminClient(settings)
+while reader.list_topics(timeout=30).orig_broker_id != 1:
+    reader = AdminClient(settings)
+
 topic = f"orders-{uuid.uuid4()}"
-admin.create_topics([NewTopic(topic, 1)])[topic].result()
+writer.create_topics([NewTopic(topic, 1)])[topic].result()
+print("the new topic is", "there" if topic in reader.list_topics(timeout=30).topics else "missing")
 
-if topic in admin.list_topics(timeout=30).topics:
-    print("created a topic, and the broker lists it")
-else:
-    print("created a topic, but the broker does not list it")
+value = str(time.time_ns() // 1000)
+change = ConfigEntry("log.retention.ms", value, incremental_operation=AlterConfigOpType.SET)
+broker = ConfigResource("broker", "1", incremental_configs=[change])
+writer.incremental_alter_configs([broker])[broker].result()
+found = reader.describe_configs([broker])[broker].result().get(change.name)
+print("the new config is", "there" if found and found.value == value else "missing")

@@ -1,6 +1,8 @@
 cluster:
   bootstrap_servers: ["127.0.0.1:9592"]
-  address_map: ["127.0.0.1:9592=127.0.0.1:9594"]   # only for tap.py
+  address_map: ["127.0.0.1:9595=127.0.0.1:9594"]   # only for tap.py
+consistency:
+  write_barrier: none
 listeners:
   - {bind: "127.0.0.1:19092", node_ports: 19101-19103}
 admin:

@@ -1,4 +1,4 @@
-"""Forwards connections to the broker, and prints the Metadata requests of client.py for `tidegate inspect`.
+"""Forwards connections to broker 2, and prints the Metadata requests of client.py for `tidegate inspect`.
 
 This script stands in for tcpdump, which needs root.
 """
@@ -7,7 +7,7 @@ import asyncio
 from contextlib import closing, suppress
 
 TAP = ("127.0.0.1", 9594)
-BROKER = ("127.0.0.1", 9592)
+BROKER = ("127.0.0.1", 9595)
 METADATA_API_KEY = b"\x00\x03"
 CLIENT_ID = b"orders-app"
 

@@ -20,7 +20,7 @@ from tests.support.waiting import PATIENCE_S
 
 PAGE = ROOT / "docs/walkthrough.md"
 FOLDER = ROOT / "docs/walkthrough"
-PORTS = ("9464", "9592", "9593", "9594", "19092", "19101", "19102", "19103")
+PORTS = ("9464", "9592", "9593", "9594", "9595", "19092", "19101", "19102", "19103")
 DONE = "the command has returned"
 REPEATABLE = ("python client.py 127.0.0.1:9592", "curl")
 """A pause of the machine can hide the stale read, and the lag appears only once it is measured."""
@@ -33,12 +33,16 @@ def steps():
 
 
 def matches(shown, output):
-    """Returns whether the output has the shown lines. A number stands for any number above zero."""
+    """Returns whether the output has the shown lines.
+
+    A number stands for any number above zero, and `...` for any text.
+    """
 
     def without_numbers(text):
         return re.sub(r"\b[0.]*[1-9a-f][0-9a-f.]*\b", "N", text)
 
-    return all(without_numbers(line.removesuffix("...")) in without_numbers(output) for line in shown)
+    patterns = (".*".join(re.escape(without_numbers(part)) for part in line.split("...")) for line in shown)
+    return all(re.search(pattern, without_numbers(output)) for pattern in patterns)
 
 
 def read_until(shell, text):
