@@ -40,6 +40,7 @@ class Gateway:
         versions: the highest version that is offered of an API; None: none.
         quorum_fault: the error code of DescribeQuorum, or `CLOSE`.
         epochs: the FinalizedFeaturesEpoch of a broker instead of its own; -1: none.
+        rewrites_description: whether DescribeCluster has the gateway's addresses too, and not only Metadata.
         ignores_replica_id: every ListOffsets request counts as a consumer's.
         round_trip_s: delays each response; the first of a connection also for the handshakes of TCP and TLS 1.2.
         throttle_ms: a connection is muted for so long after ApiVersions, Metadata and DescribeCluster.
@@ -54,6 +55,7 @@ class Gateway:
         self.versions = {}
         self.quorum_fault = None
         self.epochs = {}
+        self.rewrites_description = True
         self.ignores_replica_id = False
         self.round_trip_s = 0.0
         self.throttle_ms = 0
@@ -146,8 +148,9 @@ class Gateway:
             return strip_response(payload, key, version)
         body = decode_response(key, version, payload, response_body_offset(payload, key, version))
         body["throttle_time_ms"] = throttle_ms
-        for broker in body.get("brokers", ()):
-            broker["host"], broker["port"] = self.nodes[broker.get("node_id", broker.get("broker_id"))]
+        if key == ApiKey.METADATA or self.rewrites_description:
+            for broker in body.get("brokers", ()):
+                broker["host"], broker["port"] = self.nodes[broker.get("node_id", broker.get("broker_id"))]
         if key == ApiKey.API_VERSIONS:
             for api in body["api_keys"]:
                 api["max_version"] = self.versions.get(api["api_key"], api["max_version"])

@@ -4,7 +4,7 @@ Knows nothing of clients. Read `view` first, by which reads are routed, and then
 decides that the probe is due, and adds one of the `actions`. The response returns as one of the `events`. `state`
 applies the rules below, and publishes a new view.
 
-    which brokers there are    membership, roster, broker_lists
+    which brokers there are    membership, address_book, roster, broker_lists
     a broker's position        positions, offset_validator, obstacles
     the head                   head, leadership, tentative
     one metadata log           known_log

@@ -5,6 +5,7 @@ Discovery decides that; a response to a client can only add to it. Knows nothing
 
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.actions import ClusterTurn, LogMessage, Rediscover, Unwatch, Watch
+from tidegate.sidecar.core.cluster.address_book import AddressBook
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name, is_bootstrap
 
@@ -17,6 +18,7 @@ class Membership:
         addresses: the advertised address of each broker.
         fenced: the same of those that the controllers have fenced. One that still responds to probes is in both.
         lists_fenced: whether the cluster names its fenced brokers; None before the first discovery.
+        address_book: what Metadata says of the addresses; discovery keeps it.
     """
 
     def __init__(self, turn: ClusterTurn) -> None:
@@ -26,6 +28,7 @@ class Membership:
         self.addresses: dict[NodeId, Address] = {}
         self.fenced: dict[NodeId, Address] = {}
         self.lists_fenced: bool | None = None
+        self.address_book = AddressBook()
         self._turn = turn
         self._next_incarnation: dict[NodeId, int] = {}
 
@@ -63,6 +66,18 @@ class Membership:
         """Returns whether a broker is known at another address."""
         known = self.addresses.get(address.node_id, address)
         return (known.host, known.port) != (address.host, address.port)
+
+    def trusts_description(self, named: tuple[Address, ...]) -> bool:
+        """Returns whether the addresses in a client's DescribeCluster response may be dialled; see `address_book`.
+
+        A sidecar that cannot log in has compared nothing, but knows brokers from its clients' Metadata responses.
+        """
+        return not self.address_book.have_differed and not any(map(self.has_moved, named))
+
+    def metadata_seen(self, named: tuple[Address, ...]) -> None:
+        """Takes the brokers of a client's Metadata response. If one has moved, the next discovery asks for Metadata."""
+        if any(map(self.has_moved, named)):
+            self.address_book.expire()
 
     def add(self, address: Address) -> int | None:
         """Watches a broker; returns its first incarnation, or None if it is watched already."""

@@ -51,6 +51,7 @@ class Timeouts:
 
 TIMEOUTS: Final = Timeouts()
 FOLLOW_INTERVAL_S: Final = 0.1
+NOT_DIALLED: Final = "not asked: its address at the gateway is unknown"
 
 
 class ClusterClient:
@@ -168,6 +169,8 @@ class ClusterClient:
     async def _fenced_position(self, address: Address) -> BrokerPosition:
         """Asks on a separate connection, because a watched broker would also be asked for the head."""
         found = partial(BrokerPosition, node_id=address.node_id, host=address.host, port=address.port)
+        if not self._cluster.members.address_book.may_dial(address.node_id):
+            return found(answered=False, reason=NOT_DIALLED)
         try:
             # Most fenced brokers are stopped, and their hosts may drop packets, so the short timeout applies.
             async with in_time(self._timeouts.response_ms):

@@ -1,31 +1,67 @@
 """Asks one broker which cluster it belongs to, and which brokers that has."""
 
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import Any, NamedTuple
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.fields import response_fields
 from tidegate.codec.headers import response_body_offset
+from tidegate.sidecar.core.cluster.address_book import AddressBook
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 
 
+class _Description(NamedTuple):
+    cluster: ClusterDescribed
+    is_from_metadata: bool
+
+
 async def describe(connection: BrokerConnection) -> ClusterDescribed:
-    """Returns the cluster as this broker describes it.
+    """Returns the cluster as this broker describes it. Its addresses may not be those to dial: see `advertised`.
 
     Raises:
         BrokerUnavailable: it does not respond, is a controller, or lists no brokers.
     """
+    return (await _description(connection)).cluster
+
+
+async def advertised(
+    connection: BrokerConnection, book: AddressBook, check: Callable[[str | None], None]
+) -> ClusterDescribed:
+    """Returns the cluster with the addresses that a direct client would dial; asks for Metadata if the book lacks them.
+
+    Args:
+        check: gets the cluster id, and raises if that is wrong. Another cluster's addresses must not enter the book.
+
+    Raises:
+        BrokerUnavailable: as `describe`.
+    """
+    described, is_from_metadata = await _description(connection)
+    check(described.cluster_id)
+    if is_from_metadata:
+        return book.update(described, described.brokers)
+    if (known := book.look_up(described)) is not None:
+        return known
+    metadata = _cluster_in(await connection.call_newest(ApiKey.METADATA, NO_TOPICS))
+    return book.update(described, metadata.brokers)
+
+
+async def _description(connection: BrokerConnection) -> _Description:
     if ApiKey.METADATA not in connection.versions and ApiKey.VOTE in connection.versions:
         raise BrokerUnavailable("versions", "this is the port of a controller; use the port of a broker")
-    response = None
     if connection.version(ApiKey.DESCRIBE_CLUSTER) is not None:
         response = await connection.call_newest(ApiKey.DESCRIBE_CLUSTER, {"include_fenced_brokers": True})
-    if response is None or response["error_code"]:
-        # What every client relies on; it lacks only the fenced brokers.
-        response = await connection.call_newest(ApiKey.METADATA, NO_TOPICS)
+        if not response["error_code"]:
+            return _Description(_cluster_in(response), is_from_metadata=False)
+    # What every client relies on; it lacks only the fenced brokers.
+    return _Description(_cluster_in(await connection.call_newest(ApiKey.METADATA, NO_TOPICS)), is_from_metadata=True)
+
+
+def _cluster_in(response: Mapping[str, Any]) -> ClusterDescribed:
     brokers: dict[bool, list[Address]] = {False: [], True: []}
     for found in response["brokers"]:
         node_id = NodeId(found["broker_id"] if "broker_id" in found else found["node_id"])

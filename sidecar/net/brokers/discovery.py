@@ -1,7 +1,8 @@
 """Discovers the brokers of the cluster: every few seconds, or about once a minute while the sidecar is idle.
 
 It sends a DescribeCluster request, which needs no privilege, on a connection that is open. If a thousand sidecars
-connected and logged in each time, they would keep the brokers busy, most of all while one is down.
+connected and logged in each time, they would keep the brokers busy, most of all while one is down. The addresses
+come from Metadata, which is asked for only when the list has changed or a broker is unreachable (`address_book`).
 
 Only a bootstrap server can say which cluster this is: an advertised address may lead to another, such as a local Kafka
 beside a tunnel. A cluster that was formatted again is followed as soon as a bootstrap server reports the new id.
@@ -26,7 +27,7 @@ from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import LoginRefused
-from tidegate.sidecar.net.brokers.description import describe, ids_differ
+from tidegate.sidecar.net.brokers.description import advertised, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.staggered import first_success
 from tidegate.unpatched import random
@@ -164,6 +165,8 @@ class Discovery:
         # A request to a broker that hangs fails sooner, when the core marks that broker as down.
         groups = [(list(known), self._timeout_ms / 1000), (others, NEXT_SERVER_S)]
         self._refusing.clear()
+        if self._monitor.faults():
+            cluster.members.address_book.expire()
 
         async def ask(server: HostPort) -> Listing:
             if server in known and known[server] in cluster.logged_in:
@@ -247,13 +250,16 @@ class Discovery:
         return Listing(found, server, connection.position, connection)
 
     async def _describe(self, server: HostPort, connection: BrokerConnection) -> ClusterDescribed:
+        members = self._cluster.members
+
+        def check(cluster_id: str | None) -> None:
+            expected = members.cluster_id or self._inherited_cluster_id
+            if server not in self._bootstrap and ids_differ(cluster_id, expected):
+                connection.close()
+                raise self._monitor.connector.other_cluster(server, cluster_id, expected)
+
         async with in_time(self._timeout_ms, "the cluster was not described in time"):
-            found = await describe(connection)
-        expected = self._cluster.members.cluster_id or self._inherited_cluster_id
-        if server not in self._bootstrap and ids_differ(found.cluster_id, expected):
-            connection.close()
-            raise self._monitor.connector.other_cluster(server, found.cluster_id, expected)
-        return found
+            return await advertised(connection, members.address_book, check)
 
     def _log_fault(self) -> None:
         if (throttle := self._monitor.owner.log_throttle) is not None:
