@@ -26,6 +26,7 @@ from tidegate.sidecar.net.admin.token_page import TokenPage
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.audit.audit_log import AuditLog
 from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.bootstrap_watch import BootstrapWatch
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS as CONNECT_TIMEOUT_MS
 from tidegate.sidecar.net.brokers.connector import Connector
@@ -134,6 +135,8 @@ class App:
         ]
         driver.listeners = list(self._listeners)
         self.discovery = pool.discovery
+        self._bootstrap_watch = BootstrapWatch(pool, pool.discovery, self._needs_cluster)
+        driver.bootstrap_watch = self._bootstrap_watch
         hosts = frozenset({socket.gethostname(), *(listener.advertised.host for listener in config.listeners)})
         self._admin = Admin(config.admin.bind, self._sources(documents), admin_token(config), hosts)
         self._reloader = Reloader(self, source, driver.counters)
@@ -191,6 +194,8 @@ class App:
                 self._wants_reload = False
                 with self._outlives("reload"):
                     await self._reloader.reload(SIGNAL)
+                    if not self.driver.counters.last_reload_refused:
+                        self._bootstrap_watch.signalled()
 
         self._wants_reload = True
         if self._reloading is None or self._reloading.done():
@@ -235,6 +240,7 @@ class App:
             await self._open_admin()
             self._sockets.drop_own()
             tasks.append(loop.create_task(self._run_discovery()))
+            tasks.append(loop.create_task(self._watch_bootstrap()))
             tasks.append(loop.create_task(self._watch_files()))
             tasks.append(loop.create_task(self._watch_brokers()))
             watching = loop.create_task(self._watch_readiness())
@@ -261,6 +267,8 @@ class App:
             draining=self.draining,
             needs_login=all(listener.lends_identity for listener in listeners),
         )
+        if (warning := self._bootstrap_watch.warning) is not None:
+            found = replace(found, reasons=(*found.reasons, warning))
         if self.driver.core.cluster.live:
             return found
         return replace(found, reasons=(*found.reasons, *self._pool.faults()[:FAULTS_MAX]))
@@ -357,6 +365,17 @@ class App:
             with self._outlives("discovery"):
                 await self.discovery.run()
             await asyncio.sleep(RETRY_S)
+
+    async def _watch_bootstrap(self) -> None:
+        while True:
+            with self._outlives("bootstrap servers"):
+                await self._bootstrap_watch.run()
+            await asyncio.sleep(RETRY_S)
+
+    def _needs_cluster(self) -> bool:
+        """A shutdown still waits for the last writes, and an upgrade disconnects clients that keep running."""
+        is_upgrading = self._handing_over is not None and not self._handing_over.done()
+        return self.driver.has_clients or self._stop.is_set() or is_upgrading
 
     async def _watch_files(self) -> None:
         while True:

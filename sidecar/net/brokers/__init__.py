@@ -8,7 +8,7 @@ For the sidecar's own connections, read `broker_pool` first, which executes the 
 `broker_monitor` to that broker's `broker_probe`, and a routed read to `channels`. Both have the `connector` open a
 `broker_connection`, which fails with `broker_unavailable`.
 
-    finding the brokers        discovery, description, staggered, idle_pause
+    finding the brokers        discovery, description, bootstrap_watch, staggered, idle_pause
     an overdue probe           probe_trial
     checking an address        advertised_hosts, node_check
     which ports refuse         reachability

@@ -88,16 +88,19 @@ class Connector:
         self._begun: deque[tuple[float, Hashable]] = deque()
         self._reached: deque[HostPort] = deque(maxlen=_REACHED_MAX)
 
-    async def connect(self, server: HostPort) -> BrokerConnection:
+    async def connect(self, server: HostPort, addresses: Sequence[HostPort] = ()) -> BrokerConnection:
         """Opens a connection and logs in.
 
         If `security` allows aliases, a bootstrap server that fails under its written name is tried under its
         canonical names. Java tries only the canonical names, but a certificate or a principal may be for the alias.
 
+        Args:
+            addresses: those of the server's addresses to try; by default its name is looked up.
+
         Raises:
             BrokerUnavailable: with the cause; `LoginRefused` if only the login has failed.
         """
-        addresses = await self.resolve(server)
+        addresses = addresses or await self.resolve(server)
         try:
             return await self._connect_as(server, addresses)
         except BrokerUnavailable as error:

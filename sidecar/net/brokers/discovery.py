@@ -6,6 +6,7 @@ come from Metadata, which is asked for only when the list has changed or a broke
 
 Only a bootstrap server can say which cluster this is: an advertised address may lead to another, such as a local Kafka
 beside a tunnel. A cluster that was formatted again is followed as soon as a bootstrap server reports the new id.
+While the former cluster still responds, `bootstrap_watch` decides when to follow.
 
 A sidecar that cannot log in still serves clients that can: the bootstrap servers stand in as brokers, and the
 responses to the clients name the real ones.
@@ -165,6 +166,7 @@ class Discovery:
         # A request to a broker that hangs fails sooner, when the core marks that broker as down.
         groups = [(list(known), self._timeout_ms / 1000), (others, NEXT_SERVER_S)]
         self._refusing.clear()
+        cluster_id = cluster.members.cluster_id
         if self._monitor.faults():
             cluster.members.address_book.expire()
 
@@ -175,6 +177,10 @@ class Discovery:
 
         for servers, delay_s in reversed(groups) if self._bootstrap_comes_first else groups:
             listing, failures = await first_success(servers, ask, delay_s=delay_s)
+            if listing is not None and cluster.members.cluster_id not in (cluster_id, listing.cluster.cluster_id):
+                # The sidecar has followed another cluster meanwhile, and this list would undo that.
+                listing.close()
+                return await self.list_brokers()
             if listing is not None:
                 self._bootstrap_comes_first &= listing.server not in self._bootstrap
                 self._inherited = []
@@ -188,6 +194,18 @@ class Discovery:
             "\n".join(f"{server}: {error}" for server, error in faults.items()),
             is_lasting=all(error.cause in _LASTING_CAUSES for error in faults.values()),
         )
+
+    async def follow(self, server: HostPort, address: HostPort, cluster_id: str | None) -> None:
+        """Changes to the cluster with this id, if one address of a bootstrap server still leads there.
+
+        Raises:
+            BrokerUnavailable: the server does not describe its cluster.
+        """
+        connection = await self._monitor.connector.connect(server, [address])
+        with contextlib.closing(connection):
+            found = await self._describe(server, connection)
+        if found.cluster_id == cluster_id:
+            self._monitor.described(found, server, None)
 
     async def list_through(self, order: ListBrokers) -> None:
         """Asks the broker that the core has chosen, and reports the result."""

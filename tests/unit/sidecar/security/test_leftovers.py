@@ -96,4 +96,5 @@ async def test_a_reload_frees_the_contexts_that_no_connection_uses(scene):
         await app.reload()
         contexts |= {app.driver.listeners[0].acceptor.context, app.driver.broker_pool.connector.access.context}
     assert scene.counters.reloads["done"] == 20
-    assert len(contexts) == 2
+    # After SIGHUP, a connection asks the bootstrap server for its cluster id.
+    await until(lambda: len(contexts) == 2)

@@ -1,0 +1,282 @@
+"""Notices that the bootstrap servers lead to another cluster while the former cluster still runs, and follows them.
+
+A direct client stays with its cluster while it runs, and finds the new cluster when it starts again. `discovery` asks
+the brokers that it knows, so it would stay with the former cluster for as long as one of them responds.
+
+    a bootstrap name has an address that is new    that address is asked for the cluster id
+    SIGHUP                                         each name is asked, because an address may lead elsewhere by now
+    the id is another                              all addresses are asked, and the operator is warned
+    all that respond name the same new cluster     the sidecar follows at SIGHUP, or once no client is connected
+
+The names are looked up every `LOOKUP_S`, and when the last client leaves or the first client comes. A lookup costs the
+brokers nothing. A question costs a connection and a login, and some names have a new address in every answer. So the
+periodic lookups lead to ever fewer questions.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from enum import IntEnum
+from math import inf
+from typing import Final, NamedTuple
+
+from tidegate.config.values import HostPort
+from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
+from tidegate.sidecar.net.brokers.description import describe, ids_differ
+from tidegate.sidecar.net.brokers.discovery import Discovery
+
+log = logging.getLogger("tidegate.discovery")
+
+LOOKUP_S: Final = 30.0
+CLIENT_LOOKUP_S: Final = 1.0
+"""Clients that come and go cause a lookup only if the last check has ended at least so long ago."""
+PAUSE_S_MIN: Final = 60.0
+PAUSE_S_MAX: Final = 900.0
+PAUSE_FACTOR: Final = 4
+"""The pause between the questions that periodic lookups lead to grows by this factor."""
+STRAGGLER_S: Final = 2.0
+"""A server counts as not responding if it takes so much longer than the first server that has responded."""
+HOLD_S: Final = 3.0
+"""How long new clients wait at most while the sidecar is about to follow."""
+ADDRESSES_MAX: Final = 8
+"""How many addresses of one name are asked at a time."""
+REMEMBERED_MAX: Final = 1000
+_DOWN_CAUSES: Final = frozenset({"connect", "timeout"})
+
+_Addresses = Mapping[HostPort, Sequence[HostPort]]
+"""The resolved addresses of each bootstrap server."""
+
+
+class _Occasion(IntEnum):
+    """Why the bootstrap servers are checked; a higher value allows more."""
+
+    TIMER = 0
+    NO_CLIENTS = 1
+    SIGNAL = 2
+
+
+class _Answer(NamedTuple):
+    server: HostPort
+    address: HostPort
+    cluster_id: str | None
+
+
+class BootstrapWatch:
+    """Compares the cluster behind the bootstrap servers with the cluster that the sidecar serves.
+
+    Args:
+        is_in_use: returns whether anything depends on the present cluster, such as a connected client.
+    """
+
+    def __init__(self, monitor: BrokerMonitor, discovery: Discovery, is_in_use: Callable[[], bool]) -> None:
+        self._monitor = monitor
+        self._connector = monitor.connector
+        self._members = monitor.cluster.members
+        self._discovery = discovery
+        self._is_in_use = is_in_use
+        self._loop = asyncio.get_running_loop()
+
+        # What was found while the sidecar served the cluster `_cluster_id`. `_seen` has the cluster id by server and
+        # address, and `_switched` by server if that id is another. `_is_unanimous` says that all servers that
+        # responded have named the same new cluster.
+        self._cluster_id: str | None = None
+        self._seen: dict[tuple[HostPort, HostPort], str | None] = {}
+        self._switched: dict[HostPort, str | None] = {}
+        self._is_unanimous = False
+
+        # The next check.
+        self._occasion = _Occasion.TIMER
+        self._requested = asyncio.Event()
+        self._next_client_lookup_s = inf
+        self._next_question_s = -inf
+        self._pause_s = PAUSE_S_MIN
+        self._holds_until_s = -inf
+
+    @property
+    def warning(self) -> str | None:
+        """A sentence for the operator while a bootstrap server leads to another cluster."""
+        if not self._switched or self._cluster_id != self._members.cluster_id:
+            return None
+        server, cluster_id = next(iter(self._switched.items()))
+        text = f"bootstrap server {server} now leads to cluster {cluster_id!r}, but clients stay with cluster "
+        if self._is_unanimous:
+            return f"{text}{self._cluster_id!r} until SIGHUP, or until no client is connected"
+        return f"{text}{self._cluster_id!r} until all bootstrap servers that respond lead to the new cluster"
+
+    @property
+    def holds_clients(self) -> bool:
+        """Whether a new client should wait, so that its first requests do not go to the former cluster."""
+        return self._loop.time() < self._holds_until_s
+
+    def signalled(self) -> None:
+        """The operator has sent SIGHUP, which allows the sidecar to move running clients."""
+        self._request(_Occasion.SIGNAL)
+
+    def between_clients(self) -> None:
+        """To be called after a client has left, and before a new client is registered.
+
+        The first client does not wait for the lookup. If the name was switched just before, that client is moved a
+        moment later, to the cluster that it would have found directly.
+        """
+        if self._is_in_use():
+            return
+        if self._is_unanimous:
+            self._holds_until_s = self._loop.time() + HOLD_S
+        if self._is_unanimous or self._loop.time() >= self._next_client_lookup_s:
+            self._request(_Occasion.NO_CLIENTS)
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        await self._discovery.described.wait()
+        # Discovery has just found the cluster through these names.
+        self._cluster_id = self._members.cluster_id
+        for server, addresses in (await self._look_up()).items():
+            for address in addresses:
+                self._remember(_Answer(server, address, self._cluster_id))
+        while True:
+            self._next_client_lookup_s = self._loop.time() + CLIENT_LOOKUP_S
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(LOOKUP_S):
+                    await self._requested.wait()
+            self._requested.clear()
+            self._next_client_lookup_s = inf
+            occasion = self._occasion
+            self._occasion = _Occasion.TIMER
+            await self._check(occasion)
+            if not self._requested.is_set():
+                self._holds_until_s = -inf
+
+    def _request(self, occasion: _Occasion) -> None:
+        self._occasion = max(self._occasion, occasion)
+        self._requested.set()
+
+    async def _check(self, occasion: _Occasion) -> None:
+        self._forget_former_cluster()
+        if self._cluster_id is None:
+            return
+        # Decided before the lookup: a client that comes later would have found the same addresses directly.
+        may_follow = occasion is not _Occasion.TIMER or not self._is_in_use()
+        addresses = await self._look_up()
+        self._update_switched(addresses)
+        to_ask = addresses if occasion is _Occasion.SIGNAL else self._unseen(addresses)
+        if (to_ask or self._switched) and (occasion is not _Occasion.TIMER or self._take_turn()):
+            if not self._switched:
+                await self._ask(list(to_ask.items()))
+                self._update_switched(addresses)
+            if self._switched:
+                await self._ask_all(addresses, may_follow=may_follow)
+        if (warning := self.warning) is not None:
+            self._warn(warning)
+
+    async def _ask_all(self, addresses: _Addresses, *, may_follow: bool) -> None:
+        """Asks each address of each server, and follows if that is allowed and all name the same new cluster."""
+        targets = [(server, [address]) for server, found in addresses.items() for address in found[:ADDRESSES_MAX]]
+        answers = await self._ask(targets)
+        self._update_switched(addresses)
+        cluster_ids = {answer.cluster_id for answer in answers}
+        self._is_unanimous = len(cluster_ids) == 1 and ids_differ(answers[0].cluster_id, self._cluster_id)
+        if self._is_unanimous and may_follow:
+            server, address, cluster_id = answers[0]
+            try:
+                await self._discovery.follow(server, address, cluster_id)
+            except BrokerUnavailable as error:
+                self._warn_of_failure(server, error)
+            self._forget_former_cluster()
+
+    def _take_turn(self) -> bool:
+        """Returns whether a periodic lookup may lead to questions now; if so, the next pause begins."""
+        now_s = self._loop.time()
+        if now_s < self._next_question_s:
+            return False
+        self._next_question_s = now_s + self._pause_s
+        self._pause_s = min(self._pause_s * PAUSE_FACTOR, PAUSE_S_MAX)
+        return True
+
+    # What is known
+
+    def _forget_former_cluster(self) -> None:
+        """After a change of the cluster, a known address may lead anywhere: the cluster may have been formatted."""
+        if self._cluster_id != self._members.cluster_id:
+            self._cluster_id = self._members.cluster_id
+            self._seen.clear()
+            self._switched.clear()
+            self._is_unanimous = False
+
+    def _remember(self, answer: _Answer) -> None:
+        self._seen[answer.server, answer.address] = answer.cluster_id
+        if len(self._seen) > REMEMBERED_MAX:
+            del self._seen[next(iter(self._seen))]
+
+    def _unseen(self, addresses: _Addresses) -> _Addresses:
+        """Returns the addresses that were never asked. A probe connection has checked the cluster id of its address."""
+        probed = {broker.resolved_address for broker in self._monitor.cluster.view.brokers.values() if broker.up}
+        unseen = {
+            server: [address for address in found if (server, address) not in self._seen and str(address) not in probed]
+            for server, found in addresses.items()
+        }
+        return {server: found for server, found in unseen.items() if found}
+
+    def _update_switched(self, addresses: _Addresses) -> None:
+        """A server stays as it was if its lookup has failed, or none of its present addresses has been asked."""
+        for server in self._switched.keys() - set(self._connector.hosts.bootstrap):
+            del self._switched[server]
+        for server, found in addresses.items():
+            cluster_ids = [self._seen[server, address] for address in found if (server, address) in self._seen]
+            if others := [cluster_id for cluster_id in cluster_ids if ids_differ(cluster_id, self._cluster_id)]:
+                self._switched[server] = others[0]
+            elif cluster_ids:
+                self._switched.pop(server, None)
+        if not self._switched:
+            self._is_unanimous = False
+
+    # Lookups and questions
+
+    async def _look_up(self) -> _Addresses:
+        """Returns the addresses of the bootstrap servers whose names resolve."""
+
+        async def resolve(server: HostPort) -> list[HostPort]:
+            try:
+                return await self._connector.resolve(server)
+            except BrokerUnavailable:
+                return []
+
+        servers = self._connector.hosts.bootstrap
+        results = await asyncio.gather(*map(resolve, servers))
+        return {server: found for server, found in zip(servers, results, strict=True) if found}
+
+    async def _ask(self, targets: Sequence[tuple[HostPort, Sequence[HostPort]]]) -> list[_Answer]:
+        """Asks all servers at once, each at the first of the given addresses that responds; returns the answers."""
+        answers: list[_Answer] = []
+
+        async def ask(server: HostPort, addresses: Sequence[HostPort]) -> None:
+            try:
+                answer = await self._ask_server(server, addresses[:ADDRESSES_MAX])
+            except BrokerUnavailable as error:
+                self._warn_of_failure(server, error)
+                return
+            if not answers:
+                deadline.reschedule(self._loop.time() + STRAGGLER_S)
+            answers.append(answer)
+            self._remember(answer)
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None) as deadline, asyncio.TaskGroup() as tasks:
+                for server, addresses in targets:
+                    tasks.create_task(ask(server, addresses))
+        return answers
+
+    async def _ask_server(self, server: HostPort, addresses: Sequence[HostPort]) -> _Answer:
+        with contextlib.closing(await self._connector.connect(server, addresses)) as connection:
+            async with in_time(self._connector.timeout_ms):
+                return _Answer(server, connection.address, (await describe(connection)).cluster_id)
+
+    def _warn_of_failure(self, server: HostPort, error: BrokerUnavailable) -> None:
+        """A server that is down is ordinary. One that rejects the login may belong to a new cluster."""
+        if error.cause not in _DOWN_CAUSES:
+            self._warn(f"cannot ask bootstrap server {server} for its cluster id: {error}")
+
+    def _warn(self, text: str) -> None:
+        if (throttle := self._monitor.owner.log_throttle) is not None:
+            throttle.log(log, logging.WARNING, text)
