@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
+from tidegate.http_server import ANY_IPV4, is_any_ipv6
 from tidegate.sidecar import logs, memory
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core_settings import core_of, gate_settings
@@ -36,7 +37,7 @@ from tidegate.sidecar.net.clients import drain
 from tidegate.sidecar.net.clients.extra_ports import extra_ports
 from tidegate.sidecar.net.clients.hand_over import Check, HandOver
 from tidegate.sidecar.net.clients.listener import BindError, Listener
-from tidegate.sidecar.net.clients.sockets import ADMIN, NamedSocket, Sockets, named
+from tidegate.sidecar.net.clients.sockets import ADMIN, ADMIN_IPV4, NamedSocket, Sockets, named
 from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.readiness_log import ReadinessLog
@@ -98,7 +99,7 @@ class App:
         self.draining = False
         self.for_successor: list[NamedSocket] | None = None
         self._sockets = sockets or Sockets()
-        self._shared_admin = False
+        self._admin_socket_names: dict[str, str] = {}
         self._handing_over: asyncio.Task[None] | None = None
         self._reloading: asyncio.Task[None] | None = None
         self._wants_reload = False
@@ -335,15 +336,24 @@ class App:
         self._follow_brokers()
 
     async def _open_admin(self) -> None:
-        inherited = list(iter(lambda: self._sockets.take(self.config.admin.bind, ADMIN), None))
-        self._shared_admin = any(each.is_shared for each in inherited)
+        purposes = _admin_purposes(self.config.admin.bind)
+        inherited: list[NamedSocket] = []
+        for address, purpose in purposes.items():
+            while each := self._sockets.take(address, purpose):
+                inherited.append(each)
+        names = {each.socket.getsockname()[0]: each.name for each in inherited}
         try:
             await self._admin.start([each.socket for each in inherited])
         except AdminBindError as error:
             raise StartError(f"{error}; change admin.bind (--admin)") from error
-        for copy in () if inherited else self._admin.copy_sockets():
+        for copy in self._admin.copy_sockets():
             with copy:
-                self._sockets.store(named(ADMIN, copy))
+                address = HostPort(*copy.getsockname()[:2])
+                if address.host not in names:
+                    new = named(purposes.get(address, ADMIN), copy)
+                    names[address.host] = new.name
+                    self._sockets.store(new)
+        self._admin_socket_names = names
         if self._admin.token is None and not self.config.admin.bind.is_loopback:
             log.warning(
                 "admin.bind (%s) is reachable without a token; set admin.token_file, or bind a loopback address",
@@ -492,11 +502,19 @@ class App:
         listeners = self._listeners
         kept = [*(each for listener in listeners for each in listener.sockets()), *self._sockets.unused]
         self.for_successor = [NamedSocket(name, bound.dup()) for name, bound in kept]
-        self.for_successor += [named(ADMIN, copy, is_shared=self._shared_admin) for copy in self._admin.copy_sockets()]
+        for copy in self._admin.copy_sockets():
+            self.for_successor.append(NamedSocket(self._admin_socket_names[copy.getsockname()[0]], copy))
+
+
+def _admin_purposes(bind: HostPort) -> dict[HostPort, str]:
+    """Returns the addresses that the admin listener may have, each with the purpose in its socket's name."""
+    if is_any_ipv6(bind.host):
+        return {bind: ADMIN, HostPort(ANY_IPV4, bind.port): ADMIN_IPV4}
+    return {bind: ADMIN}
 
 
 def configured_ports(config: SidecarConfig) -> list[tuple[str, range]]:
     """Returns the hosts and ports that a sidecar may listen on."""
-    binds = [config.admin.bind, *(listener.bind for listener in config.listeners)]
+    binds = [*_admin_purposes(config.admin.bind), *(listener.bind for listener in config.listeners)]
     nodes = [(each.bind.host, range(each.node_ports.first, each.node_ports.last + 1)) for each in config.listeners]
     return [*((bind.host, range(bind.port, bind.port + 1)) for bind in binds), *nodes]

@@ -27,6 +27,7 @@ from urllib.parse import quote, unquote
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.daemon_thread import run_in_daemon_thread
+from tidegate.http_server import ANY_IPV4, has_ipv6, is_any_ipv6
 from tidegate.sidecar import systemd, trial_connection
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
@@ -220,7 +221,10 @@ def run_trial(config: SidecarConfig) -> None:
     files = SecurityFiles(config, former=without_audit)
     running = _RunningSidecar(os.environ[_TRIAL])
     binds = {f"listeners[{index}].bind": listener.bind for index, listener in enumerate(config.listeners)}
-    for key, bind in {**binds, "admin.bind": config.admin.bind}.items():
+    admin = config.admin.bind
+    if is_any_ipv6(admin.host) and not has_ipv6():
+        admin = HostPort(ANY_IPV4, admin.port)
+    for key, bind in {**binds, "admin.bind": admin}.items():
         if why := running.obstacle(bind):
             raise StartError(f"cannot listen on {bind}: {why}; change {key}")
     inherited = inherited_brokers(config)

@@ -4,16 +4,22 @@ h11 does the parsing; `sidecar.net.admin.server` and `backend.net.admin` handle 
 """
 
 import asyncio
+import logging
+import os
 import socket
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from email.utils import formatdate
 from http import HTTPStatus
+from ipaddress import IPv6Address
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
 import h11
 
+log = logging.getLogger("tidegate.admin")
+
+ANY_IPV4: Final = "0.0.0.0"  # noqa: S104 - bound only if a wildcard address is configured
 HEAD_BYTES_MAX: Final = 16_384
 """The maximum size of a request's head."""
 BODY_BYTES_MAX: Final = 16_384
@@ -68,12 +74,36 @@ class HttpServer:
         self._servers: list[asyncio.Server] = []
 
     async def start(self, host: str, port: int, inherited: Sequence[socket.socket] = ()) -> None:
-        """Starts to listen, on the inherited sockets of that address if there are any; raises OSError."""
+        """Starts to listen, on the inherited sockets of that address if there are any; raises OSError.
+
+        The host ``::`` stands for all addresses of both families, or for those of IPv4 on a machine without IPv6.
+        """
         loop = asyncio.get_running_loop()
         for listening in inherited:
             self._servers.append(await loop.create_server(lambda: Connection(self), sock=listening))
-        if not inherited:
-            self._servers.append(await loop.create_server(lambda: Connection(self), host, port))
+        if is_any_ipv6(host):
+            await self._add_missing_families(port, inherited)
+        elif not inherited:
+            await self._listen(host, port)
+
+    async def _add_missing_families(self, port: int, inherited: Sequence[socket.socket]) -> None:
+        # Each family has its own socket. Up to version 0.7.0 the socket was for IPv6 only, which cannot be changed
+        # once it is bound, and an upgrade must not close it.
+        serves_ipv6 = any(each.family == socket.AF_INET6 for each in inherited)
+        if not serves_ipv6 and has_ipv6():
+            await self._listen("::", port)
+            serves_ipv6 = True
+        if any(map(accepts_ipv4, inherited)):
+            return
+        try:
+            await self._listen(ANY_IPV4, port)
+        except OSError as error:
+            if not serves_ipv6:
+                raise
+            log.warning("admin.bind ([::]:%d) serves only IPv6, not IPv4: %s", port, reason_of(error))
+
+    async def _listen(self, host: str, port: int) -> None:
+        self._servers.append(await asyncio.get_running_loop().create_server(lambda: Connection(self), host, port))
 
     def copy_sockets(self) -> list[socket.socket]:
         """Returns duplicates of the listening sockets."""
@@ -91,6 +121,34 @@ class HttpServer:
             for connection in self.connections:
                 connection.transport.abort()
             await asyncio.wait(ends)
+
+
+def is_any_ipv6(host: str) -> bool:
+    """Whether the host is ``::``, in any spelling."""
+    try:
+        return IPv6Address(host).is_unspecified
+    except ValueError:
+        return False
+
+
+def has_ipv6() -> bool:
+    """Whether this process can listen on ``::``. The kernel may lack IPv6, or a service manager may forbid it."""
+    try:
+        with socket.socket(socket.AF_INET6) as trial:
+            trial.bind(("::", 0))
+    except OSError:
+        return False
+    return True
+
+
+def accepts_ipv4(wildcard: socket.socket) -> bool:
+    """Whether a socket at a wildcard address accepts connections over IPv4."""
+    return wildcard.family == socket.AF_INET or not wildcard.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
+
+
+def reason_of(error: OSError) -> str | None:
+    """Returns why an address cannot be bound; asyncio's own text repeats the address."""
+    return os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
 
 
 class Connection(asyncio.Protocol):

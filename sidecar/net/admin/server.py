@@ -12,7 +12,6 @@ rebinding).
 import hmac
 import ipaddress
 import json
-import os
 import socket
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
@@ -21,7 +20,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from tidegate.config.values import HostPort
-from tidegate.http_server import HttpServer, Request, Response
+from tidegate.http_server import HttpServer, Request, Response, reason_of
 from tidegate.sidecar.net.admin import page
 from tidegate.sidecar.net.admin.reports import Readiness
 
@@ -80,9 +79,7 @@ class Admin:
         try:
             await self._server.start(self._bind.host, self._bind.port, inherited)
         except OSError as error:
-            # asyncio's own text repeats the address.
-            reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
-            raise AdminBindError(f"cannot listen on {self._bind}: {reason}") from error
+            raise AdminBindError(f"cannot listen on {self._bind}: {reason_of(error)}") from error
 
     def copy_sockets(self) -> list[socket.socket]:
         """Returns duplicates of the listening sockets."""

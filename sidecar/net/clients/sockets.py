@@ -3,6 +3,7 @@
 A socket is recognised by its address. Its name says whose it is, and which broker has its port:
 
     own/node/LISTENER/ID    own/bootstrap/LISTENER    own/admin    bound by a sidecar
+    own/admin/ipv4          the second socket of an admin listener at `[::]`
     unit/...                the same for a socket of a systemd socket unit, passed on by a sidecar
     any other name          a socket of a socket unit
 
@@ -18,12 +19,14 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from tidegate.config.values import HostPort
+from tidegate.http_server import accepts_ipv4
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.clients.port import release
 
 log = logging.getLogger("tidegate.listener")
 
 ADMIN: Final = "admin"
+ADMIN_IPV4: Final = "admin/ipv4"
 _OWN: Final = "own/"
 _UNIT: Final = "unit/"
 _LISTENER_CHARACTERS_MAX: Final = 200
@@ -87,7 +90,7 @@ class Sockets:
     def take(self, address: HostPort, purpose: str) -> NamedSocket | None:
         """Returns the socket with this address, if there is one; it is in use from now on."""
         for each in self.unused:
-            if _is_at(each.socket, address):
+            if _is_at(each, address):
                 self.unused.remove(each)
                 renamed = named(purpose, each.socket, is_shared=each.is_shared)
                 if not each.is_shared and renamed.name != each.name:
@@ -101,7 +104,7 @@ class Sockets:
         wanted = list(wanted)
         for each in list(self.unused):
             host, port = each.socket.getsockname()[:2]
-            if not any(port in ports and _is_at(each.socket, HostPort(at, port)) for at, ports in wanted):
+            if not any(port in ports and _is_at(each, HostPort(at, port)) for at, ports in wanted):
                 if each.is_shared:
                     log.warning("the socket at %s from systemd is not in the configuration", HostPort(host, port))
                 self._drop(each)
@@ -131,14 +134,16 @@ class Sockets:
             release(each.socket)
 
 
-def _is_at(bound: socket.socket, address: HostPort) -> bool:
-    host, port = bound.getsockname()[:2]
+def _is_at(each: NamedSocket, address: HostPort) -> bool:
+    host, port = each.socket.getsockname()[:2]
     if port != address.port:
         return False
     with suppress(OSError):
         for *_, configured in socket.getaddrinfo(address.host, port, type=socket.SOCK_STREAM):
             ours, theirs = ip_address(configured[0]), ip_address(host)
-            # A socket unit with only a port listens on all addresses of both families.
-            if ours == theirs or (ours.is_unspecified and theirs.is_unspecified and theirs.version == 6):
+            if ours == theirs:
                 return True
+            # A socket unit with only a port listens on all addresses of both families.
+            if ours.is_unspecified and theirs.is_unspecified and theirs.version == 6:
+                return each.is_shared or accepts_ipv4(each.socket)
     return False
