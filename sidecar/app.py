@@ -21,6 +21,7 @@ from tidegate.http_server import ANY_IPV4, is_any_ipv6
 from tidegate.sidecar import logs, memory
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core_settings import core_of, gate_settings
+from tidegate.sidecar.file_budget import FileBudget
 from tidegate.sidecar.net.admin import reports
 from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
 from tidegate.sidecar.net.admin.token_page import TokenPage
@@ -121,7 +122,8 @@ class App:
         driver.broker_pool = self._pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
         self._reachability = Reachability(pool, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
         driver.reachability = self._reachability
-        self._listeners = [
+        self._file_budget = FileBudget(driver, inherited=len(self._sockets.unused))
+        self._listeners: list[Listener] = [
             Listener(
                 driver,
                 each,
@@ -131,6 +133,7 @@ class App:
                 self._sockets,
                 self._reachability.state,
                 extra_ports(config, each),
+                lambda: self._file_budget.refusal(self._listeners),
             )
             for each in config.listeners
         ]
@@ -240,6 +243,7 @@ class App:
             self._open_listeners()
             await self._open_admin()
             self._sockets.drop_own()
+            self._file_budget.log_low_limit(self._listeners)
             tasks.append(loop.create_task(self._run_discovery()))
             tasks.append(loop.create_task(self._watch_bootstrap()))
             tasks.append(loop.create_task(self._watch_files()))

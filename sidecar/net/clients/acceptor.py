@@ -59,6 +59,7 @@ class Acceptor:
         refusal: returns why a connection of this host is refused, or an empty text, given the number of handshakes in
             progress: all, and those of this host.
         on_tls_failed: called with the peer and the reason when a handshake has failed.
+        lack_of_files: returns why the process has no file descriptors for one more client, or an empty text.
 
     Attributes:
         context: TLS for new connections; None without TLS.
@@ -71,12 +72,14 @@ class Acceptor:
         refusal: Callable[[str, int, int], str],
         log_throttle: LogThrottle,
         on_tls_failed: Callable[[str, str], None],
+        lack_of_files: Callable[[], str] = lambda: "",
     ) -> None:
         self.context = context
         self._counters = counters
         self._refusal = refusal
         self._log_throttle = log_throttle
         self._on_tls_failed = on_tls_failed
+        self._lack_of_files = lack_of_files
         self._handshakes: dict[asyncio.Task[Any], str] = {}
         self._ports: dict[socket.socket, asyncio.TimerHandle | None] = {}
         self._must_wait: dict[socket.socket, Callable[[], bool]] = {}
@@ -143,16 +146,19 @@ class Acceptor:
         loop = asyncio.get_running_loop()
         connection.setblocking(False)
         factory = partial(self._make_protocol, bound, factory)
-        if self.context is None:
-            self._start(connection, address[0], loop.connect_accepted_socket(factory, connection))
-            return
         peer = str(HostPort(address[0], address[1]))
-        if why := self._refusal(peer, self.pending, list(self._handshakes.values()).count(address[0])):
+        why = self._lack_of_files()
+        if not why and self.context is not None:
+            # Without TLS, the connection checks `limits.connections` itself.
+            why = self._refusal(peer, self.pending, list(self._handshakes.values()).count(address[0]))
+        if why:
             self._log_throttle.warn(peer, f"refused: {why}")
             self._refused("too_many_connections")
             connection.close()
-            return
-        self._start(connection, address[0], self._handshake(connection, peer, factory))
+        elif self.context is None:
+            self._start(connection, address[0], loop.connect_accepted_socket(factory, connection))
+        else:
+            self._start(connection, address[0], self._handshake(connection, peer, factory))
 
     def _make_protocol(self, bound: socket.socket, factory: Factory) -> ClientProtocol:
         arrival = factory()

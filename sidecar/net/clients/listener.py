@@ -49,6 +49,7 @@ class Listener:
         sockets: those that the process has inherited.
         state_of: returns the state for the port of a broker, or for the bootstrap port (None).
         extra: the ports that it may use besides the configured range.
+        lack_of_files: see `Acceptor`.
 
     Attributes:
         unbound: by node id, why the port could not be bound; `serve` retries.
@@ -68,6 +69,7 @@ class Listener:
         sockets: Sockets | None = None,
         state_of: Callable[[NodeId | None], PortState] = lambda _node_id: PortState.ACCEPTS,
         extra: ExtraPorts | None = None,
+        lack_of_files: Callable[[], str] = lambda: "",
     ) -> None:
         self.name = config.name
         self._sockets = sockets or Sockets()
@@ -94,7 +96,9 @@ class Listener:
         self.lends_identity = config.identity == "sidecar"
         self.allowed_clients = config.security.allowed_clients
         self._access = access
-        self.acceptor = Acceptor(context, driver.counters, self._refusal, driver.log_throttle, self._tls_failed)
+        self.acceptor = Acceptor(
+            context, driver.counters, self._refusal, driver.log_throttle, self._tls_failed, lack_of_files
+        )
 
     @property
     def trusted(self) -> tuple[bytes, ...]:
