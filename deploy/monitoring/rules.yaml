@@ -1,5 +1,7 @@
 # Alerts and recorded series for Prometheus 2.42 or later. Each alert says what it means and what to do. The metrics:
 # docs/reference/metrics.md and docs/reference/backend.md. A sidecar is one `instance`.
+# A new pod may get the address, and so the `instance`, of an old one. So a series that has ended is matched with a
+# current one by all labels of its target, never by `job` and `instance` alone.
 # A short pause of a broker fires no alert, nor does a rolling restart in which each broker is back within four minutes.
 groups:
   - name: tidegate-recorded
@@ -21,10 +23,12 @@ groups:
       # These series are recorded in the alerts' group, so that they are evaluated before the alerts.
       # Where the cluster lists fenced brokers, a broker whose series has ended was unregistered. Elsewhere, as with
       # Kafka 3.9, the broker may be dead. Sidecars up to 0.6.0 do not say which kind of cluster they have.
+      # Prometheus prefixes a label with `exported_` if the target has a label of the same name.
       - record: instance_node:tidegate_broker_down:bool
         expr: >-
           1 - tidegate_broker_up or clamp_min(last_over_time(tidegate_broker_up[1h]), 1)
-          and on (job, instance) tidegate_build_info unless on (job, instance) tidegate_lists_fenced_brokers == 1
+          and ignoring (node_id, version, build, exported_version, exported_build) tidegate_build_info
+          unless on (job, instance) tidegate_lists_fenced_brokers == 1
       # 1 from a broker's third outage within half an hour. An upgrade of Kafka may take two restarts.
       - record: instance_node:tidegate_broker_flapping:bool
         expr: changes(instance_node:tidegate_broker_down:bool[30m]) > bool 4
@@ -50,13 +54,17 @@ groups:
           (sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m]))
           - sum by (job, node_id) (increase(tidegate_broker_delay_seconds_bucket{le="0.1"}[15m])))
           / clamp_min(sum by (job, node_id) (increase(tidegate_broker_delay_seconds_count[15m])), 4)
+      # `up` of the targets that were a sidecar when they last responded. The last line keeps the alert of a sidecar
+      # that was already down when this rule was loaded; the offset leaves out a new pod at that sidecar's address.
+      - record: instance:tidegate_up:bool
+        expr: >-
+          up == 1 and on (job, instance) tidegate_build_info
+          or up == 0 and (last_over_time(instance:tidegate_up:bool[1d])
+          or up offset 2h and on (job, instance) last_over_time(ALERTS{alertname="TidegateDown"}[1h]))
 
       - alert: TidegateDown
         # A sidecar that has never started is known only by the name of its container, which a PodMonitor adds.
-        # A sidecar that has been down for more than a day is known by this alert.
-        expr: >-
-          max by (job, instance) (up{container="tidegate"} or up and on (job, instance) (
-          last_over_time(tidegate_build_info[1d]) or last_over_time(ALERTS{alertname="TidegateDown"}[1h]))) == 0
+        expr: max by (job, instance) (up{container="tidegate"} or instance:tidegate_up:bool) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -250,7 +258,8 @@ groups:
           summary: "{{ $labels.instance }} closes connections: {{ $labels.cause }}."
           description: >-
             too_many_connections: check whether an application opens connections without closing them, or raise
-            limits.connections. too_many_held: brokers lag, and too many reads wait; /held lists them.
+            the limit that the log names: limits.connections, or that of open files. too_many_held: brokers lag, and too
+            many reads wait; /held lists them.
 
       - alert: TidegateCertificateEnds
         expr: tidegate_certificate_expiration_timestamp_seconds - time() < 7 * 86400
@@ -265,12 +274,13 @@ groups:
             lower the limit of this alert.
 
       - alert: TidegateReloadRefused
-        # Sidecars up to 0.6.0 lack the gauge, so their alert lasts for 15 minutes after each refusal.
+        # Sidecars up to 0.6.0 lack the gauge, so their alert lasts for 15 minutes after each refusal. A sidecar that
+        # has ended lacks the gauge too, so the counter must be current.
         expr: >-
           tidegate_reloads_total{outcome="refused"} and on (job, instance) tidegate_last_reload_refused > 0
           or (tidegate_reloads_total{outcome="refused"}
           and on (job, instance) instance:tidegate_uptime:seconds < 900
-          or increase(tidegate_reloads_total{outcome="refused"}[15m])) > 0
+          or increase(tidegate_reloads_total{outcome="refused"}[15m]) and tidegate_reloads_total) > 0
           unless on (job, instance) tidegate_last_reload_refused
         labels: {severity: warning}
         annotations:
@@ -311,10 +321,15 @@ groups:
 
   - name: tidegate-backend
     rules:
-      - alert: TidegateBackendDown
+      # As instance:tidegate_up:bool.
+      - record: instance:tidegate_backend_up:bool
         expr: >-
-          max by (job, instance) (up and on (job, instance) (last_over_time(tidegate_backend_head_offset[1d])
-          or last_over_time(ALERTS{alertname="TidegateBackendDown"}[1h]))) == 0
+          up == 1 and on (job, instance) tidegate_backend_head_offset
+          or up == 0 and (last_over_time(instance:tidegate_backend_up:bool[1d])
+          or up offset 2h and on (job, instance) last_over_time(ALERTS{alertname="TidegateBackendDown"}[1h]))
+
+      - alert: TidegateBackendDown
+        expr: max by (job, instance) (instance:tidegate_backend_up:bool) == 0
         for: 1m
         labels: {severity: critical}
         annotations:

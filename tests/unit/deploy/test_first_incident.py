@@ -249,3 +249,75 @@ def test_reads_panel_counts_only_reads(expect):
     decisions = {api_name(key): "forward" if key in GATED_READS else "write" for key in ApiKey}
     series = {f'tidegate_requests_total{{api="{api}",decision="{how}"}}': "0+60x9" for api, how in decisions.items()}
     expect(*queries("Metadata reads by decision"), 9, {'{decision="forward"}': len(GATED_READS)}, series)
+
+
+def in_pod(series, labels):
+    """Returns the series with further labels of their target."""
+    labelled = {}
+    for text, values in series.items():
+        name, _, own = text.removesuffix("}").partition("{")
+        if "version=" in labels:
+            own = own.replace("version=", "exported_version=")
+        labelled[f"{name}{{{labels},{own}}}"] = values
+    return labelled
+
+
+def replaced(old, new, minute=2):
+    """Returns the series of two pods with one address; the arguments have the only value of each series."""
+    old_series = {name: f"{value}x{minute - 1} stale" for name, value in old.items()}
+    new_series = {name: f"_x{minute} {value}x40" for name, value in new.items()}
+    return in_pod(old_series, 'pod="old"') | in_pod(new_series, 'pod="new"')
+
+
+def before_kafka_3(sidecar):
+    return sidecar | {"tidegate_lists_fenced_brokers": "0"}
+
+
+def test_new_pod_at_an_old_address(new_sidecar, expect):
+    sidecar = before_kafka_3(new_sidecar)
+    expect(EVER_FIRED, 20, {}, replaced(sidecar, sidecar))
+    expect(f"min({queries('Brokers that respond')[0]})", 20, {"{}": 1}, replaced(sidecar, sidecar))
+
+
+@pytest.mark.parametrize("labels", ['pod="a"', 'pod="a",version="v2"'])
+def test_pod_reports_an_unlisted_broker(labels, new_sidecar, expect):
+    series = with_changes(before_kafka_3(new_sidecar), ('tidegate_broker_up.node_id="1"', "1 stale"))
+    expect(FIRING, 10, alerts("BrokerDown"), in_pod(series, labels))
+
+
+def test_other_program_at_an_old_address(new_sidecar, new_backend, expect):
+    targets = [replaced(first, {"up": "0"}) for first in (new_sidecar, new_backend)]
+    expect(EVER_FIRED, 10, {}, *targets)
+    expect(*queries("Ready"), 10, {"{}": 1}, *targets, steady(new_sidecar))
+    expect(*queries("Nodes with a leader"), 10, {}, *targets)
+
+
+def test_down_ends_with_its_pod(new_sidecar, new_backend, expect):
+    other = in_pod({"up": "_x5 0x40"}, 'pod="new"')
+    targets = [in_pod(ended(first, "0x3 stale"), 'pod="old"') | other for first in (new_sidecar, new_backend)]
+    expect(FIRING, 4, alerts("Down", "BackendDown"), *targets)
+    expect(FIRING, 6, {}, *targets)
+
+
+@pytest.mark.parametrize("name", ["Down", "BackendDown"])
+def test_down_outlasts_new_rules(name, expect):
+    former_alert = {f'ALERTS{{alertname="Tidegate{name}",alertstate="firing"}}': "1x5 stale"}
+    expect(FIRING, 26 * 60, alerts(name), {"up": "0x60"} | former_alert, interval="30m")
+
+
+def test_corrected_reload_stays_quiet_after_the_end(new_sidecar, expect):
+    series = {name: f"{value}x4 stale" for name, value in new_sidecar.items()}
+    series['tidegate_reloads_total{outcome="refused"}'] = "0 1x3 stale"
+    series["tidegate_last_reload_refused"] = "0 1 0x2 stale"
+    expect(FIRING, 7, {}, series)
+
+
+@pytest.mark.parametrize(
+    "title", ["Writes held for a late broker", "Reads kept from a late broker", "Tokens read", "Errors of KIP-1243"]
+)
+def test_old_pods_counts_stay_old(title, new_sidecar, expect):
+    query = f"sum({queries(title)[0]})"
+    counters = [name for name in new_sidecar if name.startswith("tidegate") and name.partition("{")[0] in query]
+    old = new_sidecar | dict.fromkeys(counters, "1000")
+    new = new_sidecar | dict.fromkeys(counters, "1") | {STARTED: "590"}
+    expect(query, 12, {"{}": len(counters)}, replaced(old, new, minute=10))
