@@ -36,6 +36,9 @@ Model = TypeVar("Model", bound=BaseModel)
 _PREFER_FILE_BROKERS: Final = "TIDEGATE_PREFER_FILE_BROKERS"
 """The chart sets this variable if `cluster.bootstrap_servers` is only its default: Helm cannot read `command_config`.
 A key would not do, because an older image refuses unknown keys."""
+_ADMIN_BOTH_FAMILIES: Final = "TIDEGATE_ADMIN_BOTH_FAMILIES"
+"""The chart sets this variable if `admin.bind` is only its default, and the sidecar then takes `[::]` for `0.0.0.0`.
+The chart cannot write `[::]` itself: an image up to 0.7.0 would lose IPv4, and a digest does not show the version."""
 _ADDRESS_KEYS: Final = ("bind", "advertised_host", "node_ports")
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
@@ -192,6 +195,15 @@ def _with_command_config(document: Document, command: Sequence[str]) -> Any:
             return other
 
 
+def _with_both_families(tree: Any) -> Any:
+    """Return the value of a document, with `[::]` for `0.0.0.0` in `admin.bind` if the environment asks for that."""
+    match tree:
+        case {"admin": {"bind": str(bind)} as admin} if os.environ.get(_ADMIN_BOTH_FAMILIES) == "true":
+            return {**tree, "admin": {**admin, "bind": re.sub(r"^0\.0\.0\.0:", "[::]:", bind)}}
+        case other:
+            return other
+
+
 def _listener_addresses(sections: object) -> list[Listener]:
     """Return the listeners with only their addresses; faults are left to the validation of the whole document."""
     listeners = []
@@ -296,7 +308,7 @@ def _document(text: str, name: str, environment: Mapping[str, str] | None = None
 
 def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) -> Model:
     try:
-        return _from_document(model, document, _with_command_config(document, command))
+        return _from_document(model, document, _with_both_families(_with_command_config(document, command)))
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 

@@ -3,14 +3,14 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: application
+  name: "application"
 spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/instance: application
   policyTypes: [Ingress, Egress]
   ingress:
-    - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
+    - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: "monitoring"}}}]
       ports: [{port: 9464}]
   egress:
     - ports:
@@ -46,11 +46,11 @@ data:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: application
+  name: "application"
 spec:
   replicas: 2
   selector:
-    matchLabels: {app.kubernetes.io/instance: application}
+    matchLabels: {app.kubernetes.io/instance: "application"}
   template:
     metadata:
       labels:
@@ -64,9 +64,12 @@ spec:
       initContainers:
         -
           name: tidegate
-          image: tidegate
+          image: "tidegate"
           restartPolicy: Always
           args: [run, --config, /etc/tidegate/sidecar.yaml]
+          env:
+            - name: TIDEGATE_ADMIN_BOTH_FAMILIES
+              value: "true"
           ports:
             - {name: tidegate-admin, containerPort: 9464}
           # With Kubernetes' default of one second, a busy node would restart the sidecar.

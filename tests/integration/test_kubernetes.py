@@ -11,11 +11,11 @@ from typing import Final
 
 import pytest
 
-from tests.support.charts import CHART, FORMER_CHART, parent_chart
+from tests.support.charts import CHART, FORMER_CHART, names_everywhere, names_in, parent_chart
 from tests.support.kubernetes import api_server, request
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
-from tests.unit.deploy.manifests import HOOK_EXAMPLE, PAGE, built, without_newer_dns
+from tests.unit.deploy.manifests import HOOK_EXAMPLE, PAGE, POD_EXAMPLE, built, without_newer_dns
 from tidegate.config.load import parse_sidecar
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
@@ -231,3 +231,37 @@ def test_server_accepts_what_the_component_has_patched(cluster, tmp_path):
         group = "api" if each["apiVersion"] == "v1" else "apis"
         path = f"/{group}/{each['apiVersion']}/namespaces/{cluster['HELM_NAMESPACE']}/{each['kind'].lower()}s"
         assert request(cluster, path, each)["metadata"]["uid"]
+
+
+@pytest.mark.parametrize("name", ["no", "1e3", 1234])
+def test_server_accepts_names_that_look_like_other_types(name, server, tmp_path):
+    text = str(name)
+    request(server, "/api/v1/namespaces", {"metadata": {"name": text}})
+    cluster = {**server, "HELM_NAMESPACE": text}
+    (tmp_path / "values.json").write_text(json.dumps(names_everywhere(name)))
+    helm(cluster, "install", text, str(CHART), "-f", str(tmp_path / "values.json"))
+    helm(cluster, "upgrade", text, str(CHART), "--reuse-values", "--set", f"serviceAccount.name={name}")
+    deployment = request(cluster, f"/apis/apps/v1/namespaces/{name}/deployments/{name}")
+    account = request(cluster, f"/api/v1/namespaces/{name}/serviceaccounts/{name}")
+    policy = request(cluster, f"{POLICIES.format(name)}/{name}")
+    assert names_in(deployment, account, policy) == {text}
+
+
+@pytest.mark.parametrize("release", ["no", "1234"])
+def test_documented_pod_takes_any_release(release, cluster, tmp_path):
+    namespace = f"/api/v1/namespaces/{cluster['HELM_NAMESPACE']}"
+    request(cluster, f"{namespace}/serviceaccounts", {"metadata": {"name": "default"}})
+    pod = "apiVersion: v1\nkind: Pod\n" + POD_EXAMPLE.replace("metadata:\n", "metadata:\n  name: shop\n")
+    helm(cluster, "install", release, parent_chart(tmp_path, {}, pod))
+    assert request(cluster, f"{namespace}/pods/shop")["metadata"]["labels"]["app.kubernetes.io/instance"] == release
+
+
+def test_server_accepts_a_policy_for_ipv6(cluster):
+    cidrs = "networkPolicy.kafkaCidrs={fd00::/64,192.0.2.0/24},networkPolicy.dnsCidrs={fd00::a/128}"
+    helm(cluster, "install", "shop", str(CHART), "--set", cidrs)
+    brokers, *_, dns = policies(cluster)["shop"]["egress"]
+    assert [each["ipBlock"]["cidr"] for each in brokers["to"] + dns["to"]] == [
+        "fd00::/64",
+        "192.0.2.0/24",
+        "fd00::a/128",
+    ]

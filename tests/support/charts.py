@@ -26,3 +26,43 @@ def parent_chart(folder: Path, values: dict[str, object], *templates: str, depen
     for number, template in enumerate(templates):
         (chart / f"templates/{number}.yaml").write_text(template)
     return str(chart)
+
+
+def names_everywhere(name):
+    """Returns values that have this name wherever the chart takes one."""
+    variables = [{"name": "NAME", "value": name}]
+    return {
+        "image": name,
+        "env": variables,
+        "application": {"name": name, "image": name, "env": variables},
+        "secrets": [{"name": name, "items": [{"key": name, "path": name}]}],
+        "imagePullSecrets": [name],
+        "priorityClassName": name,
+        "serviceAccount": {"create": True, "name": name, "annotations": {"account": name}},
+        "networkPolicy": {"name": name, "kafkaNamespace": name, "monitoringNamespace": name},
+    }
+
+
+def names_in(deployment, account, policy):
+    """Returns what has become of the release's name, and of those in `names_everywhere`."""
+    pod = deployment["spec"]["template"]["spec"]
+    (sidecar,) = pod["initContainers"]
+    (application,) = pod["containers"]
+    secret = pod["volumes"][0]["projected"]["sources"][1]["secret"]
+    selectors = [
+        deployment["spec"]["selector"],
+        policy["spec"]["podSelector"],
+        policy["spec"]["ingress"][0]["from"][0]["namespaceSelector"],
+        policy["spec"]["egress"][0]["to"][0]["namespaceSelector"],
+    ]
+    return {
+        *(each["metadata"]["name"] for each in (deployment, account, policy)),
+        *(value for each in selectors for value in each["matchLabels"].values()),
+        *(each["name"] for each in (application, secret, *pod["imagePullSecrets"])),
+        *(each["image"] for each in (sidecar, application)),
+        *(each["env"][-1]["value"] for each in (sidecar, application)),
+        *secret["items"][0].values(),
+        account["metadata"]["annotations"]["account"],
+        pod["serviceAccountName"],
+        pod["priorityClassName"],
+    }

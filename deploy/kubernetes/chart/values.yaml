@@ -7,8 +7,9 @@ config:
     bootstrap_servers: auto
   limits:
     drain_timeout_ms: 10000
-  admin:
-    bind: "0.0.0.0:9464"        # probes and Prometheus come from outside the pod
+  # Probes and Prometheus come from outside the pod. Without `bind`, port 9464 is open for IPv4 and IPv6; with an image
+  # up to 0.7.0, for IPv4 only.
+  admin: {}
 # Secrets whose keys become files in /etc/tidegate, for the sidecar alone: `- name: kafka-client`. With `items`, only
 # some keys, or under other names: ../strimzi.yaml.
 secrets: []
@@ -59,7 +60,7 @@ networkPolicy:
   name: ""
   # Labels that pods need besides `app.kubernetes.io/instance`; without them, `deployment: false` selects all of the release.
   podLabels: {}
-  # Where the brokers are; with neither, at any address.
+  # Where the brokers are; with neither, at any address. A CIDR covers only its own family, IPv4 or IPv6.
   kafkaNamespace: ""
   kafkaCidrs: []
   # Their ports besides those in `config.cluster.bootstrap_servers`. A token endpoint needs a rule in `egress`.

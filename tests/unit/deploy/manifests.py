@@ -1,10 +1,12 @@
 """Renders the Kubernetes manifests, with Helm or Kustomize."""
 
 import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import patch
 
 import yaml
 
@@ -44,6 +46,13 @@ def manifests(text: str | None = None) -> dict[str, Any]:
 
 def configured(found: dict[str, Any]) -> SidecarConfig:
     return parse_sidecar(found["ConfigMap"]["data"]["sidecar.yaml"], "chart", {})
+
+
+def admin_binds(sidecar, text):
+    """Returns `admin.bind` in a container with this configuration: with our image, and with one up to 0.7.0."""
+    with patch.dict(os.environ, {each["name"]: each["value"] for each in sidecar.get("env", ())}):
+        ours = parse_sidecar(text, "pod", {}).admin.bind
+    return str(ours), yaml.safe_load(text)["admin"]["bind"]
 
 
 def pod(found: dict[str, Any]) -> Any:

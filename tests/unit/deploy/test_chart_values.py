@@ -6,8 +6,8 @@ import shutil
 import pytest
 import yaml
 
-from tests.support.charts import CHART, FORMER_CHART, parent_chart
-from tests.unit.deploy.manifests import VERSIONS, configured, helm, manifests, pod, without_newer_dns
+from tests.support.charts import CHART, FORMER_CHART, names_everywhere, names_in, parent_chart
+from tests.unit.deploy.manifests import VERSIONS, admin_binds, configured, helm, manifests, pod, without_newer_dns
 
 pytestmark = pytest.mark.ci
 
@@ -134,6 +134,7 @@ def test_values_of_the_former_chart_give_the_same_objects(values, tmp_path):
     options = ("--api-versions", "monitoring.coreos.com/v1/PodMonitor")
     now, before = (rendered(tmp_path, values, *options, chart=chart) for chart in (CHART, FORMER_CHART))
     del now["ConfigMap"]["metadata"]["annotations"], pod_metadata(now)["annotations"]
+    assert pod(now)["initContainers"][0].pop("env") == [{"name": "TIDEGATE_ADMIN_BOTH_FAMILIES", "value": "true"}]
     if "NetworkPolicy" in now:
         without_newer_dns(now["NetworkPolicy"]["spec"])
     assert now == before
@@ -304,3 +305,58 @@ def test_dns_on_the_node(tmp_path):
     assert rule == anywhere
     narrowed = rendered(tmp_path, {"networkPolicy": {"dnsCidrs": ["192.0.2.10/32"]}})["NetworkPolicy"]
     assert narrowed["spec"]["egress"] == [*others, anywhere | {"to": [{"ipBlock": {"cidr": "192.0.2.10/32"}}]}]
+
+
+@pytest.mark.parametrize(
+    ("values", "bind", "bind_of_older_image"),
+    [
+        ({}, "[::]:9464", "0.0.0.0:9464"),
+        ({"image": "registry.example/tidegate:0.7.0"}, "[::]:9464", "0.0.0.0:9464"),
+        ({"image": f"registry.example/tidegate@sha256:{'0' * 64}"}, "[::]:9464", "0.0.0.0:9464"),
+        ({"config": {"admin": None}}, "[::]:9464", "0.0.0.0:9464"),
+        ({"config": {"admin": {"token_file": "/etc/tidegate/token"}}}, "[::]:9464", "0.0.0.0:9464"),
+        ({"config": {"admin": {"bind": "0.0.0.0:9464"}}}, "0.0.0.0:9464", "0.0.0.0:9464"),
+        ({"config": {"admin": {"bind": "[::]:9000"}}}, "[::]:9000", "[::]:9000"),
+    ],
+)
+def test_admin_families(values, bind, bind_of_older_image, tmp_path):
+    found = rendered(tmp_path, values)
+    (sidecar,) = pod(found)["initContainers"]
+    assert admin_binds(sidecar, found["ConfigMap"]["data"]["sidecar.yaml"]) == (bind, bind_of_older_image)
+    assert sidecar["ports"][0]["containerPort"] == int(bind.rpartition(":")[2])
+
+
+@pytest.mark.parametrize("bind", ["127.0.0.1:9464", "10.0.0.0:9464"])
+def test_only_the_wildcard_gets_both_families(bind):
+    (sidecar,) = pod(manifests())["initContainers"]
+    text = yaml.safe_dump({"cluster": {"bootstrap_servers": "kafka"}, "admin": {"bind": bind}})
+    assert admin_binds(sidecar, text) == (bind, bind)
+
+
+def test_policy_in_an_ipv6_cluster(tmp_path):
+    assert "ipBlock" not in json.dumps(manifests()["NetworkPolicy"]), "a CIDR would leave out the other family"
+    config = {"cluster": {"bootstrap_servers": ["[fd00::1]:9093", "[fd00::2]"]}, "admin": {"bind": "[::]:9000"}}
+    found = rendered(tmp_path, {"config": config, "networkPolicy": {"kafkaCidrs": ["fd00::/64"]}})
+    policy = found["NetworkPolicy"]["spec"]
+    assert policy["ingress"][0]["ports"] == [{"port": 9000}]
+    assert policy["egress"][0] == {
+        "ports": [{"port": 9093}, {"port": 9092}],
+        "to": [{"ipBlock": {"cidr": "fd00::/64"}}],
+    }
+
+
+@pytest.mark.parametrize("name", ["no", "1e3", "null", 0, 1234, 123456789])
+def test_names_stay_text(name, tmp_path):
+    text = str(name)
+    values = names_everywhere(name) | {"podMonitor": True, "config": {"admin": {"token_file": f"/etc/tidegate/{name}"}}}
+    (tmp_path / "values.json").write_text(json.dumps(values))
+    found = manifests(helm("template", text, str(CHART), "-f", str(tmp_path / "values.json")))
+    assert names_in(found["Deployment"], found["ServiceAccount"], found["NetworkPolicy"]) == {text}
+    monitor = found["PodMonitor"]["spec"]
+    assert monitor["selector"]["matchLabels"] == {"app.kubernetes.io/instance": text}
+    assert monitor["podMetricsEndpoints"][0]["authorization"]["credentials"] == {"name": text, "key": text}
+
+
+def test_notes_warn_of_a_name_that_became_a_boolean(tmp_path):
+    text = notes(tmp_path, {"networkPolicy": {"kafkaNamespace": False}})
+    assert "WARNING: Helm has read networkPolicy.kafkaNamespace as the boolean false" in text

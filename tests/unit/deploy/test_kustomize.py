@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.unit.deploy.manifests import KINDS, LABELLED, OTHERS, built, manifests, pod
-from tidegate.config.load import parse_sidecar
+from tests.unit.deploy.manifests import KINDS, LABELLED, OTHERS, admin_binds, built, manifests, pod
 
 
 @pytest.fixture(scope="module")
@@ -32,4 +31,5 @@ def test_other_objects_stay_as_they_are(found):
 
 def test_probes_reach_the_documented_configuration(found):
     (text,) = (each["data"]["sidecar.yaml"] for each in found.values() if each["kind"] == "ConfigMap")
-    assert str(parse_sidecar(text, "page", {}).admin.bind) == "0.0.0.0:9464"
+    sidecar = found["deployment"]["spec"]["template"]["spec"]["initContainers"][0]
+    assert admin_binds(sidecar, text) == ("[::]:9464", "0.0.0.0:9464")

@@ -1,4 +1,4 @@
-{{- /* The sidecar's configuration. An empty `admin:` in the values removes the default address, which probes need. */ -}}
+{{- /* The sidecar's configuration, with an admin address that probes can reach; see also `tidegate.container`. */ -}}
 {{- define "tidegate.config" -}}
 {{- $config := deepCopy .Values.config }}
 {{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}
@@ -40,7 +40,9 @@ in `env` would override one from `envFrom`, into which Helm cannot see; as the f
 
 {{- /* The application's container. The sidecar's address comes first, so that other variables can refer to it. */ -}}
 {{- define "tidegate.application" -}}
-{{- $container := merge (deepCopy .Values.application) (dict "name" "application") }}
+{{- $container := deepCopy .Values.application }}
+{{- include "tidegate.makeText" (list $container "name" "image") }}
+{{- $container = merge $container (dict "name" "application") }}
 {{- $added := list (dict "name" "KAFKA_BOOTSTRAP_SERVERS" "value" (include "tidegate.bootstrap" .)) }}
 {{- /* `--set application.env[1].name=...` leaves the first entry empty. */}}
 {{- $own := $container.env | default list | compact }}
@@ -51,6 +53,7 @@ in `env` would override one from `envFrom`, into which Helm cannot see; as the f
 {{- $added = list }}
 {{- $_ := set $container "envFrom" (prepend $container.envFrom (dict "configMapRef" (dict "name" .))) }}
 {{- end }}
+{{- range $own }}{{ include "tidegate.makeText" (list . "name" "value") }}{{ end }}
 {{- set $container "env" (concat $added $own) | toYaml }}
 {{- end }}
 
@@ -85,4 +88,32 @@ in `env` would override one from `envFrom`, into which Helm cannot see; as the f
 {{- end }}
 {{- end }}
 {{- toYaml $texts }}
+{{- end }}
+
+{{- /* A name as text; nothing if it is unset or `false`. Helm reads 1234 as a number, both in a file and after `--set`. */ -}}
+{{- define "tidegate.name" -}}
+{{- if kindIs "string" . }}{{ . }}{{ else if or . (kindIs "int64" .) (kindIs "float64" .) }}{{ toJson . }}{{ end }}
+{{- end }}
+
+{{- /* Takes a mapping and some of its keys, and turns the numbers and booleans there into text, in place. */ -}}
+{{- define "tidegate.makeText" -}}
+{{- $mapping := first . }}
+{{- if kindIs "map" $mapping }}
+{{- range $key := rest . }}
+{{- $value := get $mapping $key }}
+{{- if has (kindOf $value) (list "int64" "float64" "bool") }}{{ $_ := set $mapping $key (toJson $value) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* An entry of `secrets`, as JSON. */ -}}
+{{- define "tidegate.secret" -}}
+{{- $secret := deepCopy (. | default dict) }}
+{{- include "tidegate.makeText" (list $secret "name") }}
+{{- range $secret.items }}{{ include "tidegate.makeText" (list . "key" "path") }}{{ end }}
+{{- toJson $secret }}
+{{- end }}
+
+{{- define "tidegate.serviceAccountName" -}}
+{{ include "tidegate.name" .Values.serviceAccount.name | default (ternary .Release.Name "" (not (empty .Values.serviceAccount.create))) }}
 {{- end }}

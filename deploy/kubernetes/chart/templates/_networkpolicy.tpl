@@ -4,7 +4,7 @@
 {{- if $policy.enabled }}
 {{- if eq (include "tidegate.formerPolicyScope" .) "release" -}}
 release
-{{- else if and (include "tidegate.deploymentLabels" .) (ne (toString $policy.name) .Release.Name) -}}
+{{- else if and (include "tidegate.deploymentLabels" .) (ne (include "tidegate.name" $policy.name) .Release.Name) -}}
 deployment
 {{- else if or .Values.deployment (ne (toString $policy.enabled) "auto") (omit $policy "enabled" | values | compact) -}}
 release
@@ -67,7 +67,7 @@ tidegate/deployment: "true"
 {{- end }}
 {{- end }}
 {{- range concat $ports (toStrings .Values.networkPolicy.kafkaPorts) | uniq }}
-- port: {{ . }}
+- port: {{ ternary . (quote .) (regexMatch "^[0-9]+$" .) }}
 {{- else }}
 {{- fail "set networkPolicy.kafkaPorts to the ports of the brokers, since config.cluster.bootstrap_servers does not show them" }}
 {{- end }}

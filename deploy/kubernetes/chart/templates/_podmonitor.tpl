@@ -13,7 +13,8 @@ cannot see the keys of a Secret without `items`, so such a Secret counts only if
 {{- $named := list }}
 {{- $possible := list }}
 {{- if and (ne $path $file) (not (contains "${" $path)) }}
-{{- range $secret := .Values.secrets }}
+{{- range .Values.secrets }}
+{{- $secret := include "tidegate.secret" . | fromJson }}
 {{- range $secret.items }}
 {{- if eq (toString .path | clean) $path }}
 {{- $named = append $named (dict "name" $secret.name "key" .key) }}

@@ -1,10 +1,15 @@
 {{- /* The sidecar, for `initContainers` of any pod; its volume is `tidegate.volume`. */ -}}
 {{- define "tidegate.container" -}}
 name: tidegate
-image: {{ .Values.image }}
+image: {{ include "tidegate.name" .Values.image | quote }}
 restartPolicy: Always
 args: [run, --config, /etc/tidegate/sidecar.yaml]
-{{- $env := .Values.env | default list }}
+{{- $env := .Values.env | default list | deepCopy }}
+{{- range $env }}{{ include "tidegate.makeText" (list . "name" "value") }}{{ end }}
+{{- /* With `[::]` in the configuration, an image up to 0.7.0 would lose IPv4. Such an image ignores the variable. */}}
+{{- if not (.Values.config.admin | default dict).bind }}
+{{- $env = prepend $env (dict "name" "TIDEGATE_ADMIN_BOTH_FAMILIES" "value" "true") }}
+{{- end }}
 {{- if include "tidegate.prefersFileBrokers" . }}
 {{- $env = prepend $env (dict "name" "TIDEGATE_PREFER_FILE_BROKERS" "value" "true") }}
 {{- end }}
@@ -49,7 +54,7 @@ projected:
   sources:
     - configMap: {name: {{ .Release.Name }}-tidegate}
     {{- range .Values.secrets }}
-    - secret: {{ toJson . }}
+    - secret: {{ include "tidegate.secret" . }}
     {{- end }}
 {{- else }}
 configMap: {name: {{ .Release.Name }}-tidegate}
@@ -78,10 +83,10 @@ projected:
     - downwardAPI:
         items: [{path: sidecar.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}]
     {{- range .Values.secrets }}
-    - secret: {{ toJson . }}
+    - secret: {{ include "tidegate.secret" . }}
     {{- end }}
 {{- end }}
 
 {{- define "tidegate.labels" -}}
-{app.kubernetes.io/instance: {{ .Release.Name }}}
+{app.kubernetes.io/instance: {{ quote .Release.Name }}}
 {{- end }}

@@ -2,7 +2,7 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
@@ -14,24 +14,27 @@ spec:
       annotations:
         {{- merge (include "tidegate.annotations" . | fromYaml) (include "tidegate.texts" .Values.podAnnotations | fromYaml) | toYaml | nindent 8 }}
     spec:
-      {{- if or .Values.serviceAccount.name .Values.serviceAccount.create }}
-      serviceAccountName: {{ .Values.serviceAccount.name | default .Release.Name }}
+      {{- with include "tidegate.serviceAccountName" . }}
+      serviceAccountName: {{ quote . }}
       {{- end }}
       automountServiceAccountToken: {{ .Values.serviceAccount.automountToken }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- range ternary . (list .) (kindIs "slice" .) }}
-        - {{ ternary . (dict "name" (toString .)) (kindIs "map" .) | toJson }}
+        - {{ include "tidegate.secret" (ternary . (dict "name" .) (kindIs "map" .)) }}
         {{- end }}
       {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- include "tidegate.texts" . | nindent 8 }}
       {{- end }}
-      {{- range $key := list "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" }}
+      {{- range $key := list "tolerations" "affinity" "topologySpreadConstraints" }}
       {{- with get $.Values $key }}
       {{- dict $key . | toYaml | nindent 6 }}
       {{- end }}
+      {{- end }}
+      {{- with include "tidegate.name" .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
       {{- end }}
       # The application's own time, then the sidecar's drain.
       terminationGracePeriodSeconds: {{ add 35 (div (dig "drain_timeout_ms" 30000 (.Values.config.limits | default dict)) 1000) }}

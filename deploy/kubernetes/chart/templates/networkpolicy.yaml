@@ -2,20 +2,20 @@
 {{- if $scope }}
 {{- /* Beside other charts, the release's name may be that of the application's own policy, and only one would remain. */}}
 {{- $alone := and .Values.deployment (eq (include "tidegate.isDependency" .) "") }}
-{{- $name := .Values.networkPolicy.name | default (ternary .Release.Name (print .Release.Name "-tidegate") (not (empty $alone))) }}
+{{- $name := include "tidegate.name" .Values.networkPolicy.name | default (ternary .Release.Name (print .Release.Name "-tidegate") (not (empty $alone))) }}
 {{- $own := ternary (include "tidegate.deploymentLabels" .) "" (eq $scope "deployment") | fromYaml }}
 {{- with .Values.networkPolicy }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
 spec:
   podSelector:
     matchLabels:
       {{- merge (include "tidegate.labels" $ | fromYaml) $own (include "tidegate.texts" .podLabels | fromYaml) | toYaml | nindent 6 }}
   policyTypes: [Ingress, Egress]
   ingress:
-    - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ .monitoringNamespace | default "monitoring" }}}}}]
+    - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ include "tidegate.name" .monitoringNamespace | default "monitoring" | quote }}}}}]
       ports: [{port: {{ include "tidegate.adminPort" $ }}}]
     {{- with .ingress }}
     {{- toYaml . | nindent 4 }}
@@ -23,10 +23,11 @@ spec:
   egress:
     - ports:
         {{- include "tidegate.kafkaPorts" $ | trim | nindent 8 }}
-      {{- if or .kafkaNamespace .kafkaCidrs }}
+      {{- $kafkaNamespace := include "tidegate.name" .kafkaNamespace }}
+      {{- if or $kafkaNamespace .kafkaCidrs }}
       to:
-        {{- with .kafkaNamespace }}
-        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ . }}}}
+        {{- with $kafkaNamespace }}
+        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote . }}}}
         {{- end }}
         {{- range .kafkaCidrs }}
         - ipBlock: {cidr: {{ quote . }}}

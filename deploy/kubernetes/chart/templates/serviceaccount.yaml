@@ -2,6 +2,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Values.serviceAccount.name | default .Release.Name }}
-  annotations: {{ toJson .Values.serviceAccount.annotations }}
+  name: {{ include "tidegate.serviceAccountName" . | quote }}
+  annotations:
+    {{- include "tidegate.texts" .Values.serviceAccount.annotations | nindent 4 }}
 {{- end }}
