@@ -1,28 +1,31 @@
 """Ends the connections of clients for an upgrade, so that no broker can stop the clients of the others for long.
 
-    serving    wait for slow requests, and for brokers that are slow to take records; refuse after `POSTPONE_S`
-    paused     new connections queue at the ports, and the others end; if that takes `PAUSE_S`, back to serving
+    serving    wait for slow requests, and for brokers that are slow with records; refuse after `POSTPONE_S`
+    paused     new connections queue at the ports, and `quiet_closer` ends the others; if that fails, back to serving
 
-Nothing that a client has handed over is dropped for an upgrade.
+Nothing that a client has handed over is dropped for an upgrade. No connection is closed while its client waits for the
+response to a Produce, because the client would write the records again. At a broker that hangs for good, that wait ends
+when the client gives up its request.
 """
 
 import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final
 
-from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import broker_name
+from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
 from tidegate.sidecar.net.clients.drain import has_pending_writes, until
 from tidegate.sidecar.net.clients.listener import Listener
+from tidegate.sidecar.net.clients.quiet_closer import QuietCloser, oldest_produce_ms, oldest_request_ms
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle, Delivery
 
 log = logging.getLogger("tidegate.upgrade")
 
 POSTPONE_S: Final = 120.0
-"""How long an upgrade waits for records with `acks=0` to reach their broker."""
+"""How long an upgrade waits for brokers to take records and to acknowledge them."""
 DELIVERY_S: Final = 1.0
 """A broker is slow if it takes longer for the records that have arrived so far."""
 SLOW_REQUESTS_S: Final = 4.0
@@ -30,17 +33,21 @@ SLOW_REQUESTS_S: Final = 4.0
 SLOW_REQUEST_MS: Final = 100.0
 """A request that has been in flight for longer is slow, such as a JoinGroup."""
 STUCK_PRODUCE_MS: Final = 3000.0
-"""A Produce that has been in flight for longer would not get its response in the pause, and be written twice."""
-STUCK_PRODUCES_S: Final = 30.0
-"""How long an upgrade waits for those: the default `request.timeout.ms`, after which clients send them again anyway."""
+"""A broker is slow if a Produce has been in flight for longer: the next one would get no response in the pause."""
+SLOW_BROKER_S: Final = 10.0
+"""How long such a broker still counts as slow. Meanwhile a pause begins only while the broker has no Produce."""
 PAUSE_S: Final = 4.5
 """The limit of the pause in this process; the next one needs a second or two more."""
 NEW_CLIENTS_S: Final = 0.25
-"""How much of it the clients that were accepted last get to have a response, and to log in."""
+"""Until when, from the start of the pause, the clients that were accepted last may have a response, and log in."""
+QUIET_CLIENTS_S: Final = 0.75
+"""Until when busy clients are served, so that their connections may become quiet."""
 RESPONSES_S: Final = 3.0
-"""How much of it responses get."""
+"""Until when responses are waited for."""
 LATE_RESPONSES_S: Final = 1.0
 """The same if slow requests were waited for in vain."""
+ACKNOWLEDGEMENTS_S: Final = 4.0
+"""Until when the responses to Produce are waited for. If a response is still missing, the pause has failed."""
 RETRY_S: Final = 10.0
 """How long clients are served at least, before they are paused again."""
 _POLL_S: Final = 0.1
@@ -65,6 +72,8 @@ class HandOver:
         self._check = check
         self._now_s = asyncio.get_running_loop().time
         self._began_s = self._now_s()
+        # When each broker was last seen with a stuck Produce.
+        self._stuck_s: dict[NodeId, float] = {}
 
     async def run(self) -> None:
         """Returns when the ports are paused, all clients are closed, and their records are delivered.
@@ -73,7 +82,7 @@ class HandOver:
             UpgradeRefused: clients are served as before, and so they are if it is cancelled.
         """
         while True:
-            is_calm = await until(self._no_request_is_slow, SLOW_REQUESTS_S)
+            is_calm = await until(partial(self._is_calm, self._driver.now_ms()), SLOW_REQUESTS_S)
             if why := await self._obstacle():
                 await self._postpone(why, self._obstacle)
             elif why := await self._pause(RESPONSES_S if is_calm else LATE_RESPONSES_S):
@@ -83,13 +92,21 @@ class HandOver:
 
     # While clients are served
 
-    def _no_request_is_slow(self) -> bool:
+    def _is_calm(self, began_ms: float) -> bool:
+        """Returns whether no request is slow, and every Produce from before ``began_ms`` has its response.
+
+        Only its response shows that a recent Produce is quick. Finding that out in the pause would stop all clients.
+        """
+        if self._slow_acknowledgement():
+            return False
         since_ms = self._driver.now_ms() - SLOW_REQUEST_MS
-        return all(_oldest_request_ms(client) > since_ms for client in self._driver.clients)
+        return all(
+            oldest_request_ms(client) > since_ms and oldest_produce_ms(client) > began_ms
+            for client in self._driver.clients
+        )
 
     async def _obstacle(self) -> str:
         """Returns why a pause would take too long or do harm; empty if it would not."""
-        driver = self._driver
         due = {upstream: upstream.delivered_bytes + size for upstream, size in self._undelivered().items()}
 
         def slow() -> list[Delivery]:
@@ -97,12 +114,26 @@ class HandOver:
 
         if not await until(lambda: not slow(), DELIVERY_S):
             return _slow_to_read(slow()[0])
-        if self._now_s() < self._began_s + STUCK_PRODUCES_S:
-            since_ms = driver.now_ms() - STUCK_PRODUCE_MS
-            for client in driver.clients:
-                if client.is_open and _oldest_request_ms(client, only=ApiKey.PRODUCE) < since_ms:
-                    return f"{broker_name(client.upstream.node_id)} is slow to acknowledge records"
-        return ""
+        return self._slow_acknowledgement()
+
+    def _slow_acknowledgement(self, stuck_ms: float | None = None) -> str:
+        """Notes the brokers with a stuck Produce, and names a slow broker that has any Produce; empty if none has.
+
+        Args:
+            stuck_ms: the age from which a Produce is stuck, instead of `STUCK_PRODUCE_MS`.
+        """
+        since_ms = self._driver.now_ms() - (STUCK_PRODUCE_MS if stuck_ms is None else stuck_ms)
+        why = ""
+        for client in self._driver.clients:
+            arrived_ms = oldest_produce_ms(client)
+            if arrived_ms <= since_ms:
+                self._stuck_s[client.upstream.node_id] = self._now_s()
+            if arrived_ms < math.inf and self._has_slow_broker(client):
+                why = f"{broker_name(client.upstream.node_id)} is slow to acknowledge records"
+        return why
+
+    def _has_slow_broker(self, client: ClientHandle) -> bool:
+        return self._now_s() < self._stuck_s.get(client.upstream.node_id, -math.inf) + SLOW_BROKER_S
 
     def _undelivered(self) -> dict[Delivery, int]:
         """Returns how many bytes of producers with `acks=0` wait for each upstream connection, if any do."""
@@ -134,30 +165,39 @@ class HandOver:
     async def _pause(self, responses_s: float) -> str:
         """Ends all connections; returns what that has left unfinished, and then the ports accept again."""
         why = "it was interrupted"
+        closer = QuietCloser(self._driver)
         for listener in self._listeners:
             listener.pause()
         try:
-            why = await self._end_connections(responses_s)
+            why = await self._end_connections(closer, responses_s)
         finally:
+            closer.resume()
             for listener in self._listeners if why else ():
                 listener.resume()
         return why
 
-    async def _end_connections(self, responses_s: float) -> str:
-        driver, paused_s = self._driver, self._now_s()
+    async def _end_connections(self, closer: QuietCloser, responses_s: float) -> str:
+        driver = self._driver
+        paused_s = self._now_s()
 
         def all_are_set_up() -> bool:
             is_new = (client.awaits_first_response() or client.connection.awaits_login for client in driver.clients)
             return not (any(listener.acceptor.pending for listener in self._listeners) or any(is_new))
 
-        def drain_clients() -> bool:
-            """Returns whether all clients are drained."""
-            for client in driver.clients:
-                client.drain("drained")
-                # A fetch may wait seconds for records, and is repeated at no cost.
-                if client.connection.in_flight and _oldest_request_ms(client) == math.inf:
-                    client.close("drained")
+        def close_quiet_clients() -> bool:
+            """Returns whether all connections are closed."""
+            closer.close_quiet()
             return not any(client.is_delivering or not client.closing() for client in driver.clients)
+
+        def stop_clients() -> bool:
+            """Returns the same, and also stops the clients whose handshake has ended only now."""
+            closer.stop(driver.clients)
+            return close_quiet_clients()
+
+        def close_producers() -> bool:
+            """Returns whether no producer is left."""
+            stop_clients()
+            return not closer.has_producers
 
         def is_delivering() -> bool:
             found: list[ClientHandle | Delivery] = [client for client in driver.clients if client.is_delivering]
@@ -165,31 +205,25 @@ class HandOver:
 
         def close_clients() -> bool:
             """Returns whether their records are delivered, and their writes proven."""
-            for client in driver.clients:
-                client.close("shutdown")
-            return not (is_delivering() or has_pending_writes(driver))
+            closer.close_all()
+            return not (closer.has_producers or is_delivering() or has_pending_writes(driver))
 
+        # A broker that is slow or silent must not get another Produce, whose response would come too late.
+        is_silent = driver.core.cluster.is_silent
+        closer.stop(each for each in driver.clients if self._has_slow_broker(each) or is_silent(each.upstream.node_id))
         await until(all_are_set_up, NEW_CLIENTS_S)
-        await until(drain_clients, paused_s + responses_s - self._now_s())
+        await until(close_quiet_clients, paused_s + QUIET_CLIENTS_S - self._now_s())
+        await until(stop_clients, paused_s + responses_s - self._now_s())
+        await until(close_producers, paused_s + ACKNOWLEDGEMENTS_S - self._now_s())
+        if why := self._slow_acknowledgement(stuck_ms=0):
+            return why
         await until(close_clients, paused_s + PAUSE_S - self._now_s())
         # A broker need not have closed its side, if its kernel has everything.
         writing = [each.upstream for each in driver.clients if each.sent_acks_zero and not each.closing()]
         for upstream in (*self._undelivered(), *writing):
             return _slow_to_read(upstream)
-        return await self._unfinished_write()
+        return self._slow_acknowledgement(stuck_ms=0) or await self._unfinished_write()
 
 
 def _slow_to_read(upstream: Delivery) -> str:
     return f"{broker_name(upstream.node_id)} is slow to read records with acks=0"
-
-
-def _oldest_request_ms(client: ClientHandle, only: ApiKey | None = None) -> float:
-    """Returns when the oldest request in flight arrived, of ``only`` or else of any API but Fetch; infinite if none."""
-    return min(
-        (
-            each.arrived_ms
-            for each in client.connection.track_all_exchanges()
-            if (each.request.api_key != ApiKey.FETCH if only is None else each.request.api_key == only)
-        ),
-        default=math.inf,
-    )

@@ -8,7 +8,8 @@ import pytest
 
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to, sleep_until
 from tests.support.waiting import until
-from tests.unit.sidecar.net.brokers.network import amend
+from tests.unit.sidecar.net.brokers.network import amend, delay
+from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import (
     ACKS_ONE,
     ACKS_ZERO,
@@ -25,11 +26,17 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
 
 SLOW_TO_READ = "broker 1 is slow to read records with acks=0"
+SLOW_TO_ACKNOWLEDGE = "broker 1 is slow to acknowledge records"
 SLOW_TO_ACT = "a broker is slow to act on a metadata write"
 
 
 def postponed(left_s, why):
     return f"upgrade postponed for up to {left_s} s, the running version keeps serving: {why}"
+
+
+def acknowledged(producer):
+    """Returns how many responses a client has had after its ApiVersions."""
+    return len(producer.responses) - 1
 
 
 def upgrade_log(caplog):
@@ -43,9 +50,9 @@ async def test_fetch_is_not_awaited(network):
         await sidecar.connect()
         await sleep_until(5)
         await sidecar.app.hand_over()
-        assert consumer.closed_s == about(5, 0.01)
         assert elapsed_s() == about(5)
         await sidecar.running
+        assert consumer.closed_s == about(5.1, 0.03)
         assert sidecar.close_causes == {"drained": 2}
 
 
@@ -85,31 +92,128 @@ async def test_stuck_produce_postpones(network, caplog, age_s, is_stuck):
     assert ["broker 1 is slow to acknowledge records" in line for line in upgrade_log(caplog)] == [True] * is_stuck
 
 
+@pytest.mark.parametrize("response_s", [5, 45, 110])
 @in_simulated_time
-async def test_stuck_produce_gets_30_s(network):
+async def test_slow_produce_is_answered(network, caplog, response_s):
+    """The Produce is too recent to look slow, and yet nobody is paused for it."""
     async with simulated(network) as sidecar:
-        producer = await sidecar.waiting_client(ACKS_ONE, 99)
-        await sleep_until(1)
+        idle = await sidecar.connect(2)
+        producer = await sidecar.waiting_client(ACKS_ONE, response_s)
         await sidecar.app.hand_over()
         await sidecar.running
-        assert producer.closed_s == about(1 + 30 + 4 + 1)
+        assert acknowledged(producer) == 1
+        assert idle.closed_s == about(response_s + 0.1)
+    assert upgrade_log(caplog) == [postponed(116, SLOW_TO_ACKNOWLEDGE)]
 
 
 @in_simulated_time
-async def test_stuck_produce_limit_is_exact(network):
-    resumed_s = []
+async def test_hung_produce_refuses_upgrade(network):
+    async with simulated(network) as sidecar:
+        idle = await sidecar.connect(2)
+        producer = await sidecar.waiting_client(ACKS_ONE, 999)
+        with pytest.raises(UpgradeRefused, match=f"^after 120 s, {SLOW_TO_ACKNOWLEDGE}$"):
+            await sidecar.app.hand_over()
+        assert elapsed_s() == about(120)
+        assert (producer.closed_s, idle.closed_s) == (None, None)
 
-    async def check():
-        resumed_s.append(elapsed_s())
+
+@in_simulated_time
+async def test_hung_produce_is_awaited_until_client_gives_up(network):
+    async with simulated(network) as sidecar:
+        idle = await sidecar.connect(2)
+        producer = await sidecar.waiting_client(ACKS_ONE, 999)
+        at(50, producer.close)
+        await sidecar.app.hand_over()
+        await sidecar.running
+        assert 50 < idle.closed_s < 55
+
+
+@in_simulated_time
+async def test_slow_producer_is_closed_between_requests(network):
+    async def produce():
+        while producer.closed_s is None:
+            await producer.ask(ACKS_ONE)
+            await asyncio.sleep(0.2)
 
     async with simulated(network) as sidecar:
-        await sidecar.waiting_client(ACKS_ONE, 99)
-        await sleep_until(1.12)
-        skip_to(1.125)
-        # Skipping a whole polling interval makes the next poll fall exactly on the limit.
-        at(31.02, skip_to, 31.125)
-        await sidecar.app.hand_over(check)
-    assert resumed_s == [about(31.125, 0.01)]
+        producer = await sidecar.connect()
+        delay(sidecar.brokers[1], ApiKey.PRODUCE, 5)
+        producing = asyncio.create_task(produce())
+        await asyncio.sleep(0.01)
+        await sidecar.app.hand_over()
+        await producing
+        assert acknowledged(producer) == sidecar.produced() == 1
+
+
+@in_simulated_time
+async def test_broker_stalls_in_pause(network, caplog):
+    """The producer keeps its connection, and the request that was held back is forwarded after all."""
+    async with simulated(network) as sidecar:
+        producer = await sidecar.connect()
+        await producer.ask(ACKS_ONE)
+        await sleep_until(1)
+        at(1.05, producer.upstream.stall)
+        at(1.06, producer.transport.write, ACKS_ONE)
+        at(3, producer.transport.write, ACKS_ONE)
+        at(80, producer.upstream.transmit)
+        await sidecar.app.hand_over()
+        await sidecar.running
+        assert acknowledged(producer) == sidecar.produced() == 3
+    assert SLOW_TO_ACKNOWLEDGE in upgrade_log(caplog)[0]
+
+
+@pytest.mark.parametrize("is_aligned", [True, False], ids=["whole requests", "reads end within a request"])
+@pytest.mark.parametrize("records_bytes", [10, 70_000], ids=["small", "streamed"])
+@in_simulated_time
+async def test_busy_producer_prevents_nothing(network, caplog, records_bytes, is_aligned):
+    """The producer has a request in flight at every moment, and each is acknowledged after 50 ms."""
+    topics = [{"name": "orders", "partition_data": [{"records": bytes(records_bytes)}]}]
+    data = request(ApiKey.PRODUCE, 9, 7, {"acks": 1, "topic_data": topics})
+    cut = 0 if is_aligned else len(data) - 5
+
+    async def produce():
+        producer.transport.write(data + data[:cut])
+        while producer.closed_s is None:
+            producer.transport.write(data[cut:] + data[:cut])
+            await asyncio.sleep(0.025)
+
+    async with simulated(network) as sidecar:
+        producer = await sidecar.connect()
+        delay(sidecar.brokers[1], ApiKey.PRODUCE, 0.025)
+        producing = asyncio.create_task(produce())
+        await sleep_until(1)
+        await sidecar.app.hand_over()
+        assert elapsed_s() == about(1 + 0.75 + 0.05 + 0.1)
+        await sidecar.running
+        await producing
+        assert acknowledged(producer) == sidecar.produced() > 30
+    assert upgrade_log(caplog) == []
+
+
+@in_simulated_time
+async def test_incomplete_produce_postpones_nothing(network, caplog):
+    topics = [{"name": "orders", "partition_data": [{"records": bytes(70_000)}]}]
+    async with simulated(network) as sidecar:
+        producer = await sidecar.connect()
+        await producer.send(request(ApiKey.PRODUCE, 9, 7, {"acks": 1, "topic_data": topics})[:-5])
+        await sidecar.app.hand_over()
+        assert sidecar.produced() == 0
+    assert upgrade_log(caplog) == []
+
+
+@pytest.mark.parametrize("data", [ACKS_ONE, LIST_OFFSETS], ids=["producer", "admin"])
+@in_simulated_time
+async def test_burst_is_not_cut(network, data):
+    """The client sends each request 30 ms after the last response, as in a transaction."""
+    async with simulated(network) as sidecar:
+        client = await sidecar.connect()
+        await client.ask(data)
+        upgrade = sidecar.app.hand_over()
+        for _ in range(10):
+            await asyncio.sleep(0.03)
+            assert await client.ask(data) is not None
+        await upgrade
+        assert elapsed_s() == about(0.4)
 
 
 @in_simulated_time
@@ -165,11 +269,10 @@ async def test_later_records_do_not_postpone(network, caplog):
     assert upgrade_log(caplog) == []
 
 
-@pytest.mark.parametrize("has_left", [True, False])
 @in_simulated_time
-async def test_acks_one_is_not_awaited(network, has_left):
+async def test_abandoned_produce_is_not_awaited(network):
     async with simulated(network) as sidecar:
-        await sidecar.stalled_producer(ACKS_ONE, has_left=has_left)
+        await sidecar.stalled_producer(ACKS_ONE, has_left=True)
         await sidecar.app.hand_over()
         assert elapsed_s() == about(3)
 

@@ -1,0 +1,141 @@
+"""Closes each client connection for an upgrade at a moment when the client loses least, and never over a Produce.
+
+    served     the connection is closed once it is quiet, so that no request is cut
+    stopped    no further request is forwarded; the connection is closed once the earlier requests have their responses
+
+`hand_over` decides how long each step may take. This module knows neither ports nor deadlines.
+"""
+
+import asyncio
+import math
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.net.backoff import has_left
+from tidegate.sidecar.net.closing import unread_bytes
+from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.interfaces import ClientHandle
+
+QUIET_S: Final = 0.1
+"""A connection is quiet if nothing but a Fetch has been in flight for so long.
+
+The client has then read its last response, which kafka-python would discard if it came together with the close.
+"""
+
+
+class _Silence(NamedTuple):
+    """Since when a connection has been idle, and how much its client had sent by then."""
+
+    since_s: float
+    received_bytes: int
+
+
+class QuietCloser:
+    """The client connections during one pause. Call `resume` at its end, whatever the outcome."""
+
+    def __init__(self, driver: Driver) -> None:
+        self._driver = driver
+        self._now_s = asyncio.get_running_loop().time
+        self._silences: dict[ClientHandle, _Silence] = {}
+        # The clients whose further requests are held back, each with its usual limit of requests in flight.
+        self._held: dict[ClientHandle, int] = {}
+        # The clients that have had a Produce in flight during the pause.
+        self._producers: set[ClientHandle] = set()
+
+    def stop(self, clients: Iterable[ClientHandle]) -> None:
+        """Forwards no further requests of these clients.
+
+        A producer is held instead of drained, for two reasons. A drain cannot be undone if the broker turns out to be
+        slow. A drain also reads on while a request is incomplete, which is nearly always so with a busy producer.
+        Records with `acks=0` are not held, because they have to be delivered in any case.
+        """
+        for client in clients:
+            if client.sent_acks_zero or not client.connection.is_running:
+                client.drain("drained")
+            elif client not in self._held and not client.closing():
+                self._held[client] = client.connection.in_flight_max
+                client.connection.in_flight_max = 0
+                # The relay asks the connection for its limit only while the connection has exchanges.
+                client.connection.track_all_exchanges()
+                client.update_reading()
+
+    def close_quiet(self) -> None:
+        """Closes the connections that have been idle at every call for `QUIET_S`."""
+        now_s = self._now_s()
+        for client in self._driver.clients:
+            if client.closing() or client.gets_no_responses:
+                continue
+            if oldest_produce_ms(client) < math.inf:
+                self._producers.add(client)
+            silence = self._silences.get(client)
+            if not self._is_idle(client):
+                self._silences.pop(client, None)
+            elif silence is None or silence.received_bytes != client.relay.received_bytes:
+                self._silences[client] = _Silence(now_s, client.relay.received_bytes)
+            elif now_s >= silence.since_s + QUIET_S:
+                self._close(client, "drained")
+
+    @property
+    def has_producers(self) -> bool:
+        """Whether a client that has produced during the pause still waits for a response, or for time to read it."""
+        return any(
+            oldest_produce_ms(client) < math.inf or (client in self._producers and client in self._silences)
+            for client in self._driver.clients
+            if not (client.closing() or client.gets_no_responses)
+        )
+
+    def close_all(self) -> None:
+        """Closes the connections whatever is in flight, except for a Produce."""
+        for client in self._driver.clients:
+            if oldest_produce_ms(client) == math.inf:
+                self._close(client, "shutdown")
+
+    def resume(self) -> None:
+        """Forwards the requests of the held clients again."""
+        for client in list(self._held):
+            self._restore_limit(client)
+            client.update_reading()
+
+    def _close(self, client: ClientHandle, cause: str) -> None:
+        # The ending may have to forward input that the client will not send again, so lift the hold first.
+        was_held = self._restore_limit(client)
+        client.close(cause)
+        if was_held:
+            client.update_reading()
+
+    def _restore_limit(self, client: ClientHandle) -> bool:
+        if client not in self._held:
+            return False
+        client.connection.in_flight_max = self._held.pop(client)
+        return True
+
+    def _is_idle(self, client: ClientHandle) -> bool:
+        if oldest_request_ms(client) < math.inf or client.relay.suspended:
+            return False
+        if client in self._held:
+            return True
+        # A draining client's socket is no longer read, so unread input would never leave it.
+        return not (client.half_read or (client.is_open and unread_bytes(client.transport)))
+
+
+def oldest_request_ms(client: ClientHandle) -> float:
+    """Returns when the oldest request in flight arrived; infinite if there is none.
+
+    A Fetch does not count, because it may wait seconds for records, and is repeated at no cost.
+    """
+    exchanges = client.connection.track_all_exchanges()
+    return min((each.arrived_ms for each in exchanges if each.request.api_key != ApiKey.FETCH), default=math.inf)
+
+
+def oldest_produce_ms(client: ClientHandle) -> float:
+    """Returns when the oldest Produce arrived whose records a close would duplicate; infinite if there is none."""
+    if client.closing() or client.gets_no_responses:
+        return math.inf
+    exchanges = client.connection.track_all_exchanges()
+    if client.relay.request_left and not client.sent_acks_zero:
+        # The last request is still being streamed, and a broker discards an incomplete request.
+        exchanges = exchanges[:-1]
+    oldest_ms = min((each.arrived_ms for each in exchanges if each.request.api_key == ApiKey.PRODUCE), default=math.inf)
+    # A client that has closed its side has given up on the response, as after its `request.timeout.ms`.
+    return math.inf if oldest_ms == math.inf or has_left(client.transport) else oldest_ms
