@@ -57,6 +57,8 @@ def writes_skip_brokers_for_a_reason(driver: "Driver", gave_up: GaveUp) -> None:
         case "late" | "unproven" if gave_up.node_ids == (UNLISTED,) and late.issuperset(driver.observer.watched):
             # No broker is left that could give a list in time.
             has_reason = True
+        case "unproven" if all(map(driver.observer.is_at_still_head, gave_up.node_ids)):
+            has_reason = True
         case "late":
             has_reason = late.issuperset(set(gave_up.node_ids) - {UNLISTED})
         case "stalled":

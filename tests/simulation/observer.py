@@ -23,6 +23,8 @@ from tidegate.sidecar.core.sessions.bounds import WaitReason
 _NOT_IN_EFFECT = re.compile(r"acknowledged writes were not known to be in effect on (.*)")
 _SLOW_MS = 200
 """A leader that takes longer may have been suspended, and replaced (ARCHITECTURE.md, "The lease check")."""
+_STILL_MS = 2000
+"""After so long without a record, the guarantee no longer waits for the next record to prove an effect."""
 _FETCHED_MS = 600
 """Within this time, a leader that has resumed gets a new fetch from each voter."""
 
@@ -82,6 +84,14 @@ class Observer:
         election_ms = self._world.scenario.election_ms - 1e-6
         has_succeeded = any(note.is_acknowledged and not note.has_waited(election_ms) for note in self.writes)
         return self.head_missing_ms >= election_ms and not has_succeeded
+
+    def is_at_still_head(self, node_id):
+        """Returns whether a broker's last probe found an offset that really was the head for `_STILL_MS`."""
+        commits = self._world.commits
+        position = self.positions.get(node_id, -1)
+        since_ms = max((at_ms for at_ms, offset in commits if offset <= position), default=inf)
+        until_ms = min((at_ms for at_ms, offset in commits if offset > position), default=self._world.clock.now_ms)
+        return until_ms - since_ms >= _STILL_MS
 
     def was_slow(self, node_id):
         """Returns whether a probe of this broker has ever taken long enough for the broker to count as overloaded."""

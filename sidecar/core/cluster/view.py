@@ -5,7 +5,7 @@ so nothing changes between the check and the choice.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 
 from tidegate.codec.api_keys import ApiKey
@@ -22,6 +22,7 @@ class Broker:
         up: it responds: to probes, or by rejecting the sidecar's login.
         visible: offset of the metadata image that its responses show; -1 when unknown.
         effective: ACLs, credentials and quotas up to here are applied: the last but one position that was seen.
+        is_at_still_head: no later record has come to prove that ``visible`` is applied too, see `still_log`.
         probe_sent: when the last probe with a response was sent; the positions are at least those of that time.
         former_probe_sent: the same of the last probe that found the position before ``visible``.
         learned: when ``visible`` became known; a probe that was sent later cannot find less.
@@ -39,6 +40,7 @@ class Broker:
     up: bool = False
     visible: Offset = UNKNOWN_OFFSET
     effective: Offset = UNKNOWN_OFFSET
+    is_at_still_head: bool = False
     probe_sent: Seq = NEVER
     former_probe_sent: Seq = NEVER
     learned: Seq = NEVER
@@ -59,6 +61,11 @@ class Broker:
     def is_avoided(self) -> bool:
         """Whether reads go to other brokers if they can. A broker that hangs is down, but keeps its connections."""
         return self.overloaded or not self.up
+
+    @property
+    def presumed(self) -> "Broker":
+        """The broker as it is presumed to be, without a proof: at a still head, it has applied all that it shows."""
+        return replace(self, effective=self.visible) if self.is_at_still_head else self
 
     def was_below(self, offset: Offset, since: Seq) -> bool:
         """Returns whether its present or its former position is below ``offset``, by a probe sent after ``since``."""

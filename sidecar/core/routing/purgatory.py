@@ -476,6 +476,7 @@ def _condition(broker: Broker) -> tuple[object, ...]:
         broker.incarnation,
         broker.up,
         broker.positions,
+        broker.is_at_still_head,
         broker.throttled,
         broker.overloaded,
         broker.lists_no_brokers,

@@ -1,7 +1,8 @@
 """Chooses a broker for a read that can wait no longer, although no broker is known to have caught up.
 
-A read stops waiting at its own deadline (``on_timeout``), because it delays produce or fetch, or because the sidecar
-cannot find out how far its broker is. Such responses are counted and logged as unproven. `sender` sends the read.
+A read stops waiting at its own deadline (``on_timeout``), because it delays produce or fetch, because the sidecar
+cannot find out how far its broker is, or because no later record comes to prove an effect. Such responses are counted
+and logged as unproven. `sender` sends the read.
 """
 
 from collections.abc import Iterable
@@ -17,7 +18,7 @@ from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.routing.reads.channels import Channels
-from tidegate.sidecar.core.routing.reads.decide import is_fresh
+from tidegate.sidecar.core.routing.reads.decide import Candidates, is_fresh, may_answer
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.reads.requirements import Requirements
 from tidegate.sidecar.core.routing.settings import OnTimeout
@@ -88,6 +89,28 @@ class Fallback:
             self._cluster.obstacles.other_address_used(own.node_id)
         return own
 
+    def channel_at_still_head(self, exchange: Exchange, candidates: Candidates) -> Channel | None:
+        """Returns a channel whose broker is presumed to satisfy a read, unless the level needs a proof."""
+        if self._purgatory.settings.level is Level.LINEARIZABLE or exchange.rejection:
+            return None
+        return self._presumed_fresh(candidates)
+
+    def lacks_only_next_record(self, held: HeldRead) -> bool:
+        """Returns whether a broker is presumed to satisfy a held read."""
+        return self._presumed_fresh(self._channels.candidates(held.exchange, held.bound, held.follows)) is not None
+
+    def _presumed_fresh(self, candidates: Candidates) -> Channel | None:
+        """Returns the first such channel, which is the client's own if possible; avoided brokers come last."""
+        brokers = self._cluster.view.brokers
+        channels = [
+            channel
+            for channel in candidates.connected
+            if (broker := brokers.get(channel.node_id)) is not None
+            and broker.is_at_still_head
+            and may_answer(candidates.request, candidates.bound, broker.presumed, channel)
+        ]
+        return min(channels, key=lambda channel: brokers[channel.node_id].is_avoided, default=None)
+
     def _channel_after_probe_failure(self, held: HeldRead) -> Channel | None:
         """Returns the client's own connection if a read timed out only because its broker's position is unknown."""
         own = self._own_without_proof(held.exchange, held.bound, held.follows)
@@ -157,7 +180,7 @@ class Fallback:
         connection = exchange.connection
         end_ms = exchange.eligible_ms + busy_timeout_ms
         brokers = [broker for broker in self._cluster.view.brokers.values() if _can_prove(broker)]
-        may_answer = [each for each in brokers if each.node_id == connection.node_id or not exchange.is_pinned]
+        eligible = [each for each in brokers if each.node_id == connection.node_id or not exchange.is_pinned]
         if bound.unreachable or self.withholds_reads:
             return False
         tracker = self._cluster.head_tracker
@@ -167,9 +190,9 @@ class Fallback:
         if bound.head_promised:
             is_busy = is_queued or (may_be_election and not self._cluster.head_is_refused)
         else:
-            has_caught_up = any(_has_caught_up(exchange.request, bound, each) for each in brokers)
+            has_caught_up = any(_has_caught_up(exchange.request, bound, each.presumed) for each in brokers)
             is_busy = not has_caught_up and (is_queued or may_be_election)
-        if (may_answer and is_busy) or self._awaits_slow_brokers(held):
+        if (eligible and is_busy) or self._awaits_slow_brokers(held):
             self._busy_ms = now_ms
             held.deadline_ms = min(end_ms, now_ms + PROLONGED_BY_MS)
         else:
@@ -201,8 +224,8 @@ class Fallback:
             times_ms = (cluster.position_probes.response_ms(each, self._purgatory.turn.now_ms) for each in node_ids)
             return [time_ms for time_ms in times_ms if time_ms is not None]
 
-        may_answer = [held.exchange.connection.node_id] if held.exchange.is_pinned else cluster.view.brokers
-        quickest_ms = min(response_times(may_answer), default=0.0)
+        eligible = [held.exchange.connection.node_id] if held.exchange.is_pinned else cluster.view.brokers
+        quickest_ms = min(response_times(eligible), default=0.0)
         return max([quickest_ms, *response_times(held.bound.to_probe)]) > limit_ms
 
     def after_timeout(self, held: HeldRead) -> tuple[Channel | None, Outcome]:

@@ -192,7 +192,7 @@ class HeldCoordinators(HeldResponse):
             retry_ms = min(retry_ms, check.ask())
             self._topic.was_missing |= check.was_late
             has_position = self._purgatory.cluster.has_position(broker)
-            if check.result is CheckResult.UNKNOWN and has_position and bound and not bound.is_met_by(broker):
+            if check.result is CheckResult.UNKNOWN and has_position and bound and not bound.is_met_by(broker.presumed):
                 silent.append(broker)
             elif check.result is not None:
                 del self._asking[node_id]

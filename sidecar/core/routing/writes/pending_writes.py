@@ -175,15 +175,17 @@ class PendingWrites(DelayedOperation):
 
     def _drop_proven(self) -> None:
         brokers = self.given_up.still_awaited
-        while self.writes and not self.writes[0].lacking(brokers):
+        while self.writes and not self.writes[0].still_awaited(brokers):
             if self.writes[0].lacks_list:
                 self.writes[0].request_list()
                 return
             write = self.writes.pop(0)
+            if write.lacking(brokers):
+                self.cluster.still_log.note_hindrance()
             self.overlapping.add(write)
             self.add_expired(write)
 
 
 def lacking(writes: Sequence[Write], brokers: Iterable[Broker]) -> list[Broker]:
-    """Returns the brokers at which any of these writes is not proven."""
-    return [broker for broker in brokers if not all(write.is_proven_at(broker) for write in reversed(writes))]
+    """Returns the brokers at which any of these writes is neither proven nor presumed."""
+    return [broker for broker in brokers if any(write.still_awaited([broker]) for write in reversed(writes))]

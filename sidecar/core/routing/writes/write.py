@@ -124,6 +124,21 @@ class Write(DelayedOperation):
         """Returns whether the present process of a broker is known to have the write."""
         return not self.lacking([broker])
 
+    def still_awaited(self, brokers: Iterable[Broker]) -> list[Broker]:
+        """Returns the brokers at which the write is not proven, and for which waiting may bring a proof."""
+        return [each for each in self.lacking(brokers) if not self.is_presumed_at(each)]
+
+    def is_presumed_at(self, broker: Broker) -> bool:
+        """Returns whether only a later record could prove the write at a broker, and none comes (`cluster.still_log`).
+
+        A check in progress knows better: a broker may take many seconds to create the logs of new topics.
+        """
+        if not broker.is_at_still_head:
+            return False
+        verifier = self._verifiers.get(broker.node_id)
+        is_checked = verifier is not None and verifier.result is None
+        return not is_checked and self.bound.is_met_by(broker.presumed)
+
     @property
     def has_passed_checks(self) -> bool:
         """Whether the checks have proven the write at any broker."""
@@ -313,7 +328,7 @@ class Write(DelayedOperation):
             self._wanted.clear()
         wanted = [brokers[node_id] for node_id in self._wanted if node_id in brokers]
         retry_ms = self.send_checks(self, self.lacking(wanted))
-        behind = self.lacking(wanted)
+        behind = self.still_awaited(wanted)
         if not behind:
             self.on_expiration()
             return

@@ -347,12 +347,12 @@ def test_broker_that_shows_everything_is_never_stuck() -> None:
     talk = conversation(Barrier.EFFECTIVE, brokers=1)
     client = talk.client(1)
     changes_config(talk, client)
-    talk.head(quorum(10))
+    assert talk.head(quorum(11)) + talk.shows(1, 11) == []
     assert talk.wait(3000)[0] == "IncrementalAlterConfigs gives up 1: late", "no later record proved the effect"
     changes_config(talk, client)
-    assert talk.head(quorum(11)) == []
-    assert talk.shows(1, 11) == []
-    assert talk.shows(1, 12) == CONFIGS_PROVEN
+    assert talk.head(quorum(12)) == []
+    assert talk.shows(1, 12) == []
+    assert talk.shows(1, 13) == CONFIGS_PROVEN
 
 
 def test_shorter_timeout_applies_to_held_writes() -> None:
