@@ -4,7 +4,7 @@ import logging
 
 import pytest
 
-from tests.support.simulated_time import in_simulated_time
+from tests.support.simulated_time import at, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import amend, wait
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import METADATA, simulated
@@ -31,6 +31,8 @@ def column(sidecar, path, field):
 async def test_given_up_until_caught_up(network, caplog):
     caplog.set_level(logging.INFO, "tidegate")
     async with simulated(network) as sidecar:
+        # The next record proves the write at broker 1.
+        at(0.5, lambda: sidecar.cluster.commit(seen_by=(1,)))
         await sidecar.create_topic()
         assert sidecar.brokers[2].position < sidecar.cluster.offset
         assert column(sidecar, "/brokers", "given_up") == [False, True]
