@@ -9,6 +9,7 @@ from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, without_stand_ins
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.still_log import STILL_LOG
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 
 NO_POSITION: Final = "no metadata position is reported; only Apache Kafka in KRaft mode has one"
@@ -93,6 +94,8 @@ def obstacle_of(cluster: Cluster, node_id: NodeId) -> str | None:
         return STANDSTILL
     if broker.throttled:
         return THROTTLED
+    if cluster.still_log.is_hindrance(broker):
+        return STILL_LOG
     return OTHER_ADDRESS if obstacles.has_other_address(node_id) else None
 
 
