@@ -15,11 +15,12 @@ Knows nothing of sessions: which session a client belongs to shows only in its f
 from enum import IntEnum
 from itertools import groupby
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
-from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, is_bootstrap
 from tidegate.sidecar.core.cluster.lateness.lag import LARGE_MS
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 
@@ -42,6 +43,14 @@ class Condition(IntEnum):
     """A bootstrap server that stands in for the brokers until they are known."""
 
 
+class _Needed(NamedTuple):
+    """The highest position when one incarnation of a broker got a client, whose reads may wait for that position."""
+
+    incarnation: int
+    offset: Offset
+    since_ms: float
+
+
 class BootstrapPort:
     """The turns of the brokers, shared by the bootstrap ports of all listeners."""
 
@@ -52,6 +61,7 @@ class BootstrapPort:
         # For each broker, the number of its last client.
         self._last_client: dict[NodeId, int] = {}
         self._client_count = 0
+        self._needed: dict[NodeId, _Needed] = {}
         # When each broker was probed for a client, until the broker responds.
         self._asked_ms: dict[NodeId, float] = {}
         # When the latest client arrived. Responses are judged as of then, because a busy event loop or a TLS handshake
@@ -95,11 +105,15 @@ class BootstrapPort:
         if node_id is not None:
             self._client_count += 1
             self._last_client[node_id] = self._client_count
+            broker = self._cluster.view.brokers[node_id]
+            if not self._lacks_needed(broker):
+                self._needed[node_id] = _Needed(broker.incarnation, self._cluster.highest_position, self._arrived_ms)
         return node_id
 
     def forget(self, node_id: NodeId) -> None:
         """Drops a broker that has left."""
         self._last_client.pop(node_id, None)
+        self._needed.pop(node_id, None)
 
     def _awaits_one_of(self, in_turn: list[NodeId], now_ms: float) -> bool:
         """Probes the brokers whose turn has come; returns whether a response is worth waiting for."""
@@ -137,7 +151,16 @@ class BootstrapPort:
             return Condition.FENCED
         if self._given_up.includes(node_id) or cluster.lag(broker).ms > LARGE_MS:
             return Condition.BEHIND
+        # Lags are measured from heads, so they show nothing in the first seconds after the controllers have failed.
+        if self._lacks_needed(broker) and cluster.probed_ms[node_id] > self._needed[node_id].since_ms + LARGE_MS:
+            return Condition.BEHIND
         return Condition.HEALTHY
+
+    def _lacks_needed(self, broker: Broker) -> bool:
+        needed = self._needed.get(broker.node_id)
+        if needed is None or needed.incarnation != broker.incarnation or not self._cluster.has_position(broker):
+            return False
+        return UNKNOWN_OFFSET < broker.visible < needed.offset
 
     def _place(self, node_id: NodeId) -> tuple[int, NodeId]:
         return self._last_client.get(node_id, 0), node_id

@@ -80,6 +80,17 @@ async def test_skips_stuck_broker(network):
 
 
 @in_simulated_time
+async def test_skips_stuck_broker_without_a_head(network):
+    async with simulated(network, broker_count=3) as sidecar:
+        await wait(3)
+        keep_writing(sidecar, (2, 3))
+        for broker in sidecar.brokers.values():
+            ignore(broker, ApiKey.DESCRIBE_QUORUM)
+        found = await brokers_of(sidecar, 12, pause_s=0.4)
+        assert 1 not in found[6:]
+
+
+@in_simulated_time
 async def test_skips_given_up_broker(network):
     consistency = {"wait_timeout_ms": 400}
     async with simulated(network, consistency=consistency) as sidecar:
