@@ -64,7 +64,7 @@ def test_unreadable_file(tmp_path: Path, name: str, reason: str) -> None:
     for read in (read_secret, read_text):
         with pytest.raises(ConfigError) as caught:
             read(path)
-        assert str(caught.value) == f"{path}: {reason}"
+        assert str(caught.value) == f"{path}: {reason}".replace("\0", "\\x00")
 
 
 def test_endless_file_is_read_up_to_the_limit() -> None:

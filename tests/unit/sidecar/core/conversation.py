@@ -192,6 +192,12 @@ class Conversation:
             self(ProbeOpened(NodeId(node_id)))
             self.probed(node_id, at)
 
+    def probe_soon(self, *node_ids: int) -> None:
+        """Has these brokers probed with the next tick, so that `shows` need not wait a second for an idle probe."""
+        for node_id in node_ids:
+            self.core.cluster.position_probes.measure(NodeId(node_id), 0)
+        self.wait(0)
+
     def shows(self, node_id: int, offset: int | None) -> list[str]:
         """A broker responds to a probe that is sent now; a response to an earlier one shows nothing new."""
         lines = []

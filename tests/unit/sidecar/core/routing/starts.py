@@ -18,6 +18,7 @@ def at_rest(talk: Conversation, *node_ids: int, at: int = 10) -> None:
     client = talk.client(node_ids[0])
     talk.request(client, METADATA)
     talk.head(quorum(at))
+    talk.probe_soon(*node_ids[1:])
     talk.shows(node_ids[0], at)
     talk.respond(talk.last[-1])
     talk.close(client)

@@ -67,9 +67,12 @@ async def test_each_routed_read(network, lines):
 @in_simulated_time
 async def test_read_on_fast_route(network, lines):
     async with simulated(network, consistency=NO_BARRIER) as sidecar:
-        await sidecar.connect(1, first=METADATA)
+        near = await sidecar.connect(1, first=METADATA)
         reader = await sidecar.connect(2, first=METADATA)
-        await sidecar.connect(1, first=METADATA)
+        await sidecar.create_topic()
+        # The first read opens a channel to broker 1, and the second leaves a promise on broker 1.
+        await reader.ask(METADATA)
+        await near.ask(METADATA)
         lines()
         sidecar.brokers[1].asked.clear()
         for _ in range(5):

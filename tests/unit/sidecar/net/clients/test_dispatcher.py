@@ -91,7 +91,9 @@ async def test_huge_gated_request_is_unread(network, tmp_path, caplog, api_key, 
         await client.send(sent)
         assert client.upstream.written == sent * is_unread
         why = f"sent a {name} request of 1048577 bytes, more than 1048576: its response may be stale"
-        assert caplog.messages == [f"connection from {SIMULATED_PEER} {why}"] * is_unread
+        # The broker cannot decode the request and closes the connection, which is logged too.
+        warnings = [line for line in caplog.messages if not line.startswith("broker 1 closed a new connection")]
+        assert warnings == [f"connection from {SIMULATED_PEER} {why}"] * is_unread
     writes = [(event["event"], event["api"], event["correlation_id"]) for event in events]
     assert writes == [("write", name, 1)] * (is_unread and name != "Metadata")
 

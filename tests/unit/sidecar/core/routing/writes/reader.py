@@ -32,6 +32,7 @@ class Reader:
         self.client = self.talk.client(1)
         self.talk.request(self.client, METADATA)
         self.talk.head(quorum(10))
+        self.talk.probe_soon(*self.talk.core.cluster.live[1:])
         self.talk.shows(1, 10)
         self.talk.respond(self.talk.last[-1])
 
