@@ -10,6 +10,8 @@ from typing import Any
 
 from tidegate.codec.error_codes import ErrorCode
 
+SCRAM = "SCRAM-SHA-256"
+_SCRAM_FIRST = re.compile(rb"n,,n=([^,]+),r=.*")
 _BEARER = re.compile(rb"n,,\x01auth=Bearer ([^\x01]+)\x01\x01")
 
 
@@ -20,6 +22,7 @@ class FakeSasl:
     Attributes:
         passwords: User to password, for PLAIN.
         tokens: Token to principal, for OAUTHBEARER.
+        scram_users: The users of SCRAM-SHA-256. The exchange has its four messages, but no proof is checked.
         lifetime_ms: The session lifetime; 0 if sessions do not expire.
         raw_responses: The responses to raw tokens after SaslHandshake v0, in order; None for no response. Without any,
             the broker closes the connection, as for a failed login.
@@ -27,6 +30,7 @@ class FakeSasl:
 
     passwords: dict[str, str] = field(default_factory=dict)
     tokens: dict[str, str] = field(default_factory=dict)
+    scram_users: tuple[str, ...] = ()
     lifetime_ms: int = 0
     raw_responses: tuple[bytes | None, ...] = (b"",)
 
@@ -35,6 +39,8 @@ class FakeSasl:
         if mechanism == "PLAIN":
             _, username, password = (*message.decode(errors="replace").split("\0"), "", "")[:3]
             return username if self.passwords.get(username) == password else None
+        if mechanism == SCRAM:
+            return next((user for user in self.scram_users if message.startswith(f"c=biws,r={user},".encode())), None)
         found = _BEARER.fullmatch(message)
         return self.tokens.get(found[1].decode()) if found else None
 
@@ -70,7 +76,7 @@ class FakeSession:
 
     def handshake(self, body: Mapping[str, Any]) -> dict[str, Any]:
         """The response to SaslHandshake."""
-        enabled = ["PLAIN", "OAUTHBEARER"]
+        enabled = ["PLAIN", "OAUTHBEARER", *([SCRAM] if self.sasl.scram_users else [])]
         self.mechanism = body["mechanism"]
         self.raw_tokens.clear()
         known = self.mechanism in enabled
@@ -80,6 +86,9 @@ class FakeSession:
     def authenticate(self, body: Mapping[str, Any]) -> dict[str, Any]:
         """The response to SaslAuthenticate."""
         message = bytes(body["auth_bytes"])
+        if self.mechanism == SCRAM and (first := _SCRAM_FIRST.fullmatch(message)):
+            # The user's name serves as the nonce, which the client's final message repeats.
+            return {"error_code": ErrorCode.NONE, "auth_bytes": b"r=" + first[1] + b",s=QQ==,i=4096"}
         found = self.sasl.principal(self.mechanism, message)
         if found is None and self.mechanism == "OAUTHBEARER" and message != b"\x01":
             return {"error_code": ErrorCode.NONE, "error_message": None, "auth_bytes": b'{"status":"invalid_token"}'}

@@ -48,11 +48,14 @@ class ProbeOpened:
 
     Attributes:
         round_trip_ms: how long the broker took for a request; with SASL, for a request after the login.
+        other_addresses: as in `PositionReceived`. If the probe connection has moved to another address of the same
+            process, no `ProbeClosed` comes before this event, and the former address is among these.
     """
 
     node_id: NodeId
     resolved_address: str = ""
     round_trip_ms: float = 0.0
+    other_addresses: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +107,7 @@ class PositionReceived:
         versions: the supported API versions, API key to (lowest, highest); None: unchanged.
         carries_state: the response header had a ConsistencyState.
         is_misdirected: the broker's address has led to another broker, so there is no ``offset``.
+        other_addresses: the resolved addresses besides that of the probe connection which have shown this position.
     """
 
     node_id: NodeId
@@ -112,6 +116,7 @@ class PositionReceived:
     versions: Mapping[int, tuple[int, int]] | None = None
     carries_state: bool = False
     is_misdirected: bool = False
+    other_addresses: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,19 +4,21 @@
 the responses go back as events. `discovery` finds the brokers. Knows nothing of clients.
 """
 
+from tidegate.config.rules import is_tls
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.actions import CheckProbe, MarkDown, Probe, ProbeHead, ResetProbe, Unwatch, Watch
-from tidegate.sidecar.core.cluster.events import ClusterDescribed
-from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.core.cluster.events import ClusterDescribed, ProbeClosed
+from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe, ProbeOwner
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.surroundings import Surroundings
 
 
-class BrokerMonitor:
+class BrokerMonitor(Surroundings):
     """The connections to all watched brokers.
 
     Attributes:
@@ -31,6 +33,8 @@ class BrokerMonitor:
         self.connector = connector
         self._brokers: dict[NodeId, BrokerProbe] = {}
         self._spare: dict[HostPort, BrokerConnection] = {}
+        # The advertised address of each broker that counters may name, also after it has left.
+        self._counted: dict[NodeId, HostPort] = {}
 
     def described(self, found: ClusterDescribed, server: HostPort, connection: BrokerConnection | None) -> None:
         """Reports the result of discovery.
@@ -41,21 +45,57 @@ class BrokerMonitor:
         """
         if connection is not None:
             self._spare[server] = connection
+        is_current = not self.cluster.lists.is_outdated(found.position, self.cluster.view)
+        displaced = self._displaced(found) if is_current else []
         try:
+            for node_id in displaced:
+                # The core keeps an unlisted broker only while that broker responds.
+                self.owner.handle(ProbeClosed(node_id, "ours"))
+                self.close_clients(node_id)
             self.owner.handle(found)
         finally:
             if (unused := self._spare.pop(server, None)) is not None:
                 unused.close()
+        if is_current:
+            self._drop_counters(found, displaced)
+
+    def _displaced(self, found: ClusterDescribed) -> list[NodeId]:
+        """Returns the fenced or unlisted brokers at whose address another broker responds."""
+        missing = self.cluster.members.missing_from(found.brokers)
+        if not missing:
+            return []
+        advertised = {HostPort(at.host, at.port) for at in found.brokers}
+        # With TLS, the name in the handshake may choose among the brokers behind one IP address.
+        listed = () if is_tls(self.connector.security.protocol) else found.brokers
+        probed = {self._brokers[at.node_id].probed_address for at in listed if at.node_id in self._brokers} - {None}
+        return [
+            broker.node_id
+            for broker in map(self._brokers.__getitem__, missing)
+            if broker.is_misdirected or broker.address.server in advertised or broker.probed_address in probed
+        ]
+
+    def _drop_counters(self, found: ClusterDescribed, displaced: list[NodeId]) -> None:
+        """Drops the counters of brokers that no longer exist. Kafka 3.9 also omits a broker that is only stopped."""
+        members = self.cluster.members
+        counters = self.owner.counters
+        advertised = {HostPort(at.host, at.port) for at in found.brokers}
+        for node_id in self._counted.keys() - members.addresses.keys() - members.fenced.keys():
+            if found.lists_fenced or node_id in displaced or self._counted[node_id] in advertised:
+                del self._counted[node_id]
+                for by_cause in (counters.probe_failures, counters.given_up):
+                    for key in [key for key in by_cause if key[0] == node_id]:
+                        del by_cause[key]
 
     def execute(self, action: Action) -> None:
         """Executes an action about probes; ignores others, and those for a broker that is no longer watched."""
         brokers = self._brokers
         match action:
             case Watch(address):
-                spare = self._spare.pop(HostPort(address.host, address.port), None)
-                brokers[address.node_id] = BrokerProbe(
-                    self.owner, self.connector, address, self.probes, spare, self._found_other_cluster
-                )
+                server = HostPort(address.host, address.port)
+                spare = self._spare.pop(server, None)
+                brokers[address.node_id] = BrokerProbe(self.owner, self.connector, address, self.probes, spare, self)
+                if not is_bootstrap(address.node_id):
+                    self._counted[address.node_id] = server
             case Unwatch(node_id) if node_id in brokers:
                 brokers.pop(node_id).close()
             case Probe(node_id, sent) if node_id in brokers:
@@ -69,8 +109,18 @@ class BrokerMonitor:
             case ResetProbe(node_id) if node_id in brokers:
                 brokers[node_id].reset_probe()
 
-    def _found_other_cluster(self, node_id: NodeId) -> None:
-        """A command has nothing to do: it has no clients, and lists the brokers for every snapshot."""
+    def probe_opened(self, node_id: NodeId, address: str) -> None:
+        """Tells the other brokers, whose names may have had this address until now."""
+        for broker in self._brokers.values():
+            if broker.node_id != node_id:
+                broker.address_taken(address)
+
+    def is_probed_for_another(self, node_id: NodeId, address: str) -> bool:
+        """Returns whether the probe connection of another broker leads to this resolved address."""
+        return any(
+            other != node_id and not is_bootstrap(other) and broker.is_probed_at(address)
+            for other, broker in self._brokers.items()
+        )
 
     def faults(self) -> list[str]:
         """Returns a clause for each broker that could not be connected to: its name, its address and the reason."""

@@ -27,10 +27,16 @@ from tidegate.sidecar.net.brokers.discovery import Discovery
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
 from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.interfaces import ClientHandle
 
 _ANSWER_BYTES_MAX: Final = 262_144
 """The longest response that `BrokerPool.call` decodes: the Metadata of some thousand partitions."""
 _NO_ANSWER: Final = {"versions": NoAnswer.UNSUPPORTED, "login": NoAnswer.LOGIN_REFUSED}
+
+
+def _address_of(client: ClientHandle) -> str | None:
+    upstream = client.connection.upstream
+    return None if upstream is None else upstream.resolved_address
 
 
 class BrokerPool(BrokerMonitor):
@@ -78,12 +84,36 @@ class BrokerPool(BrokerMonitor):
         """The same, unless the address leads to another cluster; see `BrokerProbe.client_endpoint`."""
         return await self.broker(node_id).client_endpoint()
 
-    def _found_other_cluster(self, node_id: NodeId) -> None:
+    async def other_endpoint(self, node_id: NodeId, failed: Endpoint) -> Endpoint | None:
+        """Returns where to try a connection that an endpoint has not accepted; None if there is no other."""
+        if (broker := self._brokers.get(node_id)) is None:
+            return None
+        other = await broker.address.alternative(HostPort(failed.host, failed.port))
+        return None if other is None or broker.is_closed else failed._replace(host=other.host, port=other.port)
+
+    def is_replaced(self, node_id: NodeId, silent: Endpoint) -> bool:
+        """Returns whether the broker has left an endpoint that does not answer; if not, starts to look for another."""
+        if (broker := self._brokers.get(node_id)) is None or broker.address.kept is None:
+            return False
+        if broker.address.kept != HostPort(silent.host, silent.port):
+            return True
+        broker.address.search(broker.address.kept)
+        return False
+
+    def found_other_cluster(self, node_id: NodeId) -> None:
         """Closes the clients that were faster than the check, and asks whether the cluster was formatted again."""
-        for client in self._driver.clients:
-            if client.connection.node_id == node_id:
-                client.close("broker_left")
+        self.close_clients(node_id)
         self.discovery.refresh()
+
+    def client_addresses(self, node_id: NodeId) -> set[str | None]:
+        """Returns the resolved addresses that a broker's clients use; None stands for a client that is connecting."""
+        return {_address_of(client) for client in self._driver.clients if client.connection.node_id == node_id}
+
+    def close_clients(self, node_id: NodeId, address: str | None = None) -> None:
+        """Closes a broker's clients at one resolved address, or at all, because they have reached another broker."""
+        for client in self._driver.clients:
+            if client.connection.node_id == node_id and address in (None, _address_of(client)):
+                client.close("broker_left")
 
     async def call(
         self, node_id: NodeId, api_key: int, body: Mapping[str, Any], identity: Identity = OWN

@@ -1,17 +1,15 @@
 """The sidecar's own connections to one broker: one for probes, and one for DescribeQuorum.
 
 The probe connection stays open while the broker is watched. DescribeQuorum has its own, opened on demand: a broker
-handles the requests of a connection in order, and this one blocks while the active controller hangs. All connections
-use the same resolved address, so that a probed position holds for all of them (ARCHITECTURE.md, "Routing").
+handles the requests of a connection in order, and this one blocks while the active controller hangs. `broker_address`
+says where connections go, and when the probe connection has to move. `other_addresses` looks after clients elsewhere.
 """
 
 import asyncio
 import contextlib
 import logging
-import socket
-from collections.abc import Callable, Coroutine, Set
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from ipaddress import ip_address
 from typing import Any, Final, Protocol
 
 from tidegate.codec.api_keys import ApiKey
@@ -31,13 +29,14 @@ from tidegate.sidecar.core.cluster.events import (
 )
 from tidegate.sidecar.core.cluster.guarantee import NO_SECOND_CONNECTION
 from tidegate.sidecar.core.cluster.head import CONTROLLER_ERRORS, METADATA_LOG, REFUSALS, QuorumDescription, error_of
-from tidegate.sidecar.core.cluster.ids import NodeId, Seq, broker_name
+from tidegate.sidecar.core.cluster.ids import Seq, broker_name
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED, can_carry, state_in
 from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
+from tidegate.sidecar.net.brokers.broker_address import BrokerAddress
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import (
     CLOSED,
@@ -51,7 +50,9 @@ from tidegate.sidecar.net.brokers.description import cluster_id_in, describe, id
 from tidegate.sidecar.net.brokers.early_closes import warn_of_early_close
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.node_check import NodeCheck
+from tidegate.sidecar.net.brokers.other_addresses import OtherAddresses
 from tidegate.sidecar.net.brokers.probe_trial import ProbeTrial
+from tidegate.sidecar.net.brokers.surroundings import Surroundings
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.unpatched import random, time
@@ -64,23 +65,6 @@ FIRST_CHECK_S: Final = 0.5
 """How long a client waits at most for the first check of its broker's cluster id."""
 SPREAD_S: Final = 5.0
 """Idle sidecars spread their logins to a broker that has joined or returned over this time."""
-
-
-def is_own(own: Set[tuple[str, int]], host: str, port: int) -> bool:
-    """Returns whether an IP address and port lead to one of the addresses that the sidecar itself listens on."""
-    return any(
-        own_port == port and (own_host == host or (ip_address(own_host).is_unspecified and _is_local(host)))
-        for own_host, own_port in own
-    )
-
-
-def _is_local(host: str) -> bool:
-    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as local:
-        try:
-            local.bind((host, 0))
-        except OSError:
-            return False
-    return True
 
 
 class ProbeOwner(Protocol):
@@ -106,9 +90,9 @@ class BrokerProbe:
 
     Args:
         spare: a connection to this broker that has logged in.
-        on_other_cluster: called whenever a broker of another cluster has responded at its address.
 
     Attributes:
+        address: where its new connections go.
         fault: why the broker is down; None while it responds, or a closed probe connection is being replaced.
         timeout_ms: that of a probe.
         name: its node id and advertised address, for messages.
@@ -121,7 +105,7 @@ class BrokerProbe:
         address: Address,
         probes: ProbeSchedule,
         spare: BrokerConnection | None,
-        on_other_cluster: Callable[[NodeId], None] = lambda _node_id: None,
+        surroundings: Surroundings | None = None,
     ) -> None:
         self.node_id = address.node_id
         self.timeout_ms = probes.cluster.probe_settings.timeout_ms
@@ -133,17 +117,20 @@ class BrokerProbe:
         self._subject = broker_name(address.node_id)
         self._owner = owner
         self._connector = connector
-        self._resolved: HostPort | None = None
+        self._surroundings = surroundings or Surroundings()
+        self.address = BrokerAddress(self._server, connector, owner.own_addresses, self)
+        self._others = OtherAddresses(self.node_id, self._surroundings, self._open_for_clients, self.start_task)
         self._was_tried = asyncio.Event()
         self._cluster = probes.cluster
         self._first_attempt_ended = asyncio.Event()
         # The port is back after all brokers were down, so the cluster may have been formatted again.
         self._may_be_new_cluster = False
         self._other_cluster: str | None = None
-        self._on_other_cluster = on_other_cluster
         self._probe_connection: BrokerConnection | None = None
         self._trial = ProbeTrial(self._open_without_login, self._replace_probe_connection)
         self._running_trial: asyncio.Task[None] | None = None
+        # The probe in flight, if it also goes to other addresses.
+        self._comparing: asyncio.Task[None] | None = None
         # The connection that has won a trial, until it becomes the probe connection.
         self._replacement: BrokerConnection | None = None
         self._carries_state = False
@@ -155,6 +142,7 @@ class BrokerProbe:
         self._lost = asyncio.Event()
         spare = self._own(spare) if spare and spare.is_open else None
         self._keeping = self.start_task(self._keep_probe_connection(spare))
+        self.start_task(self.address.follow_name())
 
     def start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Runs a task that ends with `close`."""
@@ -181,18 +169,18 @@ class BrokerProbe:
         return self._connector.access.login_at(self._server.host)
 
     async def endpoint(self) -> Endpoint:
-        """Returns the broker's endpoint; its resolved address changes only after the probe connection was lost.
+        """Returns the broker's endpoint for new connections; looks its name up only while no address is kept.
 
         Raises:
             BrokerUnavailable: the name does not resolve, is not allowed, or leads back to the sidecar.
         """
-        address = self._resolved
+        address = self.address.kept
         if address is None:
             address, *others = await self._addresses()
             if others:
                 self.idle_pause.end()
                 await self._was_tried.wait()
-                address = self._resolved or address
+                address = self.address.kept or address
         access = self._connector.access
         return Endpoint(address.host, address.port, access.tls(self._server.host), self.login)
 
@@ -215,11 +203,12 @@ class BrokerProbe:
                     await self._first_attempt_ended.wait()
         if self._other_cluster is not None:
             raise BrokerUnavailable(OTHER_CLUSTER, self._other_cluster)
+        self.address.check_soon()
         return await self.endpoint()
 
     def accepts_at(self, address: HostPort) -> None:
         """Sends clients to an address that accepts connections, until there is a probe connection again."""
-        self._resolved = self._resolved or address
+        self.address.keep(self.address.kept or address)
         self._may_be_new_cluster = self._probe_connection is None and not self._cluster.live
 
     def _reconnect_now(self) -> None:
@@ -244,9 +233,11 @@ class BrokerProbe:
         try:
             connection = await self._connector.open(self._server, [HostPort(host, port)], priority)
         except BrokerUnavailable as error:
-            if error.is_early_close and self._probe_connection is not None:
-                warn_of_early_close(self._owner.log_throttle, self.node_id)
-            raise
+            if (other := await self.address.alternative(HostPort(host, port))) is None:
+                if error.is_early_close and self._probe_connection is not None:
+                    warn_of_early_close(self._owner.log_throttle, self.node_id)
+                raise
+            connection = await self._connector.open(self._server, [other], priority)
         await connection.log_in(login, self._connector.timeout_ms)
         # Before a login that its listener requires, a broker takes no second ApiVersions request.
         if login is not None or (self._connector.access.login is None and self._probe_connection is not None):
@@ -256,15 +247,11 @@ class BrokerProbe:
     async def _addresses(self) -> list[HostPort]:
         """Returns the broker's addresses, first the one that its clients are connected to."""
         try:
-            addresses = await self._connector.resolve(self._server)
-            if any(is_own(self._owner.own_addresses, at.host, at.port) for at in addresses):
-                why = f"it is advertised at {self._server}, a port of this sidecar"
-                raise BrokerUnavailable("connect", f"{why}; correct the broker's advertised.listeners")
+            return await self.address.candidates()
         except BrokerUnavailable as error:
             if error.cause == "connect" and (throttle := self._owner.log_throttle) is not None:
                 throttle.log(log, logging.WARNING, f"{self._subject} is not used: {error}", subject=self._subject)
             raise
-        return sorted(addresses, key=lambda address: address != self._resolved)
 
     def _own(self, connection: BrokerConnection, on_lost: Callable[[str], None] | None = None) -> BrokerConnection:
         """Counts an open connection, and has `close` close it."""
@@ -280,6 +267,112 @@ class BrokerProbe:
         counters.opened["broker"] += 1
         self._connections[connection], connection.on_lost = on_lost, lost
         return connection
+
+    def _close_connections(self, cause: str = "ours", but: BrokerConnection | None = None) -> None:
+        """Closes the connections to the probed address. Those to other addresses may be impossible to replace."""
+        for connection in list(self._connections):
+            if connection is not but and not self._others.owns(connection):
+                connection.close(cause)
+
+    # Other addresses
+
+    @property
+    def probed_address(self) -> HostPort | None:
+        """Where the probe connection leads; None while there is none."""
+        return None if self._probe_connection is None else self._probe_connection.address
+
+    @property
+    def is_misdirected(self) -> bool:
+        """Whether the broker's address has led to another broker."""
+        return self._node_check.is_misdirected
+
+    def is_probed_at(self, address: str) -> bool:
+        """Returns whether the probe connection leads to this resolved address."""
+        return self._probe_connection is not None and self._probe_connection.resolved_address == address
+
+    def address_taken(self, address: str) -> None:
+        """Checks soon whether this broker and its clients are right at an address that another broker has got."""
+        if self.is_probed_at(address) or address in self._others:
+            self.address.check_soon()
+
+    async def move(self, addresses: Sequence[HostPort]) -> None:
+        """Moves the probe connection to the first of these addresses that responds, if that leads to the broker.
+
+        If both addresses show the same position, the broker is never down, so writes keep waiting for the broker.
+        """
+        if (old := self._probe_connection) is None:
+            return
+        with contextlib.suppress(BrokerUnavailable), contextlib.ExitStack() as cleanup:
+            new = await self._connector.open(self._server, addresses, Priority.PROBE)
+            cleanup.callback(new.close)
+            try:
+                carries_state = await self._log_in_and_check(new)
+            except BrokerUnavailable as error:
+                if error.cause == "login" and old is self._probe_connection:
+                    # Clients have their own logins, and the old session may be the sidecar's last.
+                    self.address.keep(new.address)
+                raise
+            async with in_time(self._connector.timeout_ms):
+                _, level = await self._others.probe(new, self._patience_s, old)
+            if old is self._probe_connection and old.is_open and new.is_open:
+                cleanup.pop_all()
+                self._carries_state = carries_state
+                self._hand_over(old, new, level)
+
+    def _hand_over(self, old: BrokerConnection, new: BrokerConnection, level: frozenset[str]) -> None:
+        """Replaces the probe connection; ``level`` has the addresses that have just shown the new one's position."""
+        log.info("%s has moved from %s to %s", self.name, old.address, new.address)
+        self._end_probe()
+        self._connections[old] = self._other_connection_lost
+        old.report_delays(lambda _delay_ms, _throttled: None)
+        if old.resolved_address not in level:
+            self._owner.handle(ProbeClosed(self.node_id, "ours"))
+        self._others.add(old)
+        self._close_connections(but=new)
+        self.address.keep(new.address)
+        self._others.confirmed.add(new.resolved_address)
+        self._use(new, level - {new.resolved_address})
+
+    async def _log_in_and_check(self, connection: BrokerConnection) -> bool:
+        """Prepares a connection to an address that is not the kept one; returns as `_inspect`.
+
+        Raises:
+            BrokerUnavailable: with the cause, which is `OTHER_CLUSTER` for another broker too.
+        """
+        await connection.log_in(self.login, self._connector.timeout_ms)
+        self._own(connection, self._other_connection_lost)
+        carries_state = await self._inspect(connection)
+        async with in_time(self._connector.timeout_ms):
+            if await self._node_check.leads_elsewhere(connection):
+                raise BrokerUnavailable(OTHER_CLUSTER, "the address leads to another broker")
+        return carries_state
+
+    @property
+    def can_leave_clients(self) -> bool:
+        """Whether reads could still be proven at the probed address after a move."""
+        return not self._others.is_full
+
+    def review_clients(self) -> None:
+        """Looks after the clients that are connected to another address than the probe connection."""
+        if self._probe_connection is not None:
+            self._others.review(self._probe_connection.resolved_address)
+
+    async def _open_for_clients(self, address: HostPort) -> BrokerConnection:
+        connection = await self._connector.open(self._server, [address])
+        try:
+            await self._log_in_and_check(connection)
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _other_connection_lost(self, _cause: str) -> None:
+        self.address.check_soon()
+
+    @property
+    def _patience_s(self) -> float:
+        """How long a probe waits for another address: too briefly for the probe to count as late."""
+        return self.timeout_ms / 8000
 
     # Positions
 
@@ -297,20 +390,37 @@ class BrokerProbe:
 
     def probe(self, sent: Seq) -> None:
         """Requests the broker's metadata position."""
+        if (connection := self._probe_connection) is None:
+            return
+        self._trial.probe_sent()
+        if self._others:
+            self._comparing = self.start_task(self._probe_everywhere(connection, sent))
+        else:
+            connection.send_api_versions(partial(self._probe_answered, connection, sent))
 
-        def on_response(response: ApiVersions) -> None:
-            self.fault = None
-            self._trial.probe_answered()
-            self._end_trial()
-            if self._node_check.is_misdirected:
-                event = PositionReceived(self.node_id, sent, None, response.versions, is_misdirected=True)
-            else:
-                event = PositionReceived(self.node_id, sent, response.position, response.versions, self._carries_state)
-            self._owner.handle(event)
+    async def _probe_everywhere(self, connection: BrokerConnection, sent: Seq) -> None:
+        self._probe_answered(connection, sent, *await self._others.probe(connection, self._patience_s))
 
-        if self._probe_connection is not None:
-            self._trial.probe_sent()
-            self._probe_connection.send_api_versions(on_response)
+    def _probe_answered(
+        self, connection: BrokerConnection, sent: Seq, response: ApiVersions, others: frozenset[str] = frozenset()
+    ) -> None:
+        if connection is not self._probe_connection:
+            return
+        self.fault = None
+        self._trial.probe_answered()
+        self._end_trial()
+        found = partial(PositionReceived, self.node_id, sent, versions=response.versions, other_addresses=others)
+        if self._node_check.is_misdirected:
+            self._owner.handle(found(None, is_misdirected=True))
+        else:
+            self._owner.handle(found(response.position, carries_state=self._carries_state))
+
+    def _end_probe(self) -> None:
+        """Stops all work on the probe in flight, because its connection is no longer the probe connection."""
+        self._end_trial()
+        if self._comparing is not None:
+            self._comparing.cancel()
+            self._comparing = None
 
     def check_probe(self) -> None:
         """Finds out whether a probe is overdue because its connection leads nowhere, as after a balancer dropped it."""
@@ -337,14 +447,11 @@ class BrokerProbe:
         self._report_down("timeout")
         self.fault = closed_error("timeout", kept.responses)
         kept.fail_calls(partial(closed_error, "timeout", kept.responses))
-        for connection in list(self._connections):
-            if connection is not kept:
-                connection.close("timeout")
+        self._close_connections("timeout", but=kept)
 
     def reset_probe(self) -> None:
         """Closes the connections to a broker that does not respond; a new probe connection is opened at once."""
-        for connection in list(self._connections):
-            connection.close("timeout")
+        self._close_connections("timeout")
 
     @property
     def _is_refused(self) -> bool:
@@ -377,11 +484,23 @@ class BrokerProbe:
             self._may_be_new_cluster = False
             self._other_cluster = None
             self._first_attempt_ended.set()
-            self._probe_connection, self.fault = connection, None
-            self._connections[connection] = self._probe_connection_lost
-            self._owner.handle(ProbeOpened(self.node_id, connection.resolved_address, connection.round_trip_s * 1000))
-            connection.report_delays(self._probe_delayed)
+            if self._node_check.can_ask(connection) and not self.is_misdirected:
+                self._others.confirmed.add(connection.resolved_address)
+            else:
+                self._others.confirmed.discard(connection.resolved_address)
+            self._use(connection)
             await self._lost.wait()
+
+    def _use(self, connection: BrokerConnection, others: frozenset[str] = frozenset()) -> None:
+        """Makes a connection the probe connection."""
+        address = connection.resolved_address
+        self._probe_connection = connection
+        self.fault = None
+        self._connections[connection] = self._probe_connection_lost
+        self._others.remove(address)
+        self._owner.handle(ProbeOpened(self.node_id, address, connection.round_trip_s * 1000, others))
+        connection.report_delays(self._probe_delayed)
+        self._surroundings.probe_opened(self.node_id, address)
 
     async def _open_probe_connection(
         self, spare: BrokerConnection | None, priority: Priority, *, again: bool = False
@@ -390,7 +509,7 @@ class BrokerProbe:
         self._replacement = None
         if connection is None:
             connection = await self._open_without_login(priority)
-        self._resolved = connection.address
+        self.address.keep(connection.address)
         self._was_tried.set()
         try:
             if spare is None:
@@ -398,7 +517,7 @@ class BrokerProbe:
                     await connection.log_in(self.login, self._connector.timeout_ms)
                 connection.ensure_open()
                 self._own(connection)
-            await self._inspect(connection)
+            self._carries_state = await self._inspect(connection)
             connection.ensure_open()
             self._node_check.ask(connection)
         except asyncio.CancelledError:
@@ -414,17 +533,16 @@ class BrokerProbe:
             return await self._open_probe_connection(None, Priority.PROBE, again=True)
         return connection
 
-    async def _inspect(self, connection: BrokerConnection) -> None:
-        """Checks the broker's cluster id, and finds out whether it supports ConsistencyState.
+    async def _inspect(self, connection: BrokerConnection) -> bool:
+        """Checks the broker's cluster id; returns whether it supports ConsistencyState.
 
         Raises:
             BrokerUnavailable: it is of another cluster, or has closed the connection, as for a missing login.
         """
-        self._carries_state = False
         version = connection.version(ApiKey.METADATA)
         if not version:
             # In version 0, no topics means all.
-            return
+            return False
         state = UNASKED if can_carry(ApiKey.METADATA, version) else None
         async with in_time(self._connector.timeout_ms):
             sent_s = time.monotonic()
@@ -438,18 +556,18 @@ class BrokerProbe:
                 cluster_id = (await describe(connection)).cluster_id
         if ids_differ(cluster_id, self._cluster.members.cluster_id):
             raise self._connector.other_cluster(self._server, cluster_id, self._cluster.members.cluster_id)
-        self._carries_state = state_in(payload, ApiKey.METADATA, version) is not None
+        return state_in(payload, ApiKey.METADATA, version) is not None
 
     def _start_correction(self) -> None:
+        self._others.confirmed.clear()
         self.start_task(self._await_correction())
 
     async def _await_correction(self) -> None:
         """Replaces all connections once the address leads to its broker again: they may still lead to another."""
         connect = partial(self._connector.connect, self._server)
         await self._node_check.until_corrected(connect, self._connector.timeout_ms)
-        self._resolved = None
-        for connection in list(self._connections):
-            connection.close()
+        self.address.forget()
+        self._close_connections()
 
     async def _pause(self, delay_s: float) -> None:
         """Waits for the next attempt. A broker that rejects the login gets clients, so its end has to be noticed."""
@@ -473,13 +591,13 @@ class BrokerProbe:
             self._other_cluster = None
             self._owner.handle(LoginRefused(self.node_id, str(error)))
             return
-        self._resolved = None
+        self.address.forget()
         if (throttle := self._owner.log_throttle) is not None:
             throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause), self._subject)
         self._owner.handle(ProbeClosed(self.node_id, error.cause))
         if error.cause == OTHER_CLUSTER:
             self._other_cluster = str(error)
-            self._on_other_cluster(self.node_id)
+            self._surroundings.found_other_cluster(self.node_id)
 
     def _probe_delayed(self, delay_ms: float, throttled: bool) -> None:
         self._owner.handle(ProbeDelayed(self.node_id, delay_ms, throttled))
@@ -488,7 +606,8 @@ class BrokerProbe:
         assert self._probe_connection is not None, "only the probe connection reports here"
         error = self._probe_connection.closed_error()
         self._probe_connection = None
-        self._end_trial()
+        self._end_probe()
+        self.address.connection_lost()
         self._lost.set()
         if self.is_closed:
             return

@@ -30,6 +30,7 @@ NEXT_NAME_S: Final = 1.0
 CONNECTS_MAX: Final = 3
 WINDOW_S: Final = 1.05
 """`CONNECTS_MAX` connections to a broker begin in this time: a second, and a margin for their way there."""
+BACKGROUND_LOOKUPS_MAX: Final = 4
 _REACHED_MAX: Final = 1000
 _YIELD_S: Final = 0.02
 
@@ -65,6 +66,7 @@ class Connector:
         security: the settings that `access` was loaded from.
         hosts: the hosts that nodes may be advertised at.
         timeout_ms: for opening a connection, and again for its login.
+        background_lookups: limits the lookups that nobody waits for, so that they cannot fill the resolver's queue.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
@@ -85,6 +87,7 @@ class Connector:
         self.hosts = AdvertisedHosts(self.access, bootstrap, allowed_hosts, address_map)
         self.timeout_ms = timeout_ms
         self.frame_bytes_max = frame_bytes_max
+        self.background_lookups = asyncio.Semaphore(BACKGROUND_LOOKUPS_MAX)
         self._begun: deque[tuple[float, Hashable]] = deque()
         self._reached: deque[HostPort] = deque(maxlen=_REACHED_MAX)
 

@@ -43,18 +43,31 @@ class NodeCheck:
         self._on_doubt = on_doubt
         self._refusals = 0
 
+    def can_ask(self, connection: BrokerConnection) -> bool:
+        """Returns whether the broker behind a connection would tell that it is not the expected node."""
+        # Kafka takes both ids or neither.
+        has_ids = self._cluster.members.cluster_id is not None and not is_bootstrap(self._node_id)
+        return has_ids and (connection.version(ApiKey.API_VERSIONS) or 0) >= VERSION
+
     def ask(self, connection: BrokerConnection) -> None:
         """Names the node on a connection that needs no further login; later responses come after the result."""
-        cluster_id = self._cluster.members.cluster_id
-        # Kafka takes both ids or neither.
-        if (
-            cluster_id is None
-            or is_bootstrap(self._node_id)
-            or (connection.version(ApiKey.API_VERSIONS) or 0) < VERSION
-        ):
-            return
-        body = {**SOFTWARE, "cluster_id": cluster_id, "node_id": self._node_id}
-        connection.send(ApiKey.API_VERSIONS, VERSION, body, partial(self._responded, connection))
+        if self.can_ask(connection):
+            connection.send(ApiKey.API_VERSIONS, VERSION, self._request(), partial(self._responded, connection))
+
+    async def leads_elsewhere(self, connection: BrokerConnection) -> bool:
+        """The same for an address that new clients do not get, so that a refusal raises no doubt; returns the result.
+
+        Raises:
+            BrokerUnavailable: the connection was closed, or the response is malformed.
+        """
+        if not self.can_ask(connection):
+            return False
+        response = await connection.call(ApiKey.API_VERSIONS, VERSION, self._request())
+        connection.throttled(response["throttle_time_ms"])
+        return bool(response["error_code"] == ErrorCode.REBOOTSTRAP_REQUIRED)
+
+    def _request(self) -> dict[str, object]:
+        return {**SOFTWARE, "cluster_id": self._cluster.members.cluster_id, "node_id": self._node_id}
 
     def _responded(self, connection: BrokerConnection, payload: bytes) -> None:
         response = read_api_versions(payload, VERSION, response_body_offset(payload, ApiKey.API_VERSIONS, VERSION))

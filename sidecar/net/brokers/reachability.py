@@ -189,13 +189,17 @@ class Reachability:
         state, host = PortState.ACCEPTS, ""
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
-                host, port, _, _ = await self._pool.endpoint(node_id)
-                state = await _try(HostPort(host, port)) or state
+                endpoint = await self._pool.endpoint(node_id)
+                host = endpoint.host
+                state = await _try(HostPort(host, endpoint.port)) or state
+                if state is PortState.REFUSES and (other := await self._pool.other_endpoint(node_id, endpoint)):
+                    state = await _try(HostPort(other.host, other.port)) or state
         except BrokerUnavailable as error:
             state = PortState.REFUSES if error.cause == "resolve" else state
         except TimeoutError:
             # A producer with `acks=0` would write its records to a connection that leads nowhere.
-            state = PortState.DROPS if host and self._cluster.is_silent(node_id) else state
+            if state is PortState.ACCEPTS and host and self._cluster.is_silent(node_id):
+                state = PortState.DROPS
         if state is not PortState.ACCEPTS:
             self._set(node_id, state)
             address = await self._until_accepted(lambda: [self._servers[node_id]], partial(self._refused, node_id))
@@ -240,6 +244,9 @@ class Reachability:
                 # cluster lists the broker, when `watch` cancels this task. Clients cannot trigger that discovery,
                 # because the sidecar's port for an unlisted broker refuses their connections.
                 for number in itertools.count(1):
+                    if any(HostPort(at.host, at.port) == server for at in self._cluster.members.addresses.values()):
+                        # Another broker has taken the address, and accepts the connections.
+                        return
                     self._pool.discovery.refresh()
                     await asyncio.sleep(INTERVAL_S if number < _QUICK_REFRESHES else DISCOVERY_INTERVAL_S)
 

@@ -1,0 +1,155 @@
+"""Looks after the clients that are connected to another address of their broker than the probe connection.
+
+Clients keep their connections when their broker's name moves. But a position counts only at the address where it was
+probed, and a client whose login cannot be repeated has no other connection for its reads. So the sidecar keeps a
+connection to each such address while clients use it, and sends every probe there too (`common_position`).
+
+The exception is an address that leads to another broker, as after pods have swapped addresses while DNS was stale. Its
+clients are closed, because Java and librdkafka keep a connection that responds with NOT_LEADER_OR_FOLLOWER forever.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Coroutine, Set
+from functools import partial
+from typing import Any, Final, final
+
+from tidegate.config.values import HostPort
+from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
+from tidegate.sidecar.core.messages.versions import ApiVersions
+from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
+from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable
+from tidegate.sidecar.net.brokers.common_position import common_position
+from tidegate.sidecar.net.brokers.surroundings import Surroundings
+
+log = logging.getLogger("tidegate.links")
+
+ADDRESSES_MAX: Final = 8
+"""How many other addresses of one broker are probed. With so many, the broker moves only if its address fails."""
+SILENT_S: Final = 10.0
+"""A connection that has left a probe unanswered for this long is replaced."""
+
+
+@final
+class OtherAddresses:
+    """The connections to one broker's other addresses, by resolved address.
+
+    Args:
+        connect: opens a connection to an address and logs in; fails with `OTHER_CLUSTER` for another broker too.
+        start_task: runs a task that ends when the broker is no longer watched.
+
+    Attributes:
+        confirmed: the addresses that the broker has confirmed as its own, or that its name has moved to while it ran.
+            Any other address may be from a stale lookup after a restart. Brokers behind a balancer share addresses.
+    """
+
+    def __init__(
+        self,
+        node_id: NodeId,
+        surroundings: Surroundings,
+        connect: Callable[[HostPort], Awaitable[BrokerConnection]],
+        start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+    ) -> None:
+        self.confirmed: set[str] = set()
+        self._node_id = node_id
+        self._surroundings = surroundings
+        self._connect = connect
+        self._start_task = start_task
+        self._loop = asyncio.get_running_loop()
+        self._connections: dict[str, BrokerConnection] = {}
+        self._silent_since_s: dict[str, float] = {}
+        # An address is in here during an attempt to connect, and for `SILENT_S` after a failed attempt.
+        self._tried: set[str] = set()
+
+    def __bool__(self) -> bool:
+        return bool(self._connections)
+
+    def __contains__(self, address: str) -> bool:
+        return address in self._connections
+
+    @property
+    def is_full(self) -> bool:
+        """Whether reads at a further address could not be proven."""
+        return len(self._connections) >= ADDRESSES_MAX
+
+    def owns(self, connection: BrokerConnection) -> bool:
+        """Returns whether a connection serves this purpose, so that a fault at the probed address must not close it."""
+        return connection in self._connections.values()
+
+    def add(self, connection: BrokerConnection) -> None:
+        """Takes over a connection that has logged in, such as the former probe connection."""
+        self.remove(connection.resolved_address)
+        if not self.is_full:
+            self._connections[connection.resolved_address] = connection
+        else:
+            connection.close()
+
+    def remove(self, address: str) -> None:
+        """Closes the connection to an address, if there is one."""
+        self._silent_since_s.pop(address, None)
+        if (connection := self._connections.pop(address, None)) is not None:
+            connection.close()
+
+    def review(self, probed: str) -> None:
+        """Follows the addresses that clients use besides that of the probe connection."""
+        used = self._surroundings.client_addresses(self._node_id)
+        # An address that looks unused may be that of a client which is still connecting.
+        is_settled = None not in used
+        if is_settled:
+            self.confirmed &= {probed, *used}
+        others = {address for address in used if address and address != probed}
+        for address in others - self.confirmed:
+            if self._surroundings.is_probed_for_another(self._node_id, address):
+                self._close_misled_clients(address)
+                others.remove(address)
+        self._serve(others, is_settled=is_settled)
+
+    def _close_misled_clients(self, address: str) -> None:
+        log.info("%s: closing its clients at %s, which leads to another broker", broker_name(self._node_id), address)
+        self._surroundings.close_clients(self._node_id, address)
+
+    def _serve(self, used: Set[str], *, is_settled: bool) -> None:
+        now_s = self._loop.time()
+        for address, connection in list(self._connections.items()):
+            is_dead = not connection.is_open or now_s >= self._silent_since_s.get(address, now_s) + SILENT_S
+            if is_dead or (is_settled and address not in used):
+                self.remove(address)
+        for address in used:
+            has_room = len(self._connections) + len(self._tried) < ADDRESSES_MAX
+            if has_room and address not in self._connections and address not in self._tried:
+                self._tried.add(address)
+                self._start_task(self._open(address))
+
+    async def _open(self, address: str) -> None:
+        host, _, port = address.rpartition(":")
+        try:
+            self.add(await self._connect(HostPort(host.strip("[]"), int(port))))
+        except BrokerUnavailable as error:
+            if error.cause == OTHER_CLUSTER:
+                self._close_misled_clients(address)
+            await asyncio.sleep(SILENT_S)
+        self._tried.remove(address)
+
+    async def probe(
+        self, probed: BrokerConnection, patience_s: float, former: BrokerConnection | None = None
+    ) -> tuple[ApiVersions, frozenset[str]]:
+        """Returns the response to a probe, and the other addresses at which its position holds.
+
+        Args:
+            former: a further connection to compare with.
+        """
+        others = {
+            connection: address
+            for address, connection in self._connections.items()
+            if connection.is_open and address not in self._silent_since_s
+        }
+        if former is not None:
+            others[former] = former.resolved_address
+        response, level, silent = await common_position(probed, others, patience_s)
+        for connection in filter(self.owns, silent):
+            self._silent_since_s[others[connection]] = self._loop.time()
+            connection.send_api_versions(partial(self._responded, others[connection]))
+        return response, frozenset(others[connection] for connection in level)
+
+    def _responded(self, address: str, _: ApiVersions) -> None:
+        self._silent_since_s.pop(address, None)

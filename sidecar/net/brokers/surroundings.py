@@ -1,0 +1,24 @@
+"""What the connections to one broker need to know of that broker's clients, and of the other brokers."""
+
+from tidegate.sidecar.core.cluster.ids import NodeId
+
+
+class Surroundings:
+    """Surroundings without clients or other brokers; `BrokerMonitor` adds the brokers, and `BrokerPool` the clients."""
+
+    def found_other_cluster(self, node_id: NodeId) -> None:
+        """A broker of another cluster has responded at this broker's address."""
+
+    def probe_opened(self, node_id: NodeId, address: str) -> None:
+        """A broker's probe connection leads to this resolved address from now on."""
+
+    def is_probed_for_another(self, node_id: NodeId, address: str) -> bool:
+        """Returns whether the probe connection of another broker leads to this resolved address."""
+        return False
+
+    def client_addresses(self, node_id: NodeId) -> set[str | None]:
+        """Returns the resolved addresses that a broker's clients use; None stands for a client that is connecting."""
+        return set()
+
+    def close_clients(self, node_id: NodeId, address: str | None = None) -> None:
+        """Closes a broker's clients at one resolved address, or at all, because they have reached another broker."""
