@@ -37,6 +37,7 @@ MISSING_LOOKUP_S: Final = 0.25
 ROTATING_MISSING_S: Final = 25.0
 """The same if the address has been missing before and has returned, so that the name's answers rotate."""
 ROTATING_LOOKUP_S: Final = 3.0
+"""The longest time between lookups of such a name, and while a move is put off."""
 MOVE_INTERVAL_S: Final = 60.0
 """The least time between moves. Only a second move may follow after `ROTATING_MISSING_S`, as for a rollback."""
 MOVE_WAIT_S: Final = 0.5
@@ -82,8 +83,8 @@ class Prober(Protocol):
     def start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Runs a task that ends when the broker is no longer watched."""
 
-    async def move(self, addresses: Sequence[HostPort]) -> None:
-        """Moves the probe connection to the first of these addresses that leads to the broker, if any does."""
+    async def move(self, addresses: Sequence[HostPort]) -> bool:
+        """Moves the probe connection to one of these addresses if it can; returns whether any has responded."""
 
     def review_clients(self) -> None:
         """Looks after the clients that are connected to another address than the probe connection."""
@@ -229,7 +230,7 @@ class BrokerAddress:
         now_s = self._loop.time()
         if self._missing_since_s is not None:
             is_decisive = not self._rotates and now_s < self._missing_since_s + MISSING_S
-            await asyncio.sleep(MISSING_LOOKUP_S if is_decisive else LOOKUP_S_MIN)
+            await asyncio.sleep(MISSING_LOOKUP_S if is_decisive else ROTATING_LOOKUP_S)
             return
         longest_s = ROTATING_LOOKUP_S if self._rotates else LOOKUP_S_MAX
         pause_s = min(longest_s, (now_s - self._reconnected_s) / LOOKUPS_PER_AGE)
@@ -260,7 +261,10 @@ class BrokerAddress:
 
     def _start_move(self, addresses: Sequence[HostPort]) -> None:
         if not self._is_moving:
-            # A failed move counts too, because it may have cost a login.
+            self._moving = self._prober.start_task(self._move(addresses))
+
+    async def _move(self, addresses: Sequence[HostPort]) -> None:
+        # A move that fails after the response counts too, because it may have cost a login.
+        if await self._prober.move(addresses):
             now_s = self._loop.time()
             self._next_move_s = max(now_s + ROTATING_MISSING_S, min(self._next_move_s, now_s) + MOVE_INTERVAL_S)
-            self._moving = self._prober.start_task(self._prober.move(addresses))

@@ -61,7 +61,7 @@ class BrokerMonitor(Surroundings):
 
     def _displaced(self, found: ClusterDescribed) -> list[NodeId]:
         """Returns the fenced or unlisted brokers at whose address another broker responds."""
-        missing = self.cluster.members.missing_from(found.brokers)
+        missing = [self._brokers[n] for n in self.cluster.members.missing_from(found.brokers) if n in self._brokers]
         if not missing:
             return []
         advertised = {HostPort(at.host, at.port) for at in found.brokers}
@@ -70,7 +70,7 @@ class BrokerMonitor(Surroundings):
         probed = {self._brokers[at.node_id].probed_address for at in listed if at.node_id in self._brokers} - {None}
         return [
             broker.node_id
-            for broker in map(self._brokers.__getitem__, missing)
+            for broker in missing
             if broker.is_misdirected or broker.address.server in advertised or broker.probed_address in probed
         ]
 

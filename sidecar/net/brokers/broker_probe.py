@@ -295,15 +295,21 @@ class BrokerProbe:
         if self.is_probed_at(address) or address in self._others:
             self.address.check_soon()
 
-    async def move(self, addresses: Sequence[HostPort]) -> None:
+    async def move(self, addresses: Sequence[HostPort]) -> bool:
         """Moves the probe connection to the first of these addresses that responds, if that leads to the broker.
 
         If both addresses show the same position, the broker is never down, so writes keep waiting for the broker.
+
+        Returns:
+            Whether any address has responded.
         """
         if (old := self._probe_connection) is None:
-            return
-        with contextlib.suppress(BrokerUnavailable), contextlib.ExitStack() as cleanup:
+            return False
+        try:
             new = await self._connector.open(self._server, addresses, Priority.PROBE)
+        except BrokerUnavailable:
+            return False
+        with contextlib.suppress(BrokerUnavailable), contextlib.ExitStack() as cleanup:
             cleanup.callback(new.close)
             try:
                 carries_state = await self._log_in_and_check(new)
@@ -318,6 +324,7 @@ class BrokerProbe:
                 cleanup.pop_all()
                 self._carries_state = carries_state
                 self._hand_over(old, new, level)
+        return True
 
     def _hand_over(self, old: BrokerConnection, new: BrokerConnection, level: frozenset[str]) -> None:
         """Replaces the probe connection; ``level`` has the addresses that have just shown the new one's position."""

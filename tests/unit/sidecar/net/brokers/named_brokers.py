@@ -14,6 +14,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 
 PORT = 9092
+TEST_S_MAX = 300
 STRICT = {"consistency": {"level": "linearizable"}, **with_logins(scram_users=("carol",))}
 """Arguments with which a read of a `scram_client` fails unless it is proven on the client's own connection."""
 
@@ -134,4 +135,6 @@ async def named_brokers(network, version="3.9", *, broker_count=2, listed=None, 
         async with simulated(network, broker_count=broker_count, **settings) as sidecar:
             asyncio.get_running_loop().call_soon(sidecar.catch_up)
             await wait(6)
-            yield NamedBrokers(network, sidecar)
+            # The commits never end, so a client without a response would wait forever.
+            async with asyncio.timeout(TEST_S_MAX):
+                yield NamedBrokers(network, sidecar)

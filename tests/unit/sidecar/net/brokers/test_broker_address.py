@@ -169,6 +169,16 @@ async def test_moves_within_thirty_seconds(network, moves_s):
 
 
 @in_simulated_time
+async def test_moves_once_new_address_listens(network):
+    async with named_brokers(network) as kafka:
+        kafka.point(2, NEW)
+        await wait(50)
+        kafka.serve(NEW, 2)
+        await wait(3.1)
+        assert kafka.probed_host(2) == NEW
+
+
+@in_simulated_time
 async def test_new_client_hastens_the_move(network):
     async with named_brokers(network) as kafka:
         kafka.move(2, NEW)
