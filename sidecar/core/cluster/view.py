@@ -33,6 +33,7 @@ class Broker:
         overloaded: its probes take much longer than those of the quickest broker, see `response_times`.
         lists_no_brokers: at this position its Metadata responses list no broker, as those of fenced brokers may.
         resolved_address: the IP address and port that its probe connection is connected to.
+        other_addresses: further addresses of the broker that clients use, and that have shown its last position too.
     """
 
     node_id: NodeId
@@ -51,6 +52,7 @@ class Broker:
     overloaded: bool = False
     lists_no_brokers: bool = False
     resolved_address: str = ""
+    other_addresses: frozenset[str] = frozenset()
 
     @property
     def responds(self) -> bool:
@@ -66,6 +68,10 @@ class Broker:
     def presumed(self) -> "Broker":
         """The broker as it is presumed to be, without a proof: at a still head, it has applied all that it shows."""
         return replace(self, effective=self.visible) if self.is_at_still_head else self
+
+    def is_probed_at(self, resolved_address: str) -> bool:
+        """Returns whether its positions count for connections to this address."""
+        return resolved_address == self.resolved_address or resolved_address in self.other_addresses
 
     def was_below(self, offset: Offset, since: Seq) -> bool:
         """Returns whether its present or its former position is below ``offset``, by a probe sent after ``since``."""

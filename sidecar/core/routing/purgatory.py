@@ -481,6 +481,7 @@ def _condition(broker: Broker) -> tuple[object, ...]:
         broker.overloaded,
         broker.lists_no_brokers,
         broker.resolved_address,
+        broker.other_addresses,
         broker.versions,
     )
 

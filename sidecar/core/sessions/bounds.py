@@ -478,7 +478,7 @@ class Bound:
 
 def position_covers(broker: Broker, channel: Channel) -> bool:
     """Returns whether the broker's position is that of the process behind this connection."""
-    return broker.probe_sent > channel.established and broker.resolved_address == channel.resolved_address
+    return broker.probe_sent > channel.established and broker.is_probed_at(channel.resolved_address)
 
 
 def is_visible(bound: Bound, broker: Broker, channel: Channel) -> bool:

@@ -10,6 +10,8 @@ For the sidecar's own connections, read `broker_pool` first, which executes the 
 
     finding the brokers        discovery, description, bootstrap_watch, staggered, idle_pause
     an overdue probe           probe_trial
+    where a broker is dialled  broker_address, surroundings
+    clients at a former one    other_addresses, common_position
     checking an address        advertised_hosts, node_check
     which ports refuse         reachability
     at a connection limit      early_closes

@@ -171,6 +171,8 @@ class ClusterClient:
         found = partial(BrokerPosition, node_id=address.node_id, host=address.host, port=address.port)
         if not self._cluster.members.address_book.may_dial(address.node_id):
             return found(answered=False, reason=NOT_DIALLED)
+        if any((at.host, at.port) == (address.host, address.port) for at in self._listed.values()):
+            return found(answered=False, reason="its address belongs to another broker")
         try:
             # Most fenced brokers are stopped, and their hosts may drop packets, so the short timeout applies.
             async with in_time(self._timeouts.response_ms):

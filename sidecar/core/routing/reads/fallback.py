@@ -74,7 +74,7 @@ class Fallback:
         brokers = self._cluster.view.brokers
         broker = brokers[own.node_id]
         if _can_prove(broker):
-            if broker.resolved_address == own.resolved_address:
+            if broker.is_probed_at(own.resolved_address):
                 return None
             # Very likely the same process: the read waits as if that were certain, but counts as unproven.
             as_probed = replace(own, resolved_address=broker.resolved_address)
@@ -120,7 +120,7 @@ class Fallback:
         broker = brokers[own.node_id]
         is_hindered = (
             not broker.positions
-            or (broker.resolved_address != own.resolved_address and not held.bound.head_promised)
+            or (not broker.is_probed_at(own.resolved_address) and not held.bound.head_promised)
             or any(other.up and other.throttled for other in brokers.values())
             or (self._cluster.position_probes.stays_slow(own.node_id) and self._busy_timeout_ms(held.exchange) is None)
         )

@@ -98,7 +98,7 @@ class SlowBrokers:
         reachable = [brokers[n] for n in candidates.openable if not self._channels.has_failed(n, connection.identity)]
         for channel in candidates.connected:
             broker = brokers.get(channel.node_id)
-            if broker is not None and broker.resolved_address == channel.resolved_address:
+            if broker is not None and broker.is_probed_at(channel.resolved_address):
                 reachable.append(broker)
         quick = [
             broker

@@ -1,5 +1,7 @@
 """A fenced or unlisted broker counts as not responding once another live broker has its address."""
 
+import contextlib
+
 import pytest
 
 from tests.support.address import Address
@@ -7,7 +9,10 @@ from tests.support.simulated_time import in_simulated_time
 from tests.unit.sidecar.net.brokers.named_brokers import PORT, named_brokers
 from tests.unit.sidecar.net.brokers.network import wait
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.values import HostPort
 from tidegate.sidecar.net.admin import reports
+from tidegate.sidecar.net.brokers.cluster_client import ClusterClient
 
 
 def replace_broker(kafka, name, *, is_unregistered):
@@ -86,3 +91,14 @@ async def test_taken_address_causes_no_discovery(network):
             broker.asked.clear()
         await wait(120)
         assert sum(len(broker.asked_for(ApiKey.DESCRIBE_CLUSTER)) for broker in kafka.brokers.values()) <= 2
+
+
+@in_simulated_time
+async def test_lag_shows_no_offset_of_another_broker(network):
+    cluster = await network.cluster(1)
+    address = cluster.brokers[1].address
+    cluster.listed = {1: address, 2: address}
+    cluster.fenced.add(2)
+    with contextlib.closing(ClusterClient([HostPort(*address)], ClusterSecurity())) as client:
+        (fenced,) = (await client.survey_with_fenced()).fenced
+    assert (fenced.answered, fenced.reason) == (False, "its address belongs to another broker")
