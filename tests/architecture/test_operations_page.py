@@ -6,6 +6,36 @@ from pathlib import Path
 from tests.support.recipes import section
 
 TESTS = Path(__file__).parents[1]
+SELF_EXPLANATORY = {
+    "Bulk provisioning is faster",
+    "DescribeQuorum fails",
+    "blanks around the secret",
+    "cannot be used: ",
+    "cannot be written:",
+    "closed a new connection before its first response",
+    "from systemd is not in the configuration",
+    "has not logged in, so",
+    "has read nothing for",
+    "is down:",
+    "is mounted as a single file",
+    "is reachable without a token",
+    "its certificate was verified with a former",
+    "leads to another broker",
+    "log lines were dropped",
+    "metadata position has ever moved",
+    "no port is left for broker",
+    "not ready:",
+    "probes are throttled",
+    "systemd has not renewed its copy",
+    "the client does not trust the listener's certificate",
+    "the client does not use TLS",
+    "the limit of open files",
+    "tried to authenticate, but listener",
+    "upgrade failed, the running version keeps serving",
+    "upgrade postponed for up to",
+    "which names the sidecar's host",
+}
+"""Lines that have a test, but no row on the page, because a row would only repeat the line."""
 
 
 def test_each_explained_line_is_caused_by_a_test():
@@ -13,4 +43,5 @@ def test_each_explained_line_is_caused_by_a_test():
     explained = set(re.findall(r"^\| `([^`]+)` \|", table, re.MULTILINE))
     tests = "".join(path.read_text(encoding="utf-8") for path in TESTS.rglob("test_*.py"))
     assert explained
-    assert explained == set(re.findall(r'pytest\.mark\.logs\("(.+?)"\)', tests))
+    assert not explained & SELF_EXPLANATORY
+    assert explained | SELF_EXPLANATORY == set(re.findall(r'pytest\.mark\.logs\("(.+?)"\)', tests))
