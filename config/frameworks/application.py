@@ -133,17 +133,18 @@ def _framework(
     If the file itself does not tell, its neighbours may. Variables come last, since they may be for another project.
     """
     texts = _texts(file, content)
+    all_texts = [*texts, *_bootstrap_texts(file)]
     for text in (texts[0], "\n".join(texts)):
         if _OF_QUARKUS.search(text) and not _OF_SPRINGS_KAFKA.search(text):
             if any(map(_ONLY_OF_QUARKUS.search, texts)):
                 return "quarkus", None
             # Other frameworks have MicroProfile's keys too.
-            return "quarkus", find_other_framework(texts, environment, command, needs_key=True)
+            return "quarkus", find_other_framework(all_texts, environment, command, needs_key=True)
         if _OF_SPRING.search(text):
             return "spring", None
     if not (is_yaml(content, file.name) or any(map(_OF_ANY.search, texts))):
         return None, None
-    if other := find_other_framework(texts, environment, command, needs_key=False):
+    if other := find_other_framework(all_texts, environment, command, needs_key=False):
         return "unknown", other
     if "QUARKUS_PROFILE" not in environment and any(name.startswith("SPRING_") for name in environment):
         return "spring", None
@@ -157,6 +158,15 @@ def _texts(file: Path, content: bytes) -> list[str]:
     neighbours = [other for other in listed(file.parent) if has_usual_name(other) and other != file]
     for other in neighbours[:FILES_MAX] if has_usual_name(file) else ():
         # The file of a profile that is not active may be closed to this user.
+        with contextlib.suppress(ConfigError):
+            texts.append(_text(other, read_bytes(other)) if other.is_file() else "")
+    return texts
+
+
+def _bootstrap_texts(file: Path) -> list[str]:
+    """Return the texts of the `bootstrap` files beside the file, which often have Micronaut's only keys."""
+    texts = []
+    for other in (file.with_name(f"bootstrap{suffix}") for suffix in SUFFIXES) if has_usual_name(file) else ():
         with contextlib.suppress(ConfigError):
             texts.append(_text(other, read_bytes(other)) if other.is_file() else "")
     return texts

@@ -29,10 +29,12 @@ class OtherFramework(NamedTuple):
 
     Attributes:
         selections: the value of each variable and option that selects its profiles, with commas between the names.
+        files: the further files that its variables and options name.
     """
 
     name: str
     selections: tuple[str, ...]
+    files: tuple[str, ...] = ()
 
 
 def find_other_framework(
@@ -56,7 +58,9 @@ def find_other_framework(
     if not names:
         return None
     own = [(found[0], value) for found, value in variables if _name(found) == names[0]]
-    return OtherFramework(names[0], tuple(value for key, value in own if _SELECTS_PROFILES.fullmatch(key)))
+    selections = tuple(value for key, value in own if _SELECTS_PROFILES.fullmatch(key))
+    files = (name.strip() for key, value in own if key.lower().endswith("files") for name in value.split(","))
+    return OtherFramework(names[0], selections, tuple(files))
 
 
 def _name(found: re.Match[str]) -> str:

@@ -16,12 +16,14 @@ from typing import Final, NamedTuple
 
 from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.files import read_bytes
 from tidegate.config.frameworks.other_frameworks import OtherFramework
 from tidegate.config.frameworks.placeholders import Placeholders
 from tidegate.config.frameworks.sources import (
     ELSEWHERE,
     FILES_MAX,
     SUFFIXES,
+    UNKNOWN,
     Application,
     Document,
     ambiguous,
@@ -39,12 +41,21 @@ from tidegate.config.frameworks.sources import (
 _PROFILES_MAX: Final = 100
 _OF_PROFILE: Final = 270
 """An ordinal above those of the main files, and below those of variables."""
+_UNREAD_SUFFIXES: Final = (".toml", ".groovy", ".json", ".conf")
 _OF_SERVER: Final = re.compile(r"quarkus\.(kubernetes-config|spring-cloud-config|consul-config)\.enabled")
 
 
 def as_variable(name: str) -> str:
     """Return the name of the variable that sets a property."""
     return re.sub("[^A-Za-z0-9]", "_", name).upper()
+
+
+def _mentions_brokers(file: Path) -> bool:
+    try:
+        content = read_bytes(file) if file.is_file() else b""
+    except ConfigError:
+        return False
+    return b"kafka" in content and b"bootstrap" in content
 
 
 class _Source:
@@ -90,6 +101,9 @@ class Config:
         if application.other_framework and not self._is_confirmed(application.other_framework):
             self._profiles = []
             self._sources = sorted([*self._load(), *self._of_any_profile()], key=lambda source: -source.ordinal)
+        if application.other_framework:
+            further = self._further_files(application.other_framework)
+            self._sources = sorted([*self._sources, *further], key=lambda source: -source.ordinal)
         self._sources[:0] = self._imports()
         for key in filter(_OF_SERVER.fullmatch, self.names()):
             if (enabled := self.get(key)) and enabled.value != "false":
@@ -226,6 +240,26 @@ class Config:
             for key, setting in source.document.items():
                 if key.startswith("%"):
                     yield _Source(_OF_PROFILE, [doubted({key.partition(".")[2]: setting}, doubt)])
+
+    def _further_files(self, framework: OtherFramework) -> Iterator[_Source]:
+        """Return the files that a framework is told to read, and the neighbours in its own formats, with doubts."""
+        application = self._application
+        main = application.file
+        reason = f"is in a file that {framework.name} may read too, which is not followed; to use that file, name it"
+        named = [Path(re.sub("^file:(//)?", "", name)) for name in framework.files]
+        beside = [
+            file
+            for file in (listed(main.parent) if application.has_usual_name else ())
+            if file.suffix in _UNREAD_SUFFIXES and file.stem.partition("-")[0] == "application"
+        ]
+        for file in (*named, *beside)[:FILES_MAX]:
+            if file.suffix not in _UNREAD_SUFFIXES:
+                yield _Source(_OF_PROFILE + 1, application.read_unfollowed(file, None, Fault(name="", reason=reason)))
+            elif _mentions_brokers(file):
+                key = "kafka.bootstrap.servers"
+                setting = Property(source=str(file), line=None, key=key, value=UNKNOWN)
+                unread = f"may name other brokers, and only {framework.name} reads its format"
+                yield _Source(_OF_PROFILE + 1, [{key: with_doubt(setting, unread)}])
 
     def _either(self, name: str, profile: str = "") -> Property | None:
         """Return a setting of the configuration itself, which also has a name of SmallRye's."""

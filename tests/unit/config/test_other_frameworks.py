@@ -62,6 +62,7 @@ def host(cluster):
         (UNKNOWN | {"JAVA_OPTS": "-Dmicronaut.environments=dev"}, "", f"{PROD}:3", "Micronaut"),
         (UNKNOWN, "java -Dmicronaut.environments=dev -jar a.jar", f"{PROD}:3", "Micronaut"),
         (UNKNOWN, "./mvnw mn:run", f"{PROD}:3", "Micronaut"),
+        (UNKNOWN | {"bootstrap.yml": MICRONAUT}, "", f"{PROD}:3", "Micronaut"),
         (UNKNOWN | {DEV: MICRONAUT}, "", f"{PROD}:3", "Micronaut"),
         ({MAIN: MICRONAUT, DEV: kafka("dev")}, "", f"{DEV}:3", "Micronaut"),
         ({MAIN: MICRONAUT + kafka("${host}") + "host: a", PROD: "host: b"}, "", f"{PROD}:1", "Micronaut"),
@@ -84,6 +85,21 @@ def test_neighbour_with_other_brokers_is_refused(run, files, command, place, fra
     assert host(run(files, command, bootstrap="named")) == "named"
 
 
+@pytest.mark.parametrize(
+    ("name", "text", "variables"),
+    [
+        ("x.yml", kafka("other"), {"MICRONAUT_CONFIG_FILES": "gone.yml, file:x.yml"}),
+        ("application-dev.toml", '[kafka.bootstrap]\nservers = "other"', {"MICRONAUT_ENVIRONMENTS": "dev"}),
+        ("application.groovy", 'kafka.bootstrap.servers = "other"', {}),
+    ],
+)
+def test_further_file_with_brokers_is_refused(run, name, text, variables):
+    files = {MAIN: MICRONAUT + kafka("local"), name: text} | variables
+    with pytest.raises(ConfigError, match=f"^{name}.* Micronaut .*--bootstrap"):
+        run(files)
+    assert host(run(files, bootstrap="named")) == "named"
+
+
 def test_neighbour_with_other_login_is_refused(run):
     with pytest.raises(ConfigError, match=f"^{PROD}:3: .*Micronaut.*a plain properties file"):
         run(OF_MICRONAUT | {PROD: TLS}, bootstrap="named")
@@ -93,6 +109,8 @@ def test_neighbour_with_other_login_is_refused(run):
     ("files", "expected"),
     [
         ({MAIN: MICRONAUT + kafka("local")}, "local"),
+        ({MAIN: MICRONAUT + kafka("local"), "application-dev.toml": "a = 1"}, "local"),
+        ({MAIN: MICRONAUT + kafka("local"), "x.yml": kafka("local"), "MICRONAUT_CONFIG_FILES": "x.yml"}, "local"),
         (OF_MICRONAUT | {PROD: kafka("local"), DEV: "logger:\n  level: debug\n"}, "local"),
         (OF_MICRONAUT | {"KAFKA_BOOTSTRAP_SERVERS": "named"}, "named"),
         ({"orders.yml": MICRONAUT + kafka("local"), "orders-prod.yml": kafka("prod")}, "local"),
