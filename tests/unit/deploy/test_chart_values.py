@@ -333,6 +333,12 @@ def test_only_the_wildcard_gets_both_families(bind):
     assert admin_binds(sidecar, text) == (bind, bind)
 
 
+def test_own_variable_is_not_repeated(tmp_path):
+    own = [{"name": "TIDEGATE_ADMIN_BOTH_FAMILIES", "value": "false"}]
+    (sidecar,) = pod(rendered(tmp_path, {"env": own}))["initContainers"]
+    assert sidecar["env"] == own
+
+
 def test_policy_in_an_ipv6_cluster(tmp_path):
     assert "ipBlock" not in json.dumps(manifests()["NetworkPolicy"]), "a CIDR would leave out the other family"
     config = {"cluster": {"bootstrap_servers": ["[fd00::1]:9093", "[fd00::2]"]}, "admin": {"bind": "[::]:9000"}}

@@ -7,7 +7,7 @@ args: [run, --config, /etc/tidegate/sidecar.yaml]
 {{- $env := .Values.env | default list | deepCopy }}
 {{- range $env }}{{ include "tidegate.makeText" (list . "name" "value") }}{{ end }}
 {{- /* With `[::]` in the configuration, an image up to 0.7.0 would lose IPv4. Such an image ignores the variable. */}}
-{{- if not (.Values.config.admin | default dict).bind }}
+{{- if not (or (.Values.config.admin | default dict).bind (contains "TIDEGATE_ADMIN_BOTH_FAMILIES" (toJson $env))) }}
 {{- $env = prepend $env (dict "name" "TIDEGATE_ADMIN_BOTH_FAMILIES" "value" "true") }}
 {{- end }}
 {{- if include "tidegate.prefersFileBrokers" . }}
