@@ -11,16 +11,24 @@ Escaping twice changes nothing. JSON passes as it is, because `json.dumps` write
 """
 
 import sys
+import unicodedata
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TextIO, cast, final
+from typing import Final, TextIO, cast, final
+
+_JOINERS: Final = "\u200c\u200d"
 
 
 def one_line(text: str) -> str:
-    """Returns the text with every character that is not printable escaped as in Python, also the newline."""
+    """Returns the text with the newline and other characters that are not printable escaped as in Python."""
     if text.isprintable():
         return text
-    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
+    return "".join(character if _is_harmless(character) else ascii(character)[1:-1] for character in text)
+
+
+def _is_harmless(character: str) -> bool:
+    """Python calls wide spaces and joiners unprintable, but ordinary names in Japanese or Persian have them."""
+    return character.isprintable() or character in _JOINERS or unicodedata.category(character) == "Zs"
 
 
 def printable_lines(text: str) -> str:

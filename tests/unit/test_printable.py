@@ -20,6 +20,7 @@ from tidegate.printable_console import PrintableConsole
         ("a\r\nb\tc\x7f", r"a\r\nb\tc\x7f"),
         ("\x9b2J\x85", r"\x9b2J\x85"),
         ("a\u202eb\u2028", r"a\u202eb\u2028"),
+        ("a\u3000b\xa0c\u200cd\u200d\t", "a\u3000b\xa0c\u200cd\u200d\\t"),
         ("\udcff", r"\udcff"),
     ],
 )

@@ -21,6 +21,7 @@ from tidegate.cli.pages import create_console, refreshing
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.sidecar import Cluster, Consistency
 from tidegate.config.values import HostPort
+from tidegate.printable import one_line
 from tidegate.sidecar.survey import (
     BrokerPosition,
     ClusterClient,
@@ -91,7 +92,7 @@ async def _run(cluster: Cluster, watch: bool, as_json: bool) -> int:
             if survey.answered:
                 survey = await client.conclude(survey)
                 verdict = survey.verdict(await client.find_overdue(survey, DEFAULT_WAIT_MS), DEFAULT_WAIT_MS)
-                click.echo("\n".join(["", *map(_printable, verdict)]))
+                click.echo("\n".join(["", *map(one_line, verdict)]))
     if not survey.answered:
         click.echo("tidegate lag: no broker responds at its advertised address", err=True)
         return UNREACHABLE
@@ -173,19 +174,14 @@ def _page(survey: Survey) -> Group:
         state = "fenced" if position in survey.fenced else ""
         table.add_row(
             str(position.node_id),
-            Text(_printable(str(HostPort(position.host, position.port)))),
+            Text(one_line(str(HostPort(position.host, position.port)))),
             _number(position.offset),
             _number(survey.lag_records(position)),
             *([state] if survey.fenced else []),
-            *([Text(_printable(position.reason))] if position.reason else []),
+            *([Text(one_line(position.reason))] if position.reason else []),
         )
     return Group(Text(title), table)
 
 
 def _number(value: int | None) -> str:
     return "-" if value is None else str(value)
-
-
-def _printable(text: str) -> str:
-    """Escape control characters in a text from the cluster."""
-    return text if text.isprintable() else ascii(text)[1:-1]
