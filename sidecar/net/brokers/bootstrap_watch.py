@@ -8,9 +8,12 @@ the brokers that it knows, so it would stay with the former cluster for as long 
     the id is another                              all addresses are asked, and the operator is warned
     all that respond name the same new cluster     the sidecar follows at SIGHUP, or once no client is connected
 
-The names are looked up every `LOOKUP_S`, and when the last client leaves or the first client comes. A lookup costs the
-brokers nothing. A question costs a connection and a login, and some names have a new address in every answer. So the
-periodic lookups lead to ever fewer questions.
+A client whose connection was closed for it still runs, and returns to a broker's port. For `RETURN_S` after such a
+close, the sidecar therefore follows only for a client of the bootstrap port, which would look the name up directly too.
+
+The names are looked up every `LOOKUP_S`, and for a client of the bootstrap port while no other is connected. A lookup
+costs the brokers nothing. A question costs a connection and a login, and some names have a new address in every answer.
+So the periodic lookups lead to ever fewer questions.
 """
 
 import asyncio
@@ -22,6 +25,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from tidegate.config.values import HostPort
+from tidegate.sidecar.net.brokers.broker_address import is_name
 from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.description import describe, ids_differ
@@ -31,18 +35,23 @@ log = logging.getLogger("tidegate.discovery")
 
 LOOKUP_S: Final = 30.0
 CLIENT_LOOKUP_S: Final = 1.0
-"""Clients that come and go cause a lookup only if the last check has ended at least so long ago."""
+"""A client causes a lookup only if the last client's check has ended at least so long ago."""
+RETURN_S: Final = 600.0
+"""How long a running client may stay without a connection: twice the usual interval of its metadata refreshes."""
 PAUSE_S_MIN: Final = 60.0
 PAUSE_S_MAX: Final = 900.0
 PAUSE_FACTOR: Final = 4
 """The pause between the questions that periodic lookups lead to grows by this factor."""
 STRAGGLER_S: Final = 2.0
 """A server counts as not responding if it takes so much longer than the first server that has responded."""
+LOOKUP_HOLD_S: Final = 0.1
+"""How long the first client waits for the lookup. After a slower lookup, that client is moved instead."""
 HOLD_S: Final = 3.0
-"""How long new clients wait at most while the sidecar is about to follow."""
+"""How long new clients wait at most while a new address is asked, or the sidecar is about to follow."""
 ADDRESSES_MAX: Final = 8
 """How many addresses of one name are asked at a time."""
 REMEMBERED_MAX: Final = 1000
+_POLL_S: Final = 0.005
 _DOWN_CAUSES: Final = frozenset({"connect", "timeout"})
 
 _Addresses = Mapping[HostPort, Sequence[HostPort]]
@@ -53,8 +62,9 @@ class _Occasion(IntEnum):
     """Why the bootstrap servers are checked; a higher value allows more."""
 
     TIMER = 0
-    NO_CLIENTS = 1
-    SIGNAL = 2
+    LAST_CLIENT = 1
+    FIRST_CLIENT = 2
+    SIGNAL = 3
 
 
 class _Answer(NamedTuple):
@@ -93,6 +103,7 @@ class BootstrapWatch:
         self._next_question_s = -inf
         self._pause_s = PAUSE_S_MIN
         self._holds_until_s = -inf
+        self._may_return_until_s = -inf
 
     @property
     def warning(self) -> str | None:
@@ -105,27 +116,37 @@ class BootstrapWatch:
             return f"{text}{self._cluster_id!r} until SIGHUP, or until no client is connected"
         return f"{text}{self._cluster_id!r} until all bootstrap servers that respond lead to the new cluster"
 
-    @property
-    def holds_clients(self) -> bool:
-        """Whether a new client should wait, so that its first requests do not go to the former cluster."""
-        return self._loop.time() < self._holds_until_s
+    def holds_client(self) -> bool:
+        """Returns whether a client of the bootstrap port has to wait, so that it does not reach the former cluster."""
+        now_s = self._loop.time()
+        if now_s >= self._next_client_lookup_s and not self._is_in_use() and self._has_names:
+            self._next_client_lookup_s = inf
+            self._hold(HOLD_S if self._is_unanimous else LOOKUP_HOLD_S)
+            self._request(_Occasion.FIRST_CLIENT)
+        return now_s < self._holds_until_s
 
     def signalled(self) -> None:
         """The operator has sent SIGHUP, which allows the sidecar to move running clients."""
         self._request(_Occasion.SIGNAL)
 
-    def between_clients(self) -> None:
-        """To be called after a client has left, and before a new client is registered.
+    def client_left(self, *, by_itself: bool) -> None:
+        """Takes the end of a connection; ``by_itself`` says that the client has closed it."""
+        if not by_itself:
+            self._may_return_until_s = self._loop.time() + RETURN_S
+        if self._is_unanimous and self._is_deserted:
+            self._request(_Occasion.LAST_CLIENT)
 
-        The first client does not wait for the lookup. If the name was switched just before, that client is moved a
-        moment later, to the cluster that it would have found directly.
-        """
-        if self._is_in_use():
-            return
-        if self._is_unanimous:
-            self._holds_until_s = self._loop.time() + HOLD_S
-        if self._is_unanimous or self._loop.time() >= self._next_client_lookup_s:
-            self._request(_Occasion.NO_CLIENTS)
+    @property
+    def _is_deserted(self) -> bool:
+        return not self._is_in_use() and self._loop.time() >= self._may_return_until_s
+
+    @property
+    def _has_names(self) -> bool:
+        hosts = self._connector.hosts
+        return any(is_name((hosts.mapped(server) or server).host) for server in hosts.bootstrap)
+
+    def _hold(self, duration_s: float) -> None:
+        self._holds_until_s = self._loop.time() + duration_s
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -135,18 +156,23 @@ class BootstrapWatch:
         for server, addresses in (await self._look_up()).items():
             for address in addresses:
                 self._remember(_Answer(server, address, self._cluster_id))
+        self._next_client_lookup_s = -inf
         while True:
-            self._next_client_lookup_s = self._loop.time() + CLIENT_LOOKUP_S
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(LOOKUP_S):
                     await self._requested.wait()
             self._requested.clear()
-            self._next_client_lookup_s = inf
             occasion = self._occasion
             self._occasion = _Occasion.TIMER
             await self._check(occasion)
-            if not self._requested.is_set():
-                self._holds_until_s = -inf
+            if self._occasion >= _Occasion.FIRST_CLIENT:
+                # A client or the operator waits for the next check.
+                continue
+            self._holds_until_s = -inf
+            if occasion is _Occasion.FIRST_CLIENT:
+                self._next_client_lookup_s = self._loop.time() + CLIENT_LOOKUP_S
+            elif occasion is _Occasion.SIGNAL or self._is_unanimous:
+                self._next_client_lookup_s = -inf
 
     def _request(self, occasion: _Occasion) -> None:
         self._occasion = max(self._occasion, occasion)
@@ -156,34 +182,37 @@ class BootstrapWatch:
         self._forget_former_cluster()
         if self._cluster_id is None:
             return
-        # Decided before the lookup: a client that comes later would have found the same addresses directly.
-        may_follow = occasion is not _Occasion.TIMER or not self._is_in_use()
         addresses = await self._look_up()
         self._update_switched(addresses)
         to_ask = addresses if occasion is _Occasion.SIGNAL else self._unseen(addresses)
         if (to_ask or self._switched) and (occasion is not _Occasion.TIMER or self._take_turn()):
             if not self._switched:
+                if self._loop.time() < self._holds_until_s:
+                    self._hold(HOLD_S)
                 await self._ask(list(to_ask.items()))
                 self._update_switched(addresses)
             if self._switched:
-                await self._ask_all(addresses, may_follow=may_follow)
+                await self._ask_all(addresses, occasion)
         if (warning := self.warning) is not None:
             self._warn(warning)
 
-    async def _ask_all(self, addresses: _Addresses, *, may_follow: bool) -> None:
+    async def _ask_all(self, addresses: _Addresses, occasion: _Occasion) -> None:
         """Asks each address of each server, and follows if that is allowed and all name the same new cluster."""
         targets = [(server, [address]) for server, found in addresses.items() for address in found[:ADDRESSES_MAX]]
         answers = await self._ask(targets)
         self._update_switched(addresses)
         cluster_ids = {answer.cluster_id for answer in answers}
         self._is_unanimous = len(cluster_ids) == 1 and ids_differ(answers[0].cluster_id, self._cluster_id)
-        if self._is_unanimous and may_follow:
+        if self._is_unanimous and (occasion >= _Occasion.FIRST_CLIENT or self._is_deserted):
             server, address, cluster_id = answers[0]
             try:
                 await self._discovery.follow(server, address, cluster_id)
             except BrokerUnavailable as error:
                 self._warn_of_failure(server, error)
             self._forget_former_cluster()
+            # A client that was held would be reset if none of the new brokers were known to be up.
+            while self._loop.time() < self._holds_until_s and not self._monitor.cluster.live:  # noqa: ASYNC110 - rare
+                await asyncio.sleep(_POLL_S)
 
     def _take_turn(self) -> bool:
         """Returns whether a periodic lookup may lead to questions now; if so, the next pause begins."""

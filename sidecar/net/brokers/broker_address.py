@@ -61,7 +61,8 @@ def _is_local(host: str) -> bool:
     return True
 
 
-def _is_name(host: str) -> bool:
+def is_name(host: str) -> bool:
+    """Returns whether a host has to be looked up."""
     try:
         ip_address(host)
     except ValueError:
@@ -111,7 +112,7 @@ class BrokerAddress:
         self._own_addresses = own_addresses
         self._prober = prober
         self._loop = asyncio.get_running_loop()
-        self._can_move = _is_name((connector.hosts.mapped(server) or server).host)
+        self._can_move = is_name((connector.hosts.mapped(server) or server).host)
 
         # What lookups have shown of the probed address.
         self._seen_s = self._loop.time()

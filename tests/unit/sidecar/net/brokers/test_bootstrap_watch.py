@@ -142,11 +142,44 @@ async def test_new_client_waits_three_seconds_at_most(network):
 
 
 @in_simulated_time
-async def test_first_client_just_after_the_switch_is_moved(network):
+async def test_first_client_just_after_the_switch_follows(network):
     async with two_clusters(network) as sidecar:
+        delay(sidecar.new.brokers[1], ApiKey.DESCRIBE_CLUSTER, 0.3)
         network.names[NAME] = [NEW]
-        await sidecar.connect(first=None)
-        await wait(0.1)
+        assert await new_client_finds(sidecar) == await direct_client_finds(network) == "new"
+        await wait(5)
+        assert sidecar.close_causes == {}
+
+
+@in_simulated_time
+async def test_first_client_hardly_waits_for_hanging_lookup(network):
+    async with two_clusters(network) as sidecar:
+        network.names[NAME] = SILENCE
+        since_s = elapsed_s()
+        assert await new_client_finds(sidecar) == "fake"
+        assert elapsed_s() - since_s < 0.12
+
+
+@pytest.mark.parametrize("after_s", [2, NOTICE_S], ids=["unnoticed", "noticed"])
+@in_simulated_time
+async def test_client_stays_when_its_broker_restarts(network, after_s):
+    async with two_clusters(network) as sidecar:
+        client = await sidecar.connect(2)
+        network.names[NAME] = [NEW]
+        await wait(after_s)
+        await sidecar.brokers[2].stop()
+        await wait(300)
+        assert client.closed_s is not None
+        assert await cluster_of(await sidecar.connect(1)) == "fake"
+
+
+@in_simulated_time
+async def test_application_follows_after_a_broker_has_restarted(network):
+    async with two_clusters(network) as sidecar:
+        await sidecar.connect(2)
+        network.names[NAME] = [NEW]
+        await sidecar.brokers[2].stop()
+        await wait(NOTICE_S)
         assert await new_client_finds(sidecar) == await direct_client_finds(network) == "new"
 
 
@@ -356,6 +389,7 @@ async def test_short_connections_cause_a_lookup_a_second(network):
     async with two_clusters(network) as sidecar:
         network.looked_up.clear()
         for _ in range(50):
-            (await sidecar.connect()).close()
-            await wait(0.07)
+            await new_client_finds(sidecar)
+            sidecar.clients[-1].close()
+            await wait(0.065)
         assert [host for _, host in network.looked_up].count(NAME) == 4
