@@ -6,7 +6,8 @@ import itertools
 import math
 from dataclasses import dataclass, field
 
-from tests.simulation.whole.cluster import BROKERS, CLIENT_ID, PASSWORDS
+from tests.simulation.whole.cluster import BROKERS, CLIENT_ID
+from tests.simulation.whole.logins import log_in
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response
@@ -19,8 +20,6 @@ RECONNECT_BACKOFF_S = 0.1
 LINGER_S = 1.5
 THROUGH, DIRECT = "through", "direct"
 _VERSIONS = ApiKey.API_VERSIONS, 3, {"client_software_name": "apache-kafka-java", "client_software_version": "4.0.0"}
-_HANDSHAKE = ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"}
-_AUTHENTICATE = ApiKey.SASL_AUTHENTICATE, 1, {"auth_bytes": f"\0client\0{PASSWORDS['client']}".encode()}
 _RESULTS = ("topics", "responses", "results")
 _RETENTION = {"name": "retention.ms", "value": "1234567"}
 
@@ -103,8 +102,9 @@ class Call:
 class Client:
     """Tries the brokers in turn until it has a connection. Like librdkafka's admin client, it sends no call twice."""
 
-    def __init__(self, world, route, name, node_id):
+    def __init__(self, world, route, name, node_id, mechanism="PLAIN"):
         self.node_id = node_id
+        self._mechanism = mechanism
         self._world = world
         self._route = route
         self._client_id = f"{CLIENT_ID}-{route}.{name}"
@@ -149,12 +149,12 @@ class Client:
             response = decode_response(api_key, version, payload, response_body_offset(payload, api_key, version))
         return response
 
-    async def open(self, address):
-        self._reader, self._writer = await asyncio.open_connection(*address)
+    async def open(self, address, connect_timeout_s=None):
+        async with asyncio.timeout(connect_timeout_s):
+            self._reader, self._writer = await asyncio.open_connection(*address)
         await self.ask(_VERSIONS)
         if self._world.cluster.has_logins:
-            await self.ask(_HANDSHAKE)
-            assert not (await self.ask(_AUTHENTICATE))["error_code"]
+            await log_in(self.ask, self._mechanism)
 
     def _is_connected(self):
         return self._writer is not None and not self._reader.at_eof()
@@ -215,6 +215,17 @@ async def once(world, name, kind, node_id, after_s):
 async def _call_both(clients, kind, register, requests):
     through, direct = await asyncio.gather(*(client.call(kind, register, *requests) for client in clients))
     through.twin = direct
+
+
+async def stay(world, dice, name, node_id, pause_s):
+    """One connection of an application that is running already: it refreshes its metadata now and then."""
+    clients = [Client(world, route, name, node_id) for route in (THROUGH, DIRECT)]
+    topic = world.registers[0]
+    while not world.is_over:
+        await _call_both(clients, "read", topic, [topic.read()])
+        await asyncio.sleep(dice.uniform(0, 2 * pause_s))
+    for client in clients:
+        client.close()
 
 
 async def in_pairs(world, dice, name, kind, pause_s):

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from unittest.mock import patch
 
+from tests.simulation.whole.logins import PASSWORDS
 from tests.support import memory_backend
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import produced
@@ -23,25 +24,44 @@ from tidegate.backend.storage.memory import MemoryStorage
 from tidegate.backend.storage.memory_disk import MemoryDisk
 from tidegate.codec import decode_request, encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.headers import ResponseHeader, client_id_of, encode_response_header, peek_request, strip_response
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.codec.headers import (
+    ResponseHeader,
+    client_id_of,
+    encode_response_header,
+    peek_request,
+    read_request_header,
+    strip_response,
+)
 
 BROKERS = {node_id: ("127.0.0.1", 29090 + node_id) for node_id in (1, 2, 3)}
 CONTROLLERS = (3001, 3002, 3003)
 CLIENT_ID = "application"
 """What the ids of all clients begin with."""
-PASSWORDS = {"sidecar": "secret", "client": "secret"}
+OLD_TOPICS = {node_id: f"old-{node_id}" for node_id in BROKERS}
+"""Topics by their only replica, which alone accepts their records. Any broker accepts those of other topics."""
+SICK = ("down", "paused", "unreachable", "stuck", "without heartbeats")
 LARGE_READS = 0.05
 """The share of the reads of configs and ACLs that take a broker up to 200 ms, as large ones do."""
+_FORWARDED = {*WRITES, ApiKey.DESCRIBE_QUORUM}
 
 
 @dataclass
 class Period:
-    """A time in which a broker was `down`, `paused`, `slow` or `dropping`, or the cluster `leaderless` or `busy`."""
+    """A time in which a broker or the cluster was in some state.
+
+    A broker is `SICK`, `slow`, `dropping` its connections, `cut off` from the controllers, or `misnamed`: DNS
+    gives the address of another broker. The cluster is `leaderless`, `busy`, or `without DNS`.
+
+    Attributes:
+        delay_s: of each response of a slow broker.
+    """
 
     state: str
     node_id: int | None
     since_s: float
     until_s: float = math.inf
+    delay_s: float = 0
 
 
 class Cluster:
@@ -55,12 +75,12 @@ class Cluster:
     """
 
     def __init__(self, note, *, is_patched, addresses=BROKERS, controllers=3, has_logins=False):
-        brokers = tuple(BrokerNode(node_id=node_id, port=port) for node_id, (_, port) in addresses.items())
+        brokers = tuple(_broker_node(node_id, *address) for node_id, address in addresses.items())
         security = Security(protocol="SASL_PLAINTEXT", passwords=PASSWORDS) if has_logins else None
         self.backend = _with_empty_disks(replace(embedded(controllers=controllers, security=security), brokers=brokers))
         self.has_logins = has_logins
         self.log_number = 0
-        self.ports = {node_id: asyncio.get_running_loop().ports[address] for node_id, address in addresses.items()}
+        self.ports = {each.node_id: asyncio.get_running_loop().ports[each.host, each.port] for each in brokers}
         self.periods = []
         self.write_answered = asyncio.Event()
         self.last_read_at = {}
@@ -69,6 +89,7 @@ class Cluster:
             port.on_input = partial(self._count_routed_reads, [])
         self.note = note
         self._is_patched = is_patched
+        self._reconnected = {}
         self._queue_s = dict.fromkeys(addresses, 0.0)
         self._queued_until_s = dict.fromkeys(addresses, 0.0)
 
@@ -88,7 +109,9 @@ class Cluster:
             api_key, version, correlation_id = peek_request(payload)
             if api_key == ApiKey.PRODUCE:
                 header = encode_response_header(ResponseHeader(correlation_id=correlation_id), api_key, version)
-                return header + encode_response(api_key, version, produced(version, moved=False))
+                return header + encode_response(api_key, version, _produce(apis, payload))
+            if api_key in _FORWARDED and (reconnected := self._reconnected.get(apis._node_info.node_id)):
+                await reconnected.wait()
             response = await handle(apis, payload, client, **named)
             if api_key in (ApiKey.DESCRIBE_CONFIGS, ApiKey.DESCRIBE_ACLS) and random.random() < LARGE_READS:
                 await asyncio.sleep(random.uniform(0, 0.2))
@@ -114,8 +137,8 @@ class Cluster:
             self.routed_reads[channels.index(link) + 1] += count
 
     @contextlib.contextmanager
-    def period(self, state, node_id=None):
-        period = Period(state, node_id, elapsed_s())
+    def period(self, state, node_id=None, delay_s=0):
+        period = Period(state, node_id, elapsed_s(), delay_s=delay_s)
         self.periods.append(period)
         name = "the cluster" if node_id is None else f"broker {node_id}"
         self.note(f"{name} is {state}")
@@ -127,6 +150,10 @@ class Cluster:
         """Returns the periods in one of these states that overlap this time."""
         periods = (each for each in self.periods if each.node_id == node_id and each.state in states)
         return [each for each in periods if each.since_s <= until_s and since_s <= each.until_s]
+
+    def is_healthy(self, node_id, since_s, until_s):
+        """Returns whether nothing was wrong with a broker in this time, and its old topic still exists."""
+        return not self.log_number and not self.during(since_s, until_s, node_id, *SICK)
 
     def live_since(self, since_s):
         """Returns the brokers that have served clients ever since, and are not fenced."""
@@ -228,8 +255,43 @@ class Cluster:
             broker.paused = False
             self.ports[node_id].resume()
 
+    @contextlib.contextmanager
+    def stuck(self, node_id):
+        """The broker responds, but replays no metadata."""
+        broker = self.backend.broker(node_id)
+        with self.period("stuck", node_id):
+            broker.paused = True
+            yield
+            broker.paused = False
+
+    @contextlib.contextmanager
+    def without_heartbeats(self, node_id):
+        """The controller fences the broker after 9 s, and unfences it at its next heartbeat."""
+        lost = patch.object(self.backend.broker(node_id), "_heartbeat", lambda *_: asyncio.sleep(0))
+        with self.period("without heartbeats", node_id), lost:
+            yield
+
+    @contextlib.contextmanager
+    def cut_off(self, node_id):
+        """The broker reaches no controller, so the requests that it forwards wait too."""
+        with self.period("cut off", node_id), self.stuck(node_id), self.without_heartbeats(node_id):
+            self._reconnected[node_id] = asyncio.Event()
+            yield
+            self._reconnected.pop(node_id).set()
+
+    @contextlib.contextmanager
+    def unreachable(self, node_id):
+        """The broker's host drops all packets. Afterwards, TCP delivers the data of the connections that are left."""
+        port = self.ports[node_id]
+        with self.period("unreachable", node_id), self.cut_off(node_id):
+            port.is_unreachable = True
+            port.pause()
+            yield
+            port.is_unreachable = False
+            port.resume()
+
     async def slow_down(self, node_id, delay_s, duration_s):
-        with self.period("slow", node_id):
+        with self.period("slow", node_id, delay_s):
             self.ports[node_id].delay_s = delay_s
             await asyncio.sleep(duration_s)
             self.ports[node_id].delay_s = 0.0
@@ -237,7 +299,7 @@ class Cluster:
 
     async def saturate(self, node_id, queue_s, duration_s):
         """Unlike `slow_down`, this delays nothing before the end of a login."""
-        with self.period("slow", node_id):
+        with self.period("slow", node_id, queue_s):
             self._queue_s[node_id] = queue_s
             await asyncio.sleep(duration_s)
             self._queue_s[node_id] = 0.0
@@ -261,6 +323,21 @@ class Cluster:
         for link in self.ports[node_id].links:
             if _is_the_sidecars_own(link):
                 link.is_silent = link.peer.is_silent = True
+
+
+def _broker_node(node_id, host, port):
+    """A broker with a name binds an address of its own, which clients reach only by the network's routes."""
+    bound = host if host[0].isdigit() else f"10.0.0.{node_id}"
+    return BrokerNode(node_id=node_id, host=bound, port=port, advertised_host=host)
+
+
+def _produce(apis, payload):
+    header, at = read_request_header(payload)
+    topic = decode_request(header.api_key, header.api_version, payload, at)["topic_data"][0]["name"]
+    response = produced(header.api_version, moved=False)
+    if topic in OLD_TOPICS.values() and topic != OLD_TOPICS[apis._node_info.node_id]:
+        response["responses"][0]["partition_responses"][0]["error_code"] = ErrorCode.NOT_LEADER_OR_FOLLOWER
+    return response
 
 
 def _with_empty_disks(settings):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from functools import partial
 
 from tests.simulation.whole.clients import THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS, CLIENT_ID, CONTROLLERS
@@ -126,6 +127,90 @@ async def formatted_with_new_id(world, dice):
     await _format(world, dice, "another-cluster")
 
 
+# The following faults hit a broker to which the running application has no connection, as after it has shed its
+# clients. Each lasts long enough for a producer that starts in it to show whether it gets through.
+
+
+async def stuck_broker(world, dice):
+    with world.cluster.stuck(world.weather.unused_broker):
+        await asyncio.sleep(dice.choice((8, 15)))
+
+
+async def fenced_broker(world, dice):
+    """The broker responds. Either it has lost the controllers, or only its heartbeats are lost."""
+    cluster = world.cluster
+    fault = dice.choice((cluster.cut_off, cluster.cut_off, cluster.without_heartbeats))
+    with fault(world.weather.unused_broker):
+        await asyncio.sleep(dice.choice((16, 24)))
+
+
+async def host_drops_packets(world, dice):
+    with world.cluster.unreachable(world.weather.unused_broker):
+        world.start_producers(dice, 4, 1.5)
+        await asyncio.sleep(dice.choice((6, 14)))
+
+
+async def broker_hangs(world, dice):
+    """Unlike in `hang`, producers start before the sidecar's next probe can have timed out."""
+    world.start_producers(dice, 4, 1.5)
+    await world.cluster.pause_broker(world.weather.unused_broker, dice.choice((6, 14)))
+
+
+async def _replace_pods(world, dice, addresses):
+    """Restarts brokers at these addresses, by node id. DNS follows some time after they are back."""
+    hosts = world.hosts
+    restart = partial(world.cluster.restart_broker, is_killed=False, accepts_early=False, opens_after_s=0, late_ms=0)
+    restarting = asyncio.gather(*(restart(node_id, 2) for node_id in addresses))
+    await asyncio.sleep(1)
+    for node_id in addresses:
+        hosts.retire(hosts.addresses[node_id], drops=dice.random() < 0.5)
+    for node_id, new in addresses.items():
+        hosts.assign(node_id, new)
+    await restarting
+    await asyncio.sleep(dice.choice((1, 8)))
+    for node_id in addresses:
+        hosts.publish(node_id)
+
+
+async def pods_swap_addresses(world, dice):
+    first, second = dice.sample(list(BROKERS), 2)
+    swapped = {first: world.hosts.addresses[second], second: world.hosts.addresses[first]}
+    with world.cluster.period("misnamed", first), world.cluster.period("misnamed", second):
+        await _replace_pods(world, dice, swapped)
+    await asyncio.sleep(dice.choice((5, 40)))
+
+
+async def pod_gets_new_address(world, dice):
+    await _replace_pods(world, dice, {dice.choice(list(BROKERS)): world.hosts.new_addresses()})
+    await asyncio.sleep(5)
+
+
+async def address_drains(world, dice):
+    """The names of one broker or of all move to another load balancer. The former one keeps its connections."""
+    hosts = world.hosts
+    former = []
+    for node_id in dice.sample(list(BROKERS), dice.choice((1, 1, 3))):
+        former += hosts.addresses[node_id]
+        hosts.assign(node_id, hosts.new_addresses())
+        hosts.publish(node_id)
+    await asyncio.sleep(dice.choice((0, 3)))
+    hosts.retire(former, drops=dice.random() < 0.25)
+    await asyncio.sleep(8)
+
+
+async def answers_rotate(world, dice):
+    """Each name gets more addresses, all of which work, and DNS tells one at a time."""
+    hosts = world.hosts
+    for node_id in BROKERS:
+        hosts.assign(node_id, hosts.new_addresses(2) + hosts.addresses[node_id])
+        hosts.publish(node_id)
+    await asyncio.sleep(dice.choice((10, 40)))
+
+
+async def dns_outage(world, dice):
+    await world.hosts.stop_dns(dice.choice((4, 20)))
+
+
 OF_CONTROLLERS = (controllers_down, failover)
 OF_BROKERS = (broker_restart, all_slow, one_slow, pause, hang, dropped_connections)
 FAULTS = (*OF_BROKERS, *OF_CONTROLLERS, rolling_restart, broker_restart)
@@ -133,3 +218,8 @@ FAULTS = (*OF_BROKERS, *OF_CONTROLLERS, rolling_restart, broker_restart)
 EXTENDED_OF_BROKERS = (*OF_BROKERS, saturation)
 EXTENDED_FAULTS = (*FAULTS, saturation, formatted_with_same_id, formatted_with_new_id)
 """The same for the seeds from `world.EXTENDED_FROM` on."""
+OF_SICK_BROKERS = (stuck_broker, fenced_broker, host_drops_packets, broker_hangs)
+OF_ADDRESSES = (pods_swap_addresses, pod_gets_new_address, address_drains, answers_rotate, dns_outage)
+NAMED_OF_BROKERS = (*EXTENDED_OF_BROKERS, *OF_SICK_BROKERS, *OF_ADDRESSES)
+NAMED_FAULTS = (*OF_SICK_BROKERS, *OF_ADDRESSES, *EXTENDED_FAULTS)
+"""The same for the seeds from `world.NAMED_FROM` on."""

@@ -48,6 +48,7 @@ class Port:
 
     Attributes:
         backlog: None while nobody listens; with 0, attempts to connect are dropped.
+        is_unreachable: attempts to connect are dropped on their way.
         is_blocked: it refuses although somebody listens.
         accepts_early: it queues connections although nobody listens, as a load balancer does.
         delay_s: how much longer the server's output takes.
@@ -56,8 +57,9 @@ class Port:
         on_input: called with such an end and the data that is on its way there.
     """
 
-    def __init__(self):
+    def __init__(self, *, is_unreachable=False):
         self.backlog = self.on_readable = self.held = None
+        self.is_unreachable = is_unreachable
         self.is_blocked = self.accepts_early = False
         self.delay_s = 0.0
         self.queue = deque()
@@ -81,6 +83,11 @@ class Port:
         self.backlog = self.on_readable = None
         while self.queue:
             self.queue.popleft().close()
+
+
+REFUSES = Port()
+DROPS = Port(is_unreachable=True)
+"""Where the routes of unused addresses lead."""
 
 
 class Link(instant.Wire):
@@ -189,12 +196,20 @@ class Task(asyncio.Task):
 
 
 class Network(Loop):
-    """The event loop; `socket` takes the place of ``socket.socket``."""
+    """The event loop; `socket` takes the place of ``socket.socket``.
+
+    Attributes:
+        ports: by the address that is bound.
+        routes: the port that new connections to an address reach, where that address is not the bound one.
+        look_up: a coroutine function that returns the IP address of a name.
+    """
 
     def __init__(self, clock, latency_s):
         super().__init__(clock)
         self.latency_s = latency_s
         self.ports = defaultdict(Port)
+        self.routes = {}
+        self.look_up = None
         self.sockets = {}
         self.numbers = itertools.count()
         self.set_task_factory(Task)
@@ -215,16 +230,21 @@ class Network(Loop):
         listening.port.on_readable = None
 
     async def getaddrinfo(self, host, port, **_):
-        return [(0, 0, 0, "", (host, port))]
+        return [(0, 0, 0, "", (await self._resolve(host), port))]
+
+    async def _resolve(self, host):
+        return host if host[0].isdigit() else await self.look_up(host)
 
     async def create_server(self, *_):
         """Nobody connects to the admin listener."""
         return SimpleNamespace(sockets=[], close=lambda: None)
 
     async def sock_connect(self, near, address):
-        port = self.ports[address]
         await asyncio.sleep(2 * self.latency_s)
-        while port.backlog == 0:  # noqa: ASYNC110 - TCP polls too
+        while True:
+            port = self.routes.get(address) or self.ports[address]
+            if port.backlog != 0 and not port.is_unreachable:
+                break
             await asyncio.sleep(SYN_RETRY_S)
         if (port.backlog is None or port.is_blocked) and not port.accepts_early:
             raise OSError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
@@ -240,7 +260,7 @@ class Network(Loop):
     async def create_connection(self, factory, host=None, port=None, sock=None):
         if sock is None:
             sock = self.socket()
-            await self.sock_connect(sock, (host, port))
+            await self.sock_connect(sock, (await self._resolve(host), port))
         return await self.connect_accepted_socket(factory, sock)
 
     async def connect_accepted_socket(self, factory, sock, **_):

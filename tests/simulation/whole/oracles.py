@@ -6,6 +6,7 @@ Each oracle yields the time and the description of its violations. Each excuse i
 import math
 
 from tests.simulation.whole.clients import THROUGH
+from tests.simulation.whole.excuses import MOVE_S, allowed_s, unproven_since_s, unproven_writes
 from tests.support.histories.judge import Guarantee, Operation, stale_reads
 
 UNLISTED = -1
@@ -40,7 +41,8 @@ def freshness(world):
 def usability(world):
     """When a write returns, each live broker acts on it, or is counted as given up."""
     for write in _through(world, "write"):
-        if missed := [node_id for node_id in write.lacking if not write.counted & {node_id, UNLISTED}]:
+        uncounted = [node_id for node_id in write.lacking if not write.counted & {node_id, UNLISTED}]
+        if missed := [node_id for node_id in uncounted if not _is_checked_elsewhere(world, write, node_id)]:
             yield write.returned_s, f"{write}, but brokers {missed} lack it and were not counted"
 
 
@@ -65,6 +67,15 @@ def produce_first(world):
             yield call.returned_s, f"{call}; {call.twin}"
 
 
+def getting_through(world):
+    """A producer that starts through the sidecar gets to an old, healthy topic if its direct twin does, and in time."""
+    for start in world.starts:
+        due_s = start.twin.arrived_s + allowed_s(world, start)
+        is_late = min(start.arrived_s, start.gives_up_s) > due_s
+        if is_late and world.cluster.is_healthy(start.leader_id, start.started_s, due_s):
+            yield due_s, f"{start}; {start.twin}"
+
+
 def no_internal_error(world):
     """Nothing raises an unexpected exception."""
     yield from world.errors
@@ -76,11 +87,16 @@ def recovery(world):
         yield world.calls[-1].returned_s, str(world.readiness)
 
 
-ORACLES = (freshness, usability, availability, produce_first, no_internal_error, recovery)
+ORACLES = (freshness, usability, availability, produce_first, getting_through, no_internal_error, recovery)
 
 
 def _through(world, *kinds):
     return (call for call in world.calls if call.route == THROUGH and call.kind in kinds)
+
+
+def _is_checked_elsewhere(world, write, node_id):
+    """The broker's name has lately led to another broker, whose responses the sidecar cannot tell from this one's."""
+    return world.cluster.during(write.called_s - MOVE_S, write.returned_s, node_id, "misnamed")
 
 
 def _has_lost_its_broker(world, call):
@@ -92,10 +108,7 @@ def _has_lost_its_broker(world, call):
 def _awaits_a_lost_head(world, call):
     """The controllers went down just after an acknowledged write, and have stayed down for longer than an election."""
     for outage in world.cluster.during(call.called_s, call.returned_s, None, "leaderless"):
-        is_slow = any(world.cluster.during(outage.since_s, outage.since_s, n, "slow", "paused") for n in (1, 2, 3))
-        unproven_s = outage.since_s - world.noise_s - (5 if is_slow else 0)
-        acknowledged = (each for each in _through(world, "write") if not each.failure)
-        was_unproven = any(each.called_s < outage.until_s and each.returned_s > unproven_s for each in acknowledged)
-        if was_unproven and call.returned_s > unproven_s + ELECTION_WAIT_S:
+        was_unproven = any(not write.failure for write in unproven_writes(world, outage))
+        if was_unproven and call.returned_s > unproven_since_s(world, outage) + ELECTION_WAIT_S:
             return True
     return False

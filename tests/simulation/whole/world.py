@@ -9,14 +9,17 @@ import traceback
 from collections import Counter
 from types import SimpleNamespace
 
-from tests.simulation.whole import clients, faults
+from tests.simulation.whole import clients, faults, starts
 from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
-from tests.simulation.whole.cluster import BROKERS, Cluster
+from tests.simulation.whole.cluster import BROKERS, OLD_TOPICS, Cluster
 from tests.simulation.whole.environment import simulated
+from tests.simulation.whole.hosts import NAMED_BROKERS, Hosts
+from tests.simulation.whole.logins import CREATE_SCRAM_USER
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.oracles import ORACLES
 from tests.support.simulated_time import STARTS_S
 from tests.unit.sidecar.net.brokers.network import plain_login
+from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
 
@@ -24,6 +27,9 @@ RUN_S_MAX = 600
 RECOVERY_S = 60
 EXTENDED_FROM = 1300
 """Seeds from here on may have logins, and have more kinds of faults. Lower seeds keep the faults that tests need."""
+NAMED_FROM = 2200
+"""Seeds from here on also have brokers with names, faults of hosts and of DNS, and producers that start."""
+START_PAUSE_S = 1.5
 
 
 class World(logging.Handler):
@@ -35,6 +41,7 @@ class World(logging.Handler):
     Attributes:
         noise_s: what a few round trips and late timers may add to any duration.
         registers: in the order in which their writes were called.
+        starts: the producers that have started through the sidecar, each with its twin.
         story: the time and text of faults, log lines and calls.
         violations: the name of the oracle, the time and the text.
     """
@@ -52,8 +59,16 @@ class World(logging.Handler):
             write_pause_s=dice.choice((0.05, 0.3, 2)),
             has_logins=seed >= EXTENDED_FROM and dice.random() < 0.5,
         )
+        self.has_names = seed >= NAMED_FROM
+        if self.has_names:
+            self.weather.lookup_s = dice.choice((0.001, 0.001, 0.05))
+            self.weather.unused_broker = dice.choice(list(BROKERS))
+            # Busy clients have the brokers probed all the time, so the sidecar notices a fault at once.
+            self.weather.is_quiet = dice.random() < 0.6
         self.noise_s = 8 * self.weather.latency_s + 30 * self.weather.lateness_s
-        self.addresses = {DIRECT: BROKERS}
+        self.addresses = {DIRECT: NAMED_BROKERS if self.has_names else BROKERS}
+        self.bootstrap_servers = {DIRECT: list(self.addresses[DIRECT].values())}
+        self.starts = []
         self.registers = [Register("topic", "records")]
         self.calls, self.story, self.errors, self.violations = [], [], [], []
         self.is_over = False
@@ -94,6 +109,17 @@ class World(logging.Handler):
             client = clients.once(self, name, kind, dice.choice(list(BROKERS)), after_s + dice.uniform(0, within_s))
             self._clients_running.create_task(client)
 
+    def start_producers(self, dice, count, within_s):
+        """Starts producers at the bootstrap servers, within so long."""
+
+        async def start(name, after_s):
+            await asyncio.sleep(after_s)
+            await starts.in_pairs(self, self._dice(name), name)
+
+        for _ in range(count):
+            name = f"start-{next(self._crowd_numbers)}"
+            self._clients_running.create_task(start(name, dice.uniform(0, within_s)))
+
     def given_up(self):
         """Returns `tidegate_write_barrier_given_up_total` by node id; a scrape for each call would take too long."""
         found = Counter()
@@ -105,7 +131,14 @@ class World(logging.Handler):
         return random.Random(f"{self.seed} {purpose}")
 
     async def _run(self):
-        self.cluster = Cluster(self.note, is_patched=self.weather.is_patched, has_logins=self.weather.has_logins)
+        self.cluster = Cluster(
+            self.note,
+            is_patched=self.weather.is_patched,
+            addresses=self.addresses[DIRECT],
+            has_logins=self.weather.has_logins,
+        )
+        if self.has_names:
+            self.hosts = Hosts(self.cluster, self.weather.lookup_s)
         with self.cluster.like_kafka():
             async with self.cluster, self._sidecar():
                 backend = self.cluster.backend
@@ -125,17 +158,20 @@ class World(logging.Handler):
 
     @contextlib.asynccontextmanager
     async def _sidecar(self):
-        cluster = {"bootstrap_servers": [f"{host}:{port}" for host, port in BROKERS.values()]}
+        cluster = {"bootstrap_servers": [f"{host}:{port}" for host, port in self.bootstrap_servers[DIRECT]]}
         if self.weather.has_logins:
             cluster["security"] = plain_login("sidecar")
         config = SidecarConfig.model_validate({"cluster": cluster, **self._sections})
+        self.bootstrap_servers[THROUGH] = [(config.listeners[0].bind.host, config.listeners[0].bind.port)]
         ready = asyncio.Event()
         self.app = App(config, lambda _line: ready.set())
         running = asyncio.create_task(self.app.run())
         try:
             await ready.wait()
             with contextlib.closing(Client(self, THROUGH, "bootstrap", None)) as client:
-                await client.open((config.listeners[0].bind.host, config.listeners[0].bind.port))
+                await client.open(self.bootstrap_servers[THROUGH][0])
+                if self.has_names:
+                    await client.ask(CREATE_SCRAM_USER, _create_old_topics())
                 await client.call("write", self.registers[0], self.registers[0].write(1, 5000), value=1)
                 brokers = (await client.ask(self.registers[0].read()))["brokers"]
             self.addresses[THROUGH] = {each["node_id"]: (each["host"], each["port"]) for each in brokers}
@@ -145,6 +181,25 @@ class World(logging.Handler):
             await running
 
     def _clients(self):
+        if self.has_names:
+            yield self._keep_starting(self._dice("starts"))
+            yield from self._application(self._dice("application"))
+        if not (self.has_names and self.weather.is_quiet):
+            yield from self._busy_clients()
+
+    async def _keep_starting(self, dice):
+        while not self.is_over:
+            self.start_producers(dice, dice.choice((1, 1, 1, 3)), 0.1)
+            await asyncio.sleep(dice.uniform(0, 2 * START_PAUSE_S))
+
+    def _application(self, dice):
+        connections = dice.choice((0, 2, 4))
+        for node_id, number in itertools.product(BROKERS, range(connections)):
+            if node_id != self.weather.unused_broker:
+                name = f"running-{node_id}-{number}"
+                yield clients.stay(self, self._dice(name), name, node_id, pause_s=5)
+
+    def _busy_clients(self):
         for name in ("writer1", "writer2"):
             yield clients.write(self, self._dice(name), name, THROUGH, self.weather.write_pause_s)
         yield clients.write(self, self._dice("stranger"), "stranger", DIRECT, 1)
@@ -155,9 +210,12 @@ class World(logging.Handler):
     async def _faults(self):
         """Runs one fault; then, in every other pass over the list, faults of brokers and controllers together."""
         dice = self._dice("faults")
-        is_extended = self.seed >= EXTENDED_FROM
-        first_faults = faults.EXTENDED_FAULTS if is_extended else faults.FAULTS
-        of_brokers = faults.EXTENDED_OF_BROKERS if is_extended else faults.OF_BROKERS
+        if self.has_names:
+            first_faults, of_brokers = faults.NAMED_FAULTS, faults.NAMED_OF_BROKERS
+        elif self.seed >= EXTENDED_FROM:
+            first_faults, of_brokers = faults.EXTENDED_FAULTS, faults.EXTENDED_OF_BROKERS
+        else:
+            first_faults, of_brokers = faults.FAULTS, faults.OF_BROKERS
         rounds = [[first_faults[self.seed % len(first_faults)]]]
         if self.seed // len(first_faults) % 2:
             rounds.append([dice.choice(of_brokers), dice.choice(faults.OF_CONTROLLERS)])
@@ -170,3 +228,11 @@ class World(logging.Handler):
         for together in rounds:
             await asyncio.gather(*(start(fault, dice.uniform(1, 3)) for fault in together))
         await asyncio.sleep(3)
+
+
+def _create_old_topics():
+    topics = []
+    for node_id, name in OLD_TOPICS.items():
+        assignments = [{"partition_index": 0, "broker_ids": [node_id]}]
+        topics.append({"name": name, "num_partitions": -1, "replication_factor": -1, "assignments": assignments})
+    return ApiKey.CREATE_TOPICS, 7, {"topics": topics, "timeout_ms": 5000}

@@ -1,0 +1,106 @@
+"""How much later than its direct twin a producer may get through the sidecar.
+
+Each excuse returns the seconds that it allows. The first paragraph of its docstring is quoted from docs/guarantee.md,
+and a test checks that.
+"""
+
+from tests.simulation.whole.clients import THROUGH
+from tests.simulation.whole.cluster import BROKERS
+from tests.simulation.whole.starts import REQUEST_TIMEOUT_S
+
+EXTRA_S = 2
+WAIT_TIMEOUT_S = 3
+OUTAGE_AFTER_S = 5
+MOVE_S = 30
+JUST_S = 0.1
+"""How old the response may be that has earned a broker a new client."""
+SLOW_RESPONSES = 12
+"""Two connections with SCRAM take so many responses. The twin may have met quick brokers only."""
+
+
+def allowed_s(world, start):
+    """Returns the sum of all excuses. Each applies to the time in which the producer was waiting."""
+    return sum(excuse(world, start, min(start.arrived_s, start.gives_up_s)) for excuse in EXCUSES)
+
+
+def _any_start(world, _start, _until_s):
+    """A client that can start directly can start through the sidecar, at most 2 s later."""
+    return EXTRA_S + world.noise_s
+
+
+def _own_broker_is_stuck(world, start, until_s):
+    """Reads about a particular broker, and those of clients with SCRAM, always wait for the client's own broker.
+
+    That excuses one read. By then the sidecar knows that the broker is behind.
+    """
+    is_scram = start.mechanism not in (None, "PLAIN")
+    return WAIT_TIMEOUT_S if is_scram and _of_any_broker(world, start.started_s, until_s, "stuck") else 0
+
+
+def _controllers_fail(world, start, until_s):
+    """If they fail just after a write, reads wait 5 s, and may then fail
+
+    A write that was not acknowledged excuses only the wait.
+    """
+    allowed_s = 0
+    for outage in world.cluster.during(start.started_s - world.noise_s, until_s, None, "leaderless"):
+        writes = [write for write in unproven_writes(world, outage) if write.called_s < until_s]
+        if any(not write.failure for write in writes):
+            allowed_s += _lasts_s(start, outage.until_s + world.noise_s)
+        elif writes:
+            allowed_s += OUTAGE_AFTER_S
+    return allowed_s
+
+
+def _broker_hangs_meanwhile(world, start, _until_s):
+    """The client waits for its own timeout, as it would directly
+
+    The broker has stopped responding after the sidecar chose it, and the twin was lucky to be at another broker.
+    """
+    since_s = start.started_s - JUST_S - world.noise_s
+    hangs = _of_any_broker(world, since_s, start.twin.arrived_s + EXTRA_S, "paused", "unreachable")
+    ends_s = [min(hang.until_s, hang.since_s + REQUEST_TIMEOUT_S) for hang in hangs if hang.since_s >= since_s]
+    return _lasts_s(start, max(ends_s, default=0))
+
+
+def _brokers_are_slow(world, start, until_s):
+    """A client that starts waits for several more of their responses"""
+    slow = _of_any_broker(world, start.started_s, until_s, "slow")
+    return SLOW_RESPONSES * max((period.delay_s for period in slow), default=0)
+
+
+def _name_has_moved(world, start, until_s):
+    """For up to 30 s after DNS has changed, clients and checks may still be sent to the former address"""
+    misled = _of_any_broker(world, start.started_s - MOVE_S, until_s, "misnamed")
+    return _lasts_s(start, max((period.until_s + MOVE_S for period in misled), default=0))
+
+
+EXCUSES = (
+    _any_start,
+    _own_broker_is_stuck,
+    _controllers_fail,
+    _broker_hangs_meanwhile,
+    _brokers_are_slow,
+    _name_has_moved,
+)
+
+
+def unproven_writes(world, outage):
+    """Returns the writes through the sidecar whose offset the sidecar may not have learned before this outage."""
+    since_s = unproven_since_s(world, outage)
+    writes = (call for call in world.calls if call.route == THROUGH and call.kind == "write")
+    return [write for write in writes if write.called_s < outage.until_s and write.returned_s > since_s]
+
+
+def unproven_since_s(world, outage):
+    is_slow = _of_any_broker(world, outage.since_s, outage.since_s, "slow", "paused", "cut off")
+    return outage.since_s - world.noise_s - (5 if is_slow else 0)
+
+
+def _of_any_broker(world, since_s, until_s, *states):
+    return [period for node_id in BROKERS for period in world.cluster.during(since_s, until_s, node_id, *states)]
+
+
+def _lasts_s(start, until_s):
+    """Returns how long after the twin's arrival an obstacle has ended."""
+    return max(0, until_s - start.twin.arrived_s)
