@@ -4,7 +4,16 @@
     python -m tests.simulation.whole 0-99          lists the seeds that fail
     python -m tests.simulation.whole --minutes 30  the same for new seeds, for so much processor time
 
-Seeds from 1300 on also have logins, saturated brokers, and clusters that are formatted again.
+Seeds from 1300 on also have logins, saturated brokers, and clusters that are formatted again. From 2200 on, brokers
+have names, hosts and DNS fail too, and producers start at the bootstrap port all the time, each beside a direct twin.
 
-Only clocks, random numbers and sockets are replaced. No oracle looks at what the sidecar believes.
+    world.py       draws a seed's weather, and runs the rest
+    network.py     sockets and lookups in memory; environment.py replaces clocks and random numbers
+    cluster.py     the brokers and controllers; hosts.py has their names and IP addresses
+    faults.py      what happens to them
+    clients.py     clients that know the brokers; starts.py has those that bootstrap, logins.py their SASL
+    oracles.py     the verdict; excuses.py says how much longer than its twin a start may take
+    start_bugs.py  patches that the oracle for starts has to notice
+
+Only clocks, random numbers, sockets and DNS are replaced. No oracle looks at what the sidecar believes.
 """

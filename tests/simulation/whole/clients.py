@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass, field
 
 from tests.simulation.whole.cluster import BROKERS, CLIENT_ID
-from tests.simulation.whole.logins import log_in
+from tests.simulation.whole.logins import PLAIN, LoginFailed, log_in
 from tests.support.simulated_time import elapsed_s
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec import decode_response
@@ -92,6 +92,7 @@ class Call:
     lacking: tuple = ()
     log_number: int = 0
     outlives_log: bool = False
+    mechanism: str | None = PLAIN
 
     def __str__(self):
         outcome = self.failure or ("ok" if self.value is None else self.value)
@@ -102,7 +103,7 @@ class Call:
 class Client:
     """Tries the brokers in turn until it has a connection. Like librdkafka's admin client, it sends no call twice."""
 
-    def __init__(self, world, route, name, node_id, mechanism="PLAIN"):
+    def __init__(self, world, route, name, node_id, mechanism=PLAIN):
         self.node_id = node_id
         self._mechanism = mechanism
         self._world = world
@@ -113,7 +114,7 @@ class Client:
 
     async def call(self, kind, register, *requests, value=None):
         """Sends the requests at once, and returns the `Call` with the outcome of the last."""
-        call = Call(self._route, kind, register, value=value)
+        call = Call(self._route, kind, register, value=value, mechanism=self._mechanism)
         call.is_running = self._is_connected()
         before = self._world.given_up()
         try:
@@ -164,7 +165,7 @@ class Client:
             self.close()
             try:
                 await self.open(self._world.addresses[self._route][self.node_id])
-            except (OSError, EOFError):
+            except (OSError, EOFError, LoginFailed):
                 self.close()
                 self.node_id = self.node_id % len(BROKERS) + 1
                 await asyncio.sleep(RECONNECT_BACKOFF_S)
@@ -217,12 +218,12 @@ async def _call_both(clients, kind, register, requests):
     through.twin = direct
 
 
-async def stay(world, dice, name, node_id, pause_s):
-    """One connection of an application that is running already: it refreshes its metadata now and then."""
-    clients = [Client(world, route, name, node_id) for route in (THROUGH, DIRECT)]
-    topic = world.registers[0]
+async def stay(world, dice, name, node_id, pause_s, mechanism=PLAIN):
+    """One connection of an application that is running already. It reads the latest change now and then."""
+    clients = [Client(world, route, name, node_id, mechanism) for route in (THROUGH, DIRECT)]
     while not world.is_over:
-        await _call_both(clients, "read", topic, [topic.read()])
+        register = world.registers[-1]
+        await _call_both(clients, "read", register, [register.read()])
         await asyncio.sleep(dice.uniform(0, 2 * pause_s))
     for client in clients:
         client.close()

@@ -50,8 +50,9 @@ _FORWARDED = {*WRITES, ApiKey.DESCRIBE_QUORUM}
 class Period:
     """A time in which a broker or the cluster was in some state.
 
-    A broker is `SICK`, `slow`, `dropping` its connections, `cut off` from the controllers, or `misnamed`: DNS
-    gives the address of another broker. The cluster is `leaderless`, `busy`, or `without DNS`.
+    A broker is in one of the states `SICK`, or `slow`, `dropping` its connections, `silencing` the sidecar's own,
+    `cut off` from the controllers, or `misnamed`, when DNS gives the address of another broker. The cluster is
+    `leaderless`, `busy`, or `without DNS`.
 
     Attributes:
         delay_s: of each response of a slow broker.
@@ -320,6 +321,7 @@ class Cluster:
     def silence_connections(self, node_id):
         """Loses all further data of the open connections for probes and routed reads."""
         self.note(f"the sidecar's own connections to broker {node_id} fall silent")
+        self.periods.append(Period("silencing", node_id, elapsed_s(), elapsed_s()))
         for link in self.ports[node_id].links:
             if _is_the_sidecars_own(link):
                 link.is_silent = link.peer.is_silent = True

@@ -1,11 +1,12 @@
 """How much later than its direct twin a producer may get through the sidecar.
 
-Each excuse returns the seconds that it allows. The first paragraph of its docstring is quoted from docs/guarantee.md,
+Each excuse returns the seconds that it allows. The first line of its docstring is quoted from docs/guarantee.md,
 and a test checks that.
 """
 
 from tests.simulation.whole.clients import THROUGH
 from tests.simulation.whole.cluster import BROKERS
+from tests.simulation.whole.logins import SCRAM
 from tests.simulation.whole.starts import REQUEST_TIMEOUT_S
 
 EXTRA_S = 2
@@ -16,6 +17,8 @@ JUST_S = 0.1
 """How old the response may be that has earned a broker a new client."""
 SLOW_RESPONSES = 12
 """Two connections with SCRAM take so many responses. The twin may have met quick brokers only."""
+NOOP_INTERVAL_S = 0.5
+_LOSES_PROBE_CONNECTION = ("down", "paused", "unreachable", "dropping", "silencing")
 
 
 def allowed_s(world, start):
@@ -33,21 +36,23 @@ def _own_broker_is_stuck(world, start, until_s):
 
     That excuses one read. By then the sidecar knows that the broker is behind.
     """
-    is_scram = start.mechanism not in (None, "PLAIN")
-    return WAIT_TIMEOUT_S if is_scram and _of_any_broker(world, start.started_s, until_s, "stuck") else 0
+    is_stuck = _of_any_broker(world, start.started_s, until_s, "stuck")
+    return WAIT_TIMEOUT_S if is_stuck and start.mechanism == SCRAM else 0
 
 
 def _controllers_fail(world, start, until_s):
-    """If they fail just after a write, reads wait 5 s, and may then fail
+    """If they fail just after a write, reads wait 5 s, and may then fail. Reads also wait if brokers reconnect
 
-    A write that was not acknowledged excuses only the wait.
+    A write that was not acknowledged excuses only the wait. After a reconnect, the wait is for the proof that the
+    session's SCRAM user is in effect, which takes a further record.
     """
     allowed_s = 0
     for outage in world.cluster.during(start.started_s - world.noise_s, until_s, None, "leaderless"):
         writes = [write for write in unproven_writes(world, outage) if write.called_s < until_s]
+        reconnects = _of_any_broker(world, outage.since_s - NOOP_INTERVAL_S, until_s, *_LOSES_PROBE_CONNECTION)
         if any(not write.failure for write in writes):
             allowed_s += _lasts_s(start, outage.until_s + world.noise_s)
-        elif writes:
+        elif writes or reconnects:
             allowed_s += OUTAGE_AFTER_S
     return allowed_s
 

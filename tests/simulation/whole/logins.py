@@ -6,6 +6,8 @@ import hmac
 
 from tidegate.codec.api_keys import ApiKey
 
+PLAIN = "PLAIN"
+SCRAM = "SCRAM-SHA-256"
 PASSWORDS = {"sidecar": "secret", "client": "secret"}
 _SALTED_PASSWORD = bytes(range(32))
 """Brokers never see the password, so the simulation saves the time for deriving this from one."""
@@ -31,7 +33,7 @@ async def log_in(ask, mechanism):
         return bytes(response["auth_bytes"]).decode()
 
     await ask((ApiKey.SASL_HANDSHAKE, 1, {"mechanism": mechanism}))
-    if mechanism == "PLAIN":
+    if mechanism == PLAIN:
         await exchange(f"\0client\0{PASSWORDS['client']}")
         return
     # RFC 5802, section 3.

@@ -7,6 +7,7 @@ import math
 
 from tests.simulation.whole.clients import THROUGH
 from tests.simulation.whole.excuses import MOVE_S, allowed_s, unproven_since_s, unproven_writes
+from tests.simulation.whole.logins import SCRAM
 from tests.support.histories.judge import Guarantee, Operation, stale_reads
 
 UNLISTED = -1
@@ -42,7 +43,7 @@ def usability(world):
     """When a write returns, each live broker acts on it, or is counted as given up."""
     for write in _through(world, "write"):
         uncounted = [node_id for node_id in write.lacking if not write.counted & {node_id, UNLISTED}]
-        if missed := [node_id for node_id in uncounted if not _is_checked_elsewhere(world, write, node_id)]:
+        if missed := [node_id for node_id in uncounted if not _was_misnamed(world, write, node_id)]:
             yield write.returned_s, f"{write}, but brokers {missed} lack it and were not counted"
 
 
@@ -52,7 +53,11 @@ def availability(world):
         has_failed = call.failure in ("closed", "timed out") if call.kind == "write" else call.failure
         if not has_failed or (call.twin is not None and call.twin.failure):
             continue
-        if not (_has_lost_its_broker(world, call) or (call.kind != "write" and _awaits_a_lost_head(world, call))):
+        if any(
+            excuse(world, call) for excuse in (_has_lost_its_broker, _was_at_another_broker, _awaits_its_stuck_broker)
+        ):
+            continue
+        if call.kind == "write" or not _awaits_a_lost_head(world, call):
             yield call.returned_s, f"{call}; {call.twin or 'its broker was up'}"
 
 
@@ -60,7 +65,7 @@ def produce_first(world):
     """Metadata delays the records of a running producer by the stall limit at most."""
     limit_s = STALL_LIMIT_S + world.noise_s
     for call in _through(world, "produce"):
-        states = ("down", "paused", "slow", "dropping")
+        states = ("down", "paused", "unreachable", "slow", "dropping")
         is_disturbed = world.cluster.during(call.called_s, call.returned_s, call.node_id, *states)
         is_busy = world.cluster.during(call.called_s, call.returned_s, None, "busy")
         if call.is_running and not (is_disturbed or is_busy) and call.returned_s - call.called_s > limit_s:
@@ -94,15 +99,25 @@ def _through(world, *kinds):
     return (call for call in world.calls if call.route == THROUGH and call.kind in kinds)
 
 
-def _is_checked_elsewhere(world, write, node_id):
-    """The broker's name has lately led to another broker, whose responses the sidecar cannot tell from this one's."""
-    return world.cluster.during(write.called_s - MOVE_S, write.returned_s, node_id, "misnamed")
+def _awaits_its_stuck_broker(world, call):
+    """The reads of a client with SCRAM wait for its own broker, and fail if that broker does not catch up."""
+    return call.mechanism == SCRAM and world.cluster.during(call.called_s, call.returned_s, call.node_id, "stuck")
+
+
+def _was_misnamed(world, call, node_id):
+    """The broker's name has lately led to another broker. Before Kafka 4.4, no response tells the two apart."""
+    return world.cluster.during(call.called_s - MOVE_S, call.returned_s, node_id, "misnamed")
 
 
 def _has_lost_its_broker(world, call):
     """The direct call was lucky: the sidecar's connection to the same broker ended a moment earlier or later."""
     since_s = call.called_s - world.noise_s
     return call.failure == "closed" and world.cluster.during(since_s, call.returned_s, call.node_id, "down", "dropping")
+
+
+def _was_at_another_broker(world, call):
+    """The sidecar closes the connections that a stale name has led to another broker."""
+    return call.failure == "closed" and _was_misnamed(world, call, call.node_id)
 
 
 def _awaits_a_lost_head(world, call):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import OLD_TOPICS
-from tests.simulation.whole.logins import LoginFailed
+from tests.simulation.whole.logins import PLAIN, SCRAM, LoginFailed
 from tests.support.simulated_time import elapsed_s
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
@@ -141,7 +141,7 @@ async def in_pairs(world, dice, name):
     leaders = [node_id for node_id in OLD_TOPICS if world.cluster.is_healthy(node_id, elapsed_s(), elapsed_s())]
     if not leaders:
         return
-    mechanism = dice.choice(("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-256")) if world.cluster.has_logins else None
+    mechanism = dice.choice((PLAIN, SCRAM, SCRAM)) if world.cluster.has_logins else None
     settings = dice.choice(leaders), mechanism, dice.choice(CONNECT_TIMEOUTS_S)
     start = Start(THROUGH, *settings, twin=Start(DIRECT, *settings))
     producers = [Producer(world, name, each, random.Random(dice.random())) for each in (start, start.twin)]

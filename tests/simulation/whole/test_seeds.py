@@ -1,12 +1,16 @@
 """No seed breaks the guarantee, a seed always has the same history, and each oracle notices a broken sidecar."""
 
 import os
+import re
 from collections import Counter
+from pathlib import Path
 
 import pytest
 
-from tests.simulation.whole.faults import EXTENDED_FAULTS
-from tests.simulation.whole.world import EXTENDED_FROM, World
+from tests.simulation.whole.excuses import EXCUSES
+from tests.simulation.whole.faults import EXTENDED_FAULTS, NAMED_FAULTS
+from tests.simulation.whole.logins import PLAIN, SCRAM
+from tests.simulation.whole.world import EXTENDED_FROM, NAMED_FROM, World
 from tidegate.sidecar.core.routing.cluster_updates import ClusterUpdates
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.net.admin import reports
@@ -17,6 +21,9 @@ ONCE_FAILED = {"late broker": 69, "write in an outage": 46, "failover": 127, "sl
 """Seeds that fail with release 0.5.0."""
 ONCE_FAILED |= {"saturated with logins": 1310, "new cluster id": 1390}
 """Seeds that fail with release 0.6.0."""
+ONCE_FAILED |= {"stuck broker": 2200, "fenced broker": 2245, "host drops packets": 2202, "broker has just hung": 2555}
+ONCE_FAILED |= {"swapped addresses": 2468, "draining address": 2206, "stuck broker without controllers": 2328}
+"""Seeds that fail with release 0.7.0."""
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""
 CHUNKS = 20 if os.environ.get("TIDEGATE_NIGHTLY") else 1
@@ -40,10 +47,29 @@ def test_no_seed_breaks_the_guarantee(chunk):
     assert routed_reads[2] + routed_reads[3] + routed_reads[4] >= 20
 
 
+@pytest.mark.parametrize("chunk", range(CHUNKS))
+def test_no_seed_with_names_breaks_the_guarantee(chunk):
+    starts = Counter()
+    for seed in range(NAMED_FROM + chunk * len(NAMED_FAULTS), NAMED_FROM + (chunk + 1) * len(NAMED_FAULTS)):
+        world = World(seed).run()
+        assert world.violations == [], f"python -m tests.simulation.whole {seed}"
+        starts.update(start.mechanism for start in world.starts if start.twin.arrived_s < start.gives_up_s)
+    assert min(starts[mechanism] for mechanism in (None, PLAIN, SCRAM)) >= 10
+
+
 @pytest.mark.ci
-def test_same_seed_has_the_same_history():
-    first, second = ([(time_s, str(text)) for time_s, text in World(7).run().story] for _ in range(2))
+@pytest.mark.parametrize("seed", [7, 2202])
+def test_same_seed_has_the_same_history(seed):
+    first, second = ([(time_s, str(text)) for time_s, text in World(seed).run().story] for _ in range(2))
     assert first == second
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("excuse", EXCUSES)
+def test_excuse_quotes_the_guarantee(excuse):
+    page = (Path(__file__).parents[3] / "docs/guarantee.md").read_text()
+    without_markup = re.sub(r"\]\(.*?\)|[\[*]", "", page)
+    assert excuse.__doc__.splitlines()[0] in " ".join(without_markup.split())
 
 
 def tripped(seed=QUICK_SEED, **consistency):

@@ -14,7 +14,7 @@ from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS, OLD_TOPICS, Cluster
 from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.hosts import NAMED_BROKERS, Hosts
-from tests.simulation.whole.logins import CREATE_SCRAM_USER
+from tests.simulation.whole.logins import CREATE_SCRAM_USER, SCRAM
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.oracles import ORACLES
 from tests.support.simulated_time import STARTS_S
@@ -198,6 +198,10 @@ class World(logging.Handler):
             if node_id != self.weather.unused_broker:
                 name = f"running-{node_id}-{number}"
                 yield clients.stay(self, self._dice(name), name, node_id, pause_s=5)
+        if self.weather.has_logins and not self.weather.is_quiet:
+            # These reads have to be proven on their own connection, also after its broker's name has moved.
+            node_id = self.weather.unused_broker % len(BROKERS) + 1
+            yield clients.stay(self, self._dice("scram"), "scram", node_id, pause_s=0.25, mechanism=SCRAM)
 
     def _busy_clients(self):
         for name in ("writer1", "writer2"):

@@ -1,0 +1,51 @@
+"""Bugs that kept starting clients from a healthy topic. Each is brought back by a patch of the rule that mends it."""
+
+import asyncio
+from collections.abc import Callable
+from typing import NamedTuple
+
+from tidegate.sidecar.core.routing.bootstrap_port import BootstrapPort, Condition
+from tidegate.sidecar.net.brokers.broker_address import BrokerAddress
+from tidegate.sidecar.net.brokers.other_addresses import OtherAddresses
+
+
+class Bug(NamedTuple):
+    """A patch that the oracle `getting_through` has to notice.
+
+    Attributes:
+        first_seed: where the search begins: a seed that notices the patch, while sidecar and simulation are unchanged.
+            The search goes on with the seeds that have the same fault.
+    """
+
+    bring_back: Callable
+    first_seed: int
+
+
+def sick_broker_keeps_its_turn(monkeypatch):
+    monkeypatch.setattr(BootstrapPort, "_condition", lambda _port, _node_id: Condition.HEALTHY)
+
+
+def old_response_earns_a_client(monkeypatch):
+    monkeypatch.setattr(BootstrapPort, "_has_just_responded", lambda _port, _node_id: True)
+
+
+def refused_client_gets_no_other_address(monkeypatch):
+    name_is_not_followed(monkeypatch)
+    monkeypatch.setattr(BrokerAddress, "alternative", lambda _address, _failed: asyncio.sleep(0))
+
+
+def name_is_not_followed(monkeypatch):
+    monkeypatch.setattr(BrokerAddress, "follow_name", lambda _address: asyncio.sleep(0))
+
+
+def client_stays_at_another_broker(monkeypatch):
+    monkeypatch.setattr(OtherAddresses, "_close_misled_clients", lambda _others, _address: None)
+
+
+BUGS = (
+    Bug(sick_broker_keeps_its_turn, 2200),
+    Bug(old_response_earns_a_client, 2203),
+    Bug(refused_client_gets_no_other_address, 2206),
+    Bug(name_is_not_followed, 2468),
+    Bug(client_stays_at_another_broker, 2468),
+)
