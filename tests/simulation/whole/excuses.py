@@ -17,7 +17,8 @@ JUST_S = 0.1
 """How old the response may be that has earned a broker a new client."""
 SLOW_RESPONSES = 12
 """Two connections with SCRAM take so many responses. The twin may have met quick brokers only."""
-NOOP_INTERVAL_S = 0.5
+RECONNECT_S = 3
+"""How long after a fault the sidecar may take to reconnect, and to see a second position."""
 _LOSES_PROBE_CONNECTION = ("down", "paused", "unreachable", "dropping", "silencing")
 
 
@@ -49,7 +50,7 @@ def _controllers_fail(world, start, until_s):
     allowed_s = 0
     for outage in world.cluster.during(start.started_s - world.noise_s, until_s, None, "leaderless"):
         writes = [write for write in unproven_writes(world, outage) if write.called_s < until_s]
-        reconnects = _of_any_broker(world, outage.since_s - NOOP_INTERVAL_S, until_s, *_LOSES_PROBE_CONNECTION)
+        reconnects = _of_any_broker(world, outage.since_s - RECONNECT_S, until_s, *_LOSES_PROBE_CONNECTION)
         if any(not write.failure for write in writes):
             allowed_s += _lasts_s(start, outage.until_s + world.noise_s)
         elif writes or reconnects:

@@ -14,7 +14,7 @@ class Bug(NamedTuple):
 
     Attributes:
         first_seed: where the search begins: a seed that notices the patch, while sidecar and simulation are unchanged.
-            The search goes on with the seeds that have the same fault.
+            The search goes on with the seeds that begin with the same fault.
     """
 
     bring_back: Callable
@@ -23,6 +23,10 @@ class Bug(NamedTuple):
 
 def sick_broker_keeps_its_turn(monkeypatch):
     monkeypatch.setattr(BootstrapPort, "_condition", lambda _port, _node_id: Condition.HEALTHY)
+
+
+def lag_needs_a_head(monkeypatch):
+    monkeypatch.setattr(BootstrapPort, "_lacks_needed", lambda _port, _broker: False)
 
 
 def old_response_earns_a_client(monkeypatch):
@@ -44,6 +48,7 @@ def client_stays_at_another_broker(monkeypatch):
 
 BUGS = (
     Bug(sick_broker_keeps_its_turn, 2200),
+    Bug(lag_needs_a_head, 26468),
     Bug(old_response_earns_a_client, 2203),
     Bug(refused_client_gets_no_other_address, 2206),
     Bug(name_is_not_followed, 2468),

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(900)]
 
 SEEDS_MAX = 30
 SAME_FAULT = 2 * len(NAMED_FAULTS)
-"""Seeds that are so far apart have the same fault, and no second round."""
+"""Seeds that are so far apart begin with the same fault."""
 
 
 def is_noticed(seed):
