@@ -217,7 +217,8 @@ async def test_following_costs_no_request(network):
         network.looked_up.clear()
         dialled = len(network.dialled)
         await wait(120)
-        assert (len(network.looked_up), len(network.dialled)) == (2 * 6, dialled)
+        lookups = [host for _, host in network.looked_up if host.startswith("kafka-")]
+        assert (len(lookups), len(network.dialled)) == (2 * 6, dialled)
 
 
 @in_simulated_time
