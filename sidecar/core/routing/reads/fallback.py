@@ -191,7 +191,10 @@ class Fallback:
             is_busy = is_queued or (may_be_election and not self._cluster.head_is_refused)
         else:
             has_caught_up = any(_has_caught_up(exchange.request, bound, each.presumed) for each in brokers)
-            is_busy = not has_caught_up and (is_queued or may_be_election)
+            # Another broker is of no use to a pinned read. If only the next record is missing, then the election or
+            # the beginning of the outage will let the read pass.
+            awaits_controllers = tracker.unavailable and any(map(bound.is_shown_by, eligible))
+            is_busy = (awaits_controllers or not has_caught_up) and (is_queued or may_be_election)
         if (eligible and is_busy) or self._awaits_slow_brokers(held):
             self._busy_ms = now_ms
             held.deadline_ms = min(end_ms, now_ms + PROLONGED_BY_MS)
