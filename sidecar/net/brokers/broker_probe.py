@@ -602,6 +602,8 @@ class BrokerProbe:
         if (throttle := self._owner.log_throttle) is not None:
             throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause), self._subject)
         self._owner.handle(ProbeClosed(self.node_id, error.cause))
+        # `accepts_at` follows only an outage that has lasted long enough for the broker's port to refuse.
+        self._may_be_new_cluster = error.cause == "connect" and not self._cluster.live
         if error.cause == OTHER_CLUSTER:
             self._other_cluster = str(error)
             self._surroundings.found_other_cluster(self.node_id)
