@@ -51,8 +51,8 @@ class Period:
     """A time in which a broker or the cluster was in some state.
 
     A broker is in one of the states `SICK`, or `slow`, `dropping` its connections, `silencing` the sidecar's own,
-    `cut off` from the controllers, or `misnamed`, when DNS gives the address of another broker. The cluster is
-    `leaderless`, `busy`, or `without DNS`.
+    `cut off` from the controllers, `moving` while DNS gives its former address, or `misnamed` while that address is
+    another broker's. The cluster is `leaderless`, `busy`, or `without DNS`.
 
     Attributes:
         delay_s: of each response of a slow broker.

@@ -181,7 +181,9 @@ async def pods_swap_addresses(world, dice):
 
 
 async def pod_gets_new_address(world, dice):
-    await _replace_pods(world, dice, {dice.choice(list(BROKERS)): world.hosts.new_addresses()})
+    node_id = dice.choice(list(BROKERS))
+    with world.cluster.period("moving", node_id):
+        await _replace_pods(world, dice, {node_id: world.hosts.new_addresses()})
     await asyncio.sleep(5)
 
 

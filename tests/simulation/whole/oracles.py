@@ -53,9 +53,8 @@ def availability(world):
         has_failed = call.failure in ("closed", "timed out") if call.kind == "write" else call.failure
         if not has_failed or (call.twin is not None and call.twin.failure):
             continue
-        if any(
-            excuse(world, call) for excuse in (_has_lost_its_broker, _was_at_another_broker, _awaits_its_stuck_broker)
-        ):
+        excuses = (_has_lost_its_broker, _never_connected, _was_at_another_broker, _awaits_its_stuck_broker)
+        if any(excuse(world, call) for excuse in excuses):
             continue
         if call.kind == "write" or not _awaits_a_lost_head(world, call):
             yield call.returned_s, f"{call}; {call.twin or 'its broker was up'}"
@@ -113,6 +112,12 @@ def _has_lost_its_broker(world, call):
     """The direct call was lucky: the sidecar's connection to the same broker ended a moment earlier or later."""
     since_s = call.called_s - world.noise_s
     return call.failure == "closed" and world.cluster.during(since_s, call.returned_s, call.node_id, "down", "dropping")
+
+
+def _never_connected(world, call):
+    """DNS gave an address that drops packets. These clients have no connect timeout, so a direct one would wait too."""
+    is_moving = world.cluster.during(call.called_s, call.returned_s, call.node_id, "moving")
+    return call.failure == "timed out" and not call.is_running and is_moving
 
 
 def _was_at_another_broker(world, call):

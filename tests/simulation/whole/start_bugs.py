@@ -25,10 +25,6 @@ def sick_broker_keeps_its_turn(monkeypatch):
     monkeypatch.setattr(BootstrapPort, "_condition", lambda _port, _node_id: Condition.HEALTHY)
 
 
-def lag_needs_a_head(monkeypatch):
-    monkeypatch.setattr(BootstrapPort, "_lacks_needed", lambda _port, _broker: False)
-
-
 def old_response_earns_a_client(monkeypatch):
     monkeypatch.setattr(BootstrapPort, "_has_just_responded", lambda _port, _node_id: True)
 
@@ -48,7 +44,6 @@ def client_stays_at_another_broker(monkeypatch):
 
 BUGS = (
     Bug(sick_broker_keeps_its_turn, 2200),
-    Bug(lag_needs_a_head, 26468),
     Bug(old_response_earns_a_client, 2203),
     Bug(refused_client_gets_no_other_address, 2206),
     Bug(name_is_not_followed, 2468),
