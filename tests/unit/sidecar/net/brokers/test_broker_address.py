@@ -96,7 +96,7 @@ async def test_silent_address_is_left(network, answer):
         network.faults[OLD, PORT] = SILENCE
         began_s = elapsed_s()
         assert await kafka.reached_by(await kafka.connect(2)) == 2
-        assert elapsed_s() < began_s + 2.1
+        assert elapsed_s() < began_s + 1.1
 
 
 @in_simulated_time
