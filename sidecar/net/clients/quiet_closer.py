@@ -12,16 +12,17 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.software import Software
 from tidegate.sidecar.net.backoff import has_left
 from tidegate.sidecar.net.closing import unread_bytes
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
 
 QUIET_S: Final = 0.1
-"""A connection is quiet if nothing but a Fetch has been in flight for so long.
-
-The client has then read its last response, which kafka-python would discard if it came together with the close.
-"""
+"""A connection is quiet if nothing but a Fetch has been in flight for so long."""
+KAFKA_PYTHON_QUIET_S: Final = 0.4
+"""kafka-python discards a response that it reads together with the close, and then writes those records again.
+A busy Python process can take longer than `QUIET_S` to read a response."""
 
 
 class _Silence(NamedTuple):
@@ -73,7 +74,7 @@ class QuietCloser:
                 self._silences.pop(client, None)
             elif silence is None or silence.received_bytes != client.relay.received_bytes:
                 self._silences[client] = _Silence(now_s, client.relay.received_bytes)
-            elif now_s >= silence.since_s + QUIET_S:
+            elif now_s >= silence.since_s + _quiet_s(client):
                 self._close(client, "drained")
 
     @property
@@ -117,6 +118,10 @@ class QuietCloser:
             return True
         # A draining client's socket is no longer read, so unread input would never leave it.
         return not (client.half_read or (client.is_open and unread_bytes(client.transport)))
+
+
+def _quiet_s(client: ClientHandle) -> float:
+    return KAFKA_PYTHON_QUIET_S if client.software is Software.KAFKA_PYTHON else QUIET_S
 
 
 def oldest_request_ms(client: ClientHandle) -> float:
