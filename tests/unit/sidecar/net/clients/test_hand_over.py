@@ -107,6 +107,18 @@ async def test_slow_produce_is_answered(network, caplog, response_s):
 
 
 @in_simulated_time
+async def test_kafka_python_gets_time_to_read(network):
+    software = {"client_software_name": "kafka-python", "client_software_version": "3"}
+    async with simulated(network) as sidecar:
+        other = await sidecar.connect()
+        producer = await sidecar.connect(first=request(ApiKey.API_VERSIONS, 3, 1, software))
+        await producer.ask(ACKS_ONE)
+        await sidecar.app.hand_over()
+        await sidecar.running
+        assert (other.closed_s, producer.closed_s) == (about(0.1, 0.03), about(0.4, 0.03))
+
+
+@in_simulated_time
 async def test_hung_produce_refuses_upgrade(network):
     async with simulated(network) as sidecar:
         idle = await sidecar.connect(2)
