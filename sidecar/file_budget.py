@@ -18,7 +18,7 @@ log = logging.getLogger("tidegate.app")
 RESERVE: Final = 24
 """For the admin listener and its requests, reloads, and the trial of an upgrade; at most an eighth of the limit."""
 _PER_CLIENT: Final = 2
-"""The client's connection, and its connection to the broker."""
+"""Descriptors for each client: the socket to the client, and the socket to the client's broker."""
 _BESIDE_PROBES: Final = 6
 """For DescribeQuorum and the first channels. Further connections of the sidecar count while they are open."""
 _USUALLY_OPEN: Final = 16

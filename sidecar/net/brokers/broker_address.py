@@ -35,9 +35,9 @@ MISSING_S: Final = 0.75
 """How long the name has to lack the address before a move. The name is looked up every `MISSING_LOOKUP_S` meanwhile."""
 MISSING_LOOKUP_S: Final = 0.25
 ROTATING_MISSING_S: Final = 25.0
-"""The same if the address has been missing before and has returned, so that the name's answers rotate."""
+"""Replaces `MISSING_S` for a name whose answers rotate: the address has been missing before, and has returned."""
 ROTATING_LOOKUP_S: Final = 3.0
-"""The longest time between lookups of such a name, and while a move is put off."""
+"""The longest time between lookups while the name's answers rotate, or the address is missing beyond `MISSING_S`."""
 MOVE_INTERVAL_S: Final = 60.0
 """The least time between moves. Only a second move may follow after `ROTATING_MISSING_S`, as for a rollback."""
 MOVE_WAIT_S: Final = 0.5

@@ -291,7 +291,7 @@ class BrokerProbe:
         return self._probe_connection is not None and self._probe_connection.resolved_address == address
 
     def address_taken(self, address: str) -> None:
-        """Checks soon whether this broker and its clients are right at an address that another broker has got."""
+        """Another broker now has ``address``; if this broker is reached there too, its address is checked soon."""
         if self.is_probed_at(address) or address in self._others:
             self.address.check_soon()
 
