@@ -32,6 +32,6 @@ An example, in which broker 3 is a second late:
 
 Topics can also appear without a write of a client: `leader_waits` and `coordinator_waits` hold the responses that first
 show such a topic. On a cluster that hides its head or its positions, `write_searches` finds the proofs.
-`overlapping_writes` covers the group coordinators, which learn late of deletions and of simultaneous creations.
+`unapplied_writes` covers the group coordinators, which are the last to learn of new and deleted topics.
 `unlisted_brokers` ends a hold before the client drops its connection to a broker that has left.
 """

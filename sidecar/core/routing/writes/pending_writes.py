@@ -13,7 +13,7 @@ from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.names import Names, Resource, Use
 from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory, awaited_at
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
-from tidegate.sidecar.core.routing.writes.overlapping_writes import OverlappingWrites
+from tidegate.sidecar.core.routing.writes.unapplied_writes import UnappliedWrites
 from tidegate.sidecar.core.routing.writes.write import Write
 from tidegate.sidecar.core.sessions.bounds import Bound
 
@@ -29,7 +29,7 @@ class PendingWrites(DelayedOperation):
     Attributes:
         writes: the pending writes, in the order of their acknowledgements.
         expired: the unproven writes that no use waits for any more, merged into one record.
-        overlapping: the writes that only requests to a group coordinator still wait for.
+        unapplied: the writes that only requests to a group coordinator still wait for.
         is_silent: a timeout is not logged, because the final wait goes on for the same writes.
     """
 
@@ -37,7 +37,7 @@ class PendingWrites(DelayedOperation):
         super().__init__(0.0, 0.0)
         self.writes: list[Write] = []
         self.expired: Write | None = None
-        self.overlapping = OverlappingWrites(purgatory)
+        self.unapplied = UnappliedWrites(purgatory)
         self.is_silent = False
         self.given_up = given_up
         self.cluster = purgatory.cluster
@@ -72,10 +72,10 @@ class PendingWrites(DelayedOperation):
             # but the group coordinator matches patterns against the topic only later.
             writes = [write.without_checks() for write in writes]
         if use.needs_coordinator_image:
-            earlier = [write for write in self.overlapping.writes if not write.deleted and write.delays(use)]
-            writes = earlier + [write.without_checks() if write.overlaps else write for write in writes]
+            earlier = [write for write in self.unapplied.writes if not write.deleted and write.delays(use)]
+            writes = earlier + [write.without_checks() if write.creates_logs else write for write in writes]
         if use.offsets_of:
-            deletions = (write for write in (*self.overlapping.writes, *self.writes) if write.deleted)
+            deletions = (write for write in (*self.unapplied.writes, *self.writes) if write.deleted)
             writes += [write.until_applied() for write in deletions if write.deleted.overlaps(use.offsets_of)]
         return [write for write in writes if write.lacking(brokers)]
 
@@ -146,7 +146,7 @@ class PendingWrites(DelayedOperation):
     def on_reset(self) -> None:
         """Forgets the offsets of a former metadata log."""
         self.expired = None
-        self.overlapping.clear()
+        self.unapplied.clear()
         for write in self.writes:
             write.on_reset()
 
@@ -182,7 +182,7 @@ class PendingWrites(DelayedOperation):
             write = self.writes.pop(0)
             if write.lacking(brokers):
                 self.cluster.still_log.note_hindrance()
-            self.overlapping.add(write)
+            self.unapplied.add(write)
             self.add_expired(write)
 
 

@@ -40,7 +40,6 @@ class Write(DelayedOperation):
         deleted: the topics that the write has deleted.
         changes_partitions: the write creates, extends or deletes topics, which affects their present clients too.
         creates_logs: the write has created or extended topics, and brokers have to apply the write.
-        overlaps: another write that creates logs was unproven at the same time, see `overlapping_writes`.
         delays_metadata: False for auto-created topics, whose Metadata responses wait only for the leaders.
         is_access: the write changes ACLs, credentials or brokers' defaults, which any response may depend on.
         needs_effect: a broker has to apply the write; otherwise showing the write is enough.
@@ -64,7 +63,6 @@ class Write(DelayedOperation):
         self.deleted = Names()
         self.changes_partitions = True
         self.creates_logs = False
-        self.overlaps = False
         self.delays_metadata = True
         self.is_access = False
         self.needs_effect = needs_effect

@@ -181,9 +181,9 @@ async def test_replicas_are_asked_as_the_writer(network):
 
 @pytest.mark.parametrize("barrier", ["auto", "on_use"])
 @pytest.mark.parametrize("pause_s", [0, 0.3], ids=["at once", "after the checks"])
-@pytest.mark.parametrize(("writes", "topic", "waits"), [(2, "orders", True), (2, "old", False), (1, "orders", False)])
+@pytest.mark.parametrize(("writes", "topic", "waits"), [(2, "orders", True), (2, "old", False), (1, "orders", True)])
 @in_simulated_time
-async def test_subscription_waits_for_overlap(network, barrier, pause_s, writes, topic, waits):
+async def test_subscription_waits_for_next_record(network, barrier, pause_s, writes, topic, waits):
     async with publishing(network, consistency={"write_barrier": barrier}) as (kafka, admin):
         consumer = await kafka.sidecar.connect(2, first=heartbeat())
         other = await kafka.sidecar.connect(1)

@@ -1,18 +1,14 @@
-"""Writes that count as proven, although a group coordinator may not know of them yet.
+"""Writes that count as proven, although a broker may not have applied them to its group coordinator yet.
 
-A broker applies all records that have arrived in one step, and tells its coordinators at the end. The writer does not
-wait for that in two cases. Only the requests that would notice wait, until the broker shows a later record:
+A broker tells its coordinators of a change last, and only a later record shows that the broker has done so. The writer
+does not wait for that record. Only the requests that would notice wait:
 
-- Topics that are created at the same time. A small topic can pass its checks while the broker still creates the logs of
-  a large topic. The requests that a coordinator answers from its own image wait.
+- New topics and partitions pass their checks once their logs exist. The broker may then still start its fetchers, or
+  create the logs of another topic. The requests that a coordinator answers from its own image wait.
 - Deleted topics. A broker shows the deletion before it removes the logs. Requests for the topic's offsets wait.
-
-A creation that overlaps no other is not listed: its broker tells the coordinators right after creating the last log,
-and waiting for the next record would cost each new subscription up to half a second.
 """
 
 from collections import deque
-from collections.abc import Iterable
 from typing import Final
 
 from tidegate.sidecar.core.routing.purgatory import Purgatory
@@ -22,15 +18,8 @@ WRITES_MAX: Final = 256
 """Older writes are dropped. Brokers have usually applied a write by the time that so many more have passed checks."""
 
 
-def mark_overlap(write: Write, unproven: Iterable[Write]) -> None:
-    """Sets `Write.overlaps` on a new write and on the first of ``unproven`` that creates logs too, if there is any."""
-    if write.creates_logs and (other := next((each for each in unproven if each.creates_logs), None)):
-        write.overlaps = True
-        other.overlaps = True
-
-
-class OverlappingWrites:
-    """Deletions and overlapping creations that are no longer held or pending, each for ``wait_timeout_ms``."""
+class UnappliedWrites:
+    """Deletions and creations that are no longer held or pending, each for ``wait_timeout_ms``."""
 
     def __init__(self, purgatory: Purgatory) -> None:
         self._purgatory = purgatory
@@ -46,10 +35,10 @@ class OverlappingWrites:
         return [write for until_ms, write in self._entries if now_ms < until_ms]
 
     def add(self, write: Write) -> None:
-        """Lists a deletion, and a write that overlaps another if checks have proven the write at some broker."""
+        """Lists a deletion, and a creation if checks have proven the write at some broker."""
         awaits_effect = self._purgatory.settings.write_barrier.awaits_effect
         is_deletion = bool(write.deleted) and awaits_effect and not write.bound.head_promised
-        if is_deletion or (write.overlaps and write.has_passed_checks):
+        if is_deletion or (write.creates_logs and write.has_passed_checks):
             turn = self._purgatory.turn
             copy = write.until_applied()
             copy.acknowledged = write.acknowledged or turn.seq
