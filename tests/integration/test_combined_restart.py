@@ -26,13 +26,16 @@ from tests.support.steady_work import SteadyWork, go_on, librdkafka
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(900)]
 
 PACE_S = 0.1
-CALL_TIMEOUT_S = 30
+CALL_TIMEOUT_S = 120
+"""librdkafka repeats a cut Metadata request only at the same broker, on either route. So one call may last for a whole
+restart, and for a reconnect backoff of 10 s."""
 RECORDS_BETWEEN_RESTARTS = 300
 RETENTION_MS = "3600000"
 SCRAPE_S = 1
 SLOW_MOTION = "3s"
 """The interval at which promtool gets the scrapes: nodes with real data take longer to restart than these."""
 QUIET_SCRAPES = 600
+LATE_S = 0.1
 STALE = "stale"
 CUT = "cut"
 """The call was in flight when its broker or the controller stopped, which hits either route by chance."""
@@ -107,6 +110,16 @@ class AdminJob:
         self._call(self._admin.delete_topics, [topic])
 
 
+def has_recovered(admin, node_id):
+    """A broker that has just started is late for its first few changes, so its delay has to be known and small."""
+    values = scrape(admin.address)
+    up, fenced, delay_s = (
+        float(values.get(f'tidegate_broker_{name}{{node_id="{node_id}"}}', "inf"))
+        for name in ("up", "fenced", "typical_delay_seconds")
+    )
+    return up == 1 and fenced == 0 and delay_s < LATE_S
+
+
 def scrape_until(stop, admin):
     scrapes = [scrape(admin)]
     while not stop.wait(SCRAPE_S):
@@ -149,10 +162,10 @@ def test_job_fails_no_more_than_directly_and_fires_no_alert(tmp_path, record_pro
                     node_is_stopping.clear()
                     kafka.heal()
                     go_on(*works, records=RECORDS_BETWEEN_RESTARTS)
-                # The last scrape stands for the next half hour, so the sidecar has to reconnect first.
+                # The last scrape stands for the next half hour, so the last restart has to be over for the sidecar.
                 admin.wait_until(
-                    lambda: all(admin.metric("tidegate_broker_up", node_id=str(each)) for each in kafka.node_ids),
-                    "the sidecar has not found all brokers again",
+                    lambda: all(has_recovered(admin, node_id) for node_id in kafka.node_ids),
+                    "the sidecar does not report all brokers as healthy again",
                 )
             finally:
                 stop.set()
