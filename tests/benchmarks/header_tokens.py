@@ -74,7 +74,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             if used:
                 reads, probes = asyncio.run(measure(args.seconds, writes=writes))
             else:
-                with patch.object(BrokerProbe, "_detect_state", AsyncMock(return_value=False)):
+                with patch.object(BrokerProbe, "_inspect", AsyncMock(return_value=False)):
                     reads, probes = asyncio.run(measure(args.seconds, writes=writes))
             load = "reads, 10 writes/s" if writes else "reads"
             rates = f"{probes / args.seconds:15.1f}  {probes / reads:13.4f}"
