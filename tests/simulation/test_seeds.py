@@ -125,6 +125,7 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "clock of a doubted leader is set back": 775000787,
     "broker of a writer is dropped from the list": 830012534,
     "topic created again just after a broker has joined": 830013350,
+    "late list after all brokers were down": 931008558,
 }
 
 

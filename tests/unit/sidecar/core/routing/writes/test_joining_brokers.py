@@ -127,6 +127,19 @@ def test_list_keeps_what_a_response_has_told():
     assert talk(BrokersListed(request.via, request.sent, ClusterDescribed(CLUSTER, -1, (address(1), address(2))))) == []
 
 
+def test_list_keeps_an_unprobed_broker():
+    """No broker is live when discovery finds broker 3. The first broker to return is late, and does not list it."""
+    talk = written()
+    talk.down(1)
+    talk.down(2)
+    talk.list_requests.clear()
+    talk(ClusterDescribed(CLUSTER, -1, (address(1), address(2), address(3))))
+    talk.up(1, at=11)
+    talk.wait(HEDGE_MS)
+    assert "unwatch 3" not in talk.listed(1, 2)
+    assert talk.core.cluster.lists.listed_at == 11
+
+
 def test_write_skips_an_unlisted_broker_that_is_down():
     talk = written()
     talk.down(2)
