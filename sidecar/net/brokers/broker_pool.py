@@ -100,6 +100,11 @@ class BrokerPool(BrokerMonitor):
         broker.address.search(broker.address.kept)
         return False
 
+    def probe_opened(self, node_id: NodeId, address: str) -> None:
+        """Also opens the broker's port for clients."""
+        super().probe_opened(node_id, address)
+        self._driver.reachability.probe_opened(node_id)
+
     def found_other_cluster(self, node_id: NodeId) -> None:
         """Closes the clients that were faster than the check, and asks whether the cluster was formatted again."""
         self.close_clients(node_id)

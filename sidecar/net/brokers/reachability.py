@@ -7,7 +7,7 @@ for a mistake in the TLS settings, and fails its records.
     that is refused                             the port refuses, and another one is tried every `INTERVAL_S`
     it gets no answer, nor do probes            the same, but the port does not answer either
     a probe times out                           one is tried, and the port does not answer until the broker does
-    one is accepted                             the port accepts
+    one is accepted, or a probe connection      the port accepts
 
 These connections carry no request, so neither the rates of probes nor the sidecar's login delay the result.
 """
@@ -138,6 +138,13 @@ class Reachability:
         if node_id in self._servers and self.state(node_id) is PortState.ACCEPTS and not self._is_closed:
             self._set(node_id, PortState.DROPS)
             self._start(node_id, self._check(node_id))
+
+    def probe_opened(self, node_id: NodeId) -> None:
+        """Lets clients in without waiting for the next attempt, because the broker is about to be reported as up."""
+        if node_id in self._servers and self.state(node_id) in (PortState.DROPS, PortState.REFUSES):
+            if node_id in self._tasks:
+                self._tasks[node_id].cancel()
+            self._set(node_id, PortState.ACCEPTS)
 
     def review(self) -> None:
         """Tries the brokers that the sidecar's own connections have failed to reach; to be called regularly."""

@@ -238,6 +238,22 @@ async def test_four_attempts_a_second(network):
     assert scene.changes == [(0, REFUSES), (1.25, ACCEPTS)]
 
 
+@pytest.mark.parametrize("fault", [OSError(errno.ECONNREFUSED, ""), SILENCE], ids=["refused", "dropped"])
+@pytest.mark.parametrize("away_s", [0.6 + 0.07 * step for step in range(12)])
+@in_simulated_time
+async def test_port_accepts_once_broker_is_up(network, fault, away_s):
+    scene = Scene(network, 1)
+    await start_broker(network, FIRST)
+    network.faults[FIRST] = fault
+    scene.client_ends()
+    await wait(away_s)
+    assert scene.ports.state(1) in (REFUSES, DROPS)
+    network.faults.clear()
+    while not scene.pool.cluster.live:
+        await wait(0.001)
+    assert scene.ports.state(1) is ACCEPTS
+
+
 @in_simulated_time
 async def test_lookup_once_a_second(network):
     scene = Scene(network, 1)
