@@ -74,6 +74,7 @@ class Call:
         twin: the same call of a direct client, at the same time.
         counted: the brokers that the sidecar's metrics have counted as given up during the call.
         lacking: the live brokers that lacked a write when it returned.
+        fenced: the brokers that some broker still showed as fenced when a write was sent.
         log_number: the cluster's `log_number` when the request was sent.
         outlives_log: the call has returned after the cluster was formatted again.
     """
@@ -90,6 +91,7 @@ class Call:
     twin: "Call | None" = None
     counted: frozenset = frozenset()
     lacking: tuple = ()
+    fenced: frozenset = frozenset()
     log_number: int = 0
     outlives_log: bool = False
     mechanism: str | None = PLAIN
@@ -121,6 +123,8 @@ class Client:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 await self.connect()
             call.log_number = self._world.cluster.log_number
+            if kind == "write":
+                call.fenced = self._world.cluster.fenced_anywhere()
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 response = await self.ask(*requests)
         except (OSError, EOFError) as error:

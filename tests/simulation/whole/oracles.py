@@ -40,9 +40,15 @@ def freshness(world):
 
 
 def usability(world):
-    """When a write returns, each live broker acts on it, or is counted as given up."""
+    """When a write returns, each live broker acts on it, or is counted as given up.
+
+    A write that returns early is counted only for the brokers that the sidecar knows. The sidecar cannot know of a
+    broker that has returned while late brokers still list that broker as fenced.
+    """
     for write in _through(world, "write"):
         uncounted = [node_id for node_id in write.lacking if not write.counted & {node_id, UNLISTED}]
+        if write.counted:
+            uncounted = [node_id for node_id in uncounted if node_id not in write.fenced]
         if missed := [node_id for node_id in uncounted if not _was_misnamed(world, write, node_id)]:
             yield write.returned_s, f"{write}, but brokers {missed} lack it and were not counted"
 

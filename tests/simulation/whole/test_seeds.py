@@ -37,6 +37,12 @@ def test_seed_that_once_failed(seed):
     assert World(seed).run().violations == []
 
 
+def test_returned_broker_is_not_named():
+    world = World(833000009).run()
+    assert world.violations == []
+    assert any(call.counted and call.fenced & set(call.lacking) - call.counted for call in world.calls)
+
+
 @pytest.mark.parametrize("chunk", range(CHUNKS))
 def test_no_seed_breaks_the_guarantee(chunk):
     routed_reads = Counter()
