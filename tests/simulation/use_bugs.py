@@ -22,7 +22,19 @@ def _shown(patch):
     patch.setattr(Write, "lacking", lambda self, brokers: [b for b in brokers if not self.bound.is_shown_by(b)])
 
 
-@bug("own", "pending writes end with the first broker that acts upon them", Kind.LAG, USE)
+@bug(
+    "own",
+    "pending writes end with the first broker that acts upon them",
+    Kind.LAG,
+    USE,
+    write_barrier=Barrier.ON_USE,
+    brokers=3,
+    lag_ms=(0, 1500),
+    wait_timeout_ms=3000,
+    duration_ms=4000.0,
+    write_errors=0.0,
+    refused="never",
+)
 def _first_broker(patch):
     try_complete = PendingWrites.try_complete
 
