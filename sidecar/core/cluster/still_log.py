@@ -27,7 +27,8 @@ from tidegate.sidecar.core.cluster.view import Broker, View
 STILL_MS: Final = 2000
 """Four of Kafka's default idle intervals, and less than a read or a write may wait by default."""
 HEAD_INTERVAL_MS: Final = 50
-"""The pause between two requests for the head, once a broker has shown one position for `STILL_MS`."""
+"""How often DescribeQuorum is sent to confirm that the metadata log stands still.
+These requests begin once a broker's metadata offset has not changed for `STILL_MS`."""
 STILL_LOG: Final = (
     "the metadata log gets no records while it is idle, so nothing proves that the last change is in effect; "
     "set metadata.max.idle.interval.ms on the controllers to between 1 and 500"

@@ -291,7 +291,10 @@ class BrokerProbe:
         return self._probe_connection is not None and self._probe_connection.resolved_address == address
 
     def address_taken(self, address: str) -> None:
-        """Another broker now has ``address``; if this broker is reached there too, its address is checked soon."""
+        """Has this broker's name looked up soon if the sidecar probes this broker at ``address``.
+
+        Called when the probe connection of another broker has opened at ``address``, so the lookup may be stale.
+        """
         if self.is_probed_at(address) or address in self._others:
             self.address.check_soon()
 

@@ -7,9 +7,10 @@ for a mistake in the TLS settings, and fails its records.
     that is refused                             the port refuses, and another one is tried every `INTERVAL_S`
     it gets no answer, nor do probes            the same, but the port does not answer either
     a probe times out                           one is tried, and the port does not answer until the broker does
-    one is accepted, or a probe connection      the port accepts
+    one is accepted                             the port accepts
+    the probe connection opens                  the port accepts, without a further attempt
 
-These connections carry no request, so neither the rates of probes nor the sidecar's login delay the result.
+The TCP attempts carry no request, so neither the rates of probes nor the sidecar's login delay the result.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Writes that count as proven, although a broker may not have applied them to its group coordinator yet.
+"""Recent creations and deletions of topics, which brokers show but their group coordinators may not know yet.
 
 A broker tells its coordinators of a change last, and only a later record shows that the broker has done so. The writer
 does not wait for that record. Only the requests that would notice wait:
