@@ -126,6 +126,7 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "broker of a writer is dropped from the list": 830012534,
     "topic created again just after a broker has joined": 830013350,
     "late list after all brokers were down": 931008558,
+    "connection older than the first position": 941013948,
 }
 
 

@@ -20,7 +20,7 @@ from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.routing.reads.unresolved_writes import UnresolvedWrites
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
-from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import GONE, AcknowledgedWrite, Bound, WaitReason
 from tidegate.sidecar.core.sessions.levels import Level, required
 from tidegate.sidecar.core.sessions.session import Session, Sessions
 
@@ -197,6 +197,10 @@ class Requirements:
                 self._sessions.require_head(session, received, WaitReason.LOST_BROKER)
                 if from_effective:
                     session.bound.head_applied = max(session.bound.head_applied, received)
+                if incarnation == GONE and broker is not None and broker.up and broker.positions:
+                    # The connection was opened before the broker was up, so the same process may well be running.
+                    # Without a head, only a later probe of that process can tell what the response has shown.
+                    self._sessions.require_broker(session, broker, received)
             elif broker.positions:
                 if from_effective:
                     self._sessions.require_broker(session, broker, received, from_effective=True)

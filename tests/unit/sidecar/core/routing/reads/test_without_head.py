@@ -103,6 +103,21 @@ def test_positions_of_a_dead_broker_count_without_controllers() -> None:
     assert talk.shows(2, 12)[-1] == "send Metadata upstream"
 
 
+def test_connection_older_than_the_first_position() -> None:
+    talk = Conversation(probe_settings=PROBE_SETTINGS)
+    early = talk.client(2)
+    talk.up(1, 2, at=10)
+    reader = talk.client(1)
+    talk.request(reader, METADATA)
+    away(talk, 1, 2, at=10)
+    talk.respond(talk.last[-1])
+    talk.shows(1, 10)
+    talk.no_channels()
+    talk.respond(early.forward(plain_request(ApiKey.FIND_COORDINATOR, 4), 1, talk.now_ms))
+    assert "send Metadata upstream" not in talk.request(reader, METADATA) + talk.shows(2, 12)
+    assert talk.shows(1, 12)[-1] == "send Metadata upstream"
+
+
 def test_one_broker_that_refuses_describe_quorum_is_skipped() -> None:
     talk = Conversation()
     talk.up(1, 2, at=10)
