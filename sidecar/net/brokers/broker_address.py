@@ -24,13 +24,15 @@ from typing import Any, Final, Protocol, final
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.lookup_history import LookupHistory
 
 LOOKUP_S_MAX: Final = 20.0
 """The longest time between two lookups."""
 LOOKUP_S_MIN: Final = 1.0
 """The shortest time between two lookups while the name has the kept address, however many clients connect."""
 LOOKUPS_PER_AGE: Final = 8
-"""DNS is often stale after a restart, so the time between lookups is then this part of the connection's age."""
+"""After a restart or a move, the time between lookups is this part of the probe connection's age. DNS is often stale
+after a restart, and after a move it takes several lookups to learn the addresses of a name whose answers rotate."""
 MISSING_S: Final = 0.75
 """How long the name has to lack the address before a move. The name is looked up every `MISSING_LOOKUP_S` meanwhile."""
 MISSING_LOOKUP_S: Final = 0.25
@@ -101,6 +103,7 @@ class BrokerAddress:
     Attributes:
         server: the advertised address.
         kept: where new connections go; None while the broker is down.
+        history: the addresses that the broker's name has had.
     """
 
     def __init__(
@@ -108,6 +111,7 @@ class BrokerAddress:
     ) -> None:
         self.server = server
         self.kept: HostPort | None = None
+        self.history = LookupHistory()
         self._connector = connector
         self._own_addresses = own_addresses
         self._prober = prober
@@ -169,6 +173,7 @@ class BrokerAddress:
         if any(is_own(self._own_addresses, at.host, at.port) for at in addresses):
             why = f"it is advertised at {self.server}, a port of this sidecar"
             raise BrokerUnavailable("connect", f"{why}; correct the broker's advertised.listeners")
+        self.history.record(map(str, addresses), self._loop.time())
         return addresses
 
     # A connection that fails
@@ -226,15 +231,17 @@ class BrokerAddress:
                 continue
             if probed == self._prober.probed_address and self._has_left(probed, addresses):
                 self._start_move(addresses)
+                assert self._moving is not None, "a move is running"
+                await asyncio.wait([self._moving])
 
     async def _pause(self) -> None:
         now_s = self._loop.time()
+        by_age_s = max(LOOKUP_S_MIN, (now_s - self._reconnected_s) / LOOKUPS_PER_AGE)
         if self._missing_since_s is not None:
             is_decisive = not self._rotates and now_s < self._missing_since_s + MISSING_S
-            await asyncio.sleep(MISSING_LOOKUP_S if is_decisive else ROTATING_LOOKUP_S)
+            await asyncio.sleep(MISSING_LOOKUP_S if is_decisive else min(ROTATING_LOOKUP_S, by_age_s))
             return
-        longest_s = ROTATING_LOOKUP_S if self._rotates else LOOKUP_S_MAX
-        pause_s = min(longest_s, (now_s - self._reconnected_s) / LOOKUPS_PER_AGE)
+        pause_s = min(ROTATING_LOOKUP_S if self._rotates else LOOKUP_S_MAX, by_age_s)
         await asyncio.sleep(LOOKUP_S_MIN)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(pause_s - LOOKUP_S_MIN):
@@ -268,4 +275,5 @@ class BrokerAddress:
         # A move that fails after the response counts too, because it may have cost a login.
         if await self._prober.move(addresses):
             now_s = self._loop.time()
+            self._reconnected_s = now_s
             self._next_move_s = max(now_s + ROTATING_MISSING_S, min(self._next_move_s, now_s) + MOVE_INTERVAL_S)

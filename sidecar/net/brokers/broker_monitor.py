@@ -115,11 +115,18 @@ class BrokerMonitor(Surroundings):
             if broker.node_id != node_id:
                 broker.address_taken(address)
 
-    def is_probed_for_another(self, node_id: NodeId, address: str) -> bool:
-        """Returns whether the probe connection of another broker leads to this resolved address."""
+    def has_passed_to_another(self, node_id: NodeId, address: str) -> bool:
+        """Returns whether a resolved address has left this broker's name, and another broker has the address now.
+
+        The probe connections alone do not tell, because a broker with several addresses is probed at only one.
+        """
+        own = self._brokers[node_id].address.history
+        if address in own.latest:
+            return False
         return any(
-            other != node_id and not is_bootstrap(other) and broker.is_probed_at(address)
+            broker.is_probed_at(address) or broker.address.history.seen_s(address) > own.seen_s(address)
             for other, broker in self._brokers.items()
+            if other != node_id and not is_bootstrap(other)
         )
 
     def faults(self) -> list[str]:

@@ -63,6 +63,8 @@ REFUSED_CHECK_S: Final = 1.0
 """How often a broker that rejects the login is checked for being up; logins are tried less often."""
 FIRST_CHECK_S: Final = 0.5
 """How long a client waits at most for the first check of its broker's cluster id."""
+STALE_DNS_S: Final = 60.0
+"""For this long after a broker may have restarted, an address that its name moves to may still be a former one."""
 SPREAD_S: Final = 5.0
 """Idle sidecars spread their logins to a broker that has joined or returned over this time."""
 
@@ -127,6 +129,8 @@ class BrokerProbe:
         self._may_be_new_cluster = False
         self._other_cluster: str | None = None
         self._probe_connection: BrokerConnection | None = None
+        # When the broker was connected to after an interruption; a move is none.
+        self._connected_s = time.monotonic()
         self._trial = ProbeTrial(self._open_without_login, self._replace_probe_connection)
         self._running_trial: asyncio.Task[None] | None = None
         # The probe in flight, if it also goes to other addresses.
@@ -340,7 +344,9 @@ class BrokerProbe:
         self._others.add(old)
         self._close_connections(but=new)
         self.address.keep(new.address)
-        self._others.confirmed.add(new.resolved_address)
+        # While stale answers rotate, a move may lead from one wrong address to the next.
+        if self._node_check.can_ask(new) or time.monotonic() >= self._connected_s + STALE_DNS_S:
+            self._others.confirmed.add(new.resolved_address)
         self._use(new, level - {new.resolved_address})
 
     async def _log_in_and_check(self, connection: BrokerConnection) -> bool:
@@ -491,6 +497,7 @@ class BrokerProbe:
             backoff.succeeded(self)
             login_backoff.succeeded(self)
             self._lost.clear()
+            self._connected_s = time.monotonic()
             self._may_be_new_cluster = False
             self._other_cluster = None
             self._first_attempt_ended.set()

@@ -99,7 +99,7 @@ class OtherAddresses:
             self.confirmed &= {probed, *used}
         others = {address for address in used if address and address != probed}
         for address in others - self.confirmed:
-            if self._surroundings.is_probed_for_another(self._node_id, address):
+            if self._surroundings.has_passed_to_another(self._node_id, address):
                 self._close_misled_clients(address)
                 others.remove(address)
         self._serve(others, is_settled=is_settled)

@@ -12,8 +12,8 @@ class Surroundings:
     def probe_opened(self, node_id: NodeId, address: str) -> None:
         """A broker's probe connection leads to this resolved address from now on."""
 
-    def is_probed_for_another(self, node_id: NodeId, address: str) -> bool:
-        """Returns whether the probe connection of another broker leads to this resolved address."""
+    def has_passed_to_another(self, node_id: NodeId, address: str) -> bool:
+        """Returns whether a resolved address has left this broker's name, and another broker has the address now."""
         return False
 
     def client_addresses(self, node_id: NodeId) -> set[str | None]:

@@ -12,6 +12,7 @@ from tests.unit.sidecar.net.simulated_sidecar import VERSIONS, about, with_login
 from tidegate.codec.api_keys import ApiKey
 
 OLD, NEW, THIRD = "10.0.0.2", "10.0.1.2", "10.0.2.2"
+BEFORE_SWAP = {1: ("10.0.0.1", "10.0.1.1"), 2: ("10.0.0.2", "10.0.1.2")}
 NO_ANSWER = socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
 
 each_kafka = pytest.mark.parametrize("version", ["3.9", "4.4"])
@@ -62,6 +63,48 @@ async def test_names_recover_one_by_one(network):
         kafka.point(2, "10.0.0.1")
         await wait(6)
         assert misled.closed_s is not None
+        assert await kafka.reached_by(await kafka.connect(1)) == 1
+
+
+async def swap_with_two_addresses(kafka):
+    """Restarts two brokers at each other's addresses, which their names do not show yet."""
+    for node_id, hosts in BEFORE_SWAP.items():
+        kafka.serve(hosts[1], node_id)
+        kafka.point(node_id, *hosts)
+    await wait(21)
+    for node_id, hosts in BEFORE_SWAP.items():
+        kafka.point(node_id, hosts[0])
+        kafka.serve(hosts[1], 3 - node_id)
+    kafka.restart(at_1=2, at_2=1)
+    await wait(1)
+
+
+@in_simulated_time
+async def test_swap_with_several_addresses(network):
+    """The other broker is probed at another address than the one that the misled client uses."""
+    async with named_brokers(network) as kafka:
+        await swap_with_two_addresses(kafka)
+        misled = await kafka.connect(1)
+        assert await kafka.reached_by(misled) == 2
+        kafka.point(1, "10.0.1.2", "10.0.0.2")
+        kafka.point(2, "10.0.1.1", "10.0.0.1")
+        await wait(5)
+        assert (kafka.probed_host(2), await kafka.reached_by(misled)) == ("10.0.1.1", None)
+        assert await kafka.reached_by(await kafka.connect(1)) == 1
+
+
+@in_simulated_time
+async def test_move_between_stale_addresses(network):
+    async with named_brokers(network) as kafka:
+        await swap_with_two_addresses(kafka)
+        kafka.point(1, "10.0.1.1")
+        await wait(3)
+        misled = await kafka.connect(1)
+        assert (host_of(misled), await kafka.reached_by(misled)) == ("10.0.1.1", 2)
+        kafka.point(1, *BEFORE_SWAP[2])
+        kafka.point(2, *BEFORE_SWAP[1])
+        await wait(30)
+        assert await kafka.reached_by(misled) is None
         assert await kafka.reached_by(await kafka.connect(1)) == 1
 
 

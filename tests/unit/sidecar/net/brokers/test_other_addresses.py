@@ -116,3 +116,33 @@ async def test_shared_address_closes_no_client(network):
         kafka.point(1, OLD)
         await wait(50)
         assert (kafka.probed_host(1), await kafka.reached_by(client)) == (OLD, 2)
+
+
+@in_simulated_time
+async def test_address_of_both_names_closes_no_client(network):
+    """Kafka 3.9 confirms no address. The balancer drops the probe connection, and one address refuses new ones."""
+    async with named_brokers(network) as kafka:
+        client = await kafka.connect(2)
+        kafka.serve(OLD, 1)
+        kafka.point(1, OLD)
+        await wait(25)
+        kafka.serve(NEW, 2)
+        kafka.point(2, OLD, NEW)
+        kafka.refuse(OLD)
+        kafka.wires_to(OLD)[0].peer.close()
+        await wait(50)
+        assert (kafka.probed_host(1), kafka.probed_host(2), await kafka.reached_by(client)) == (OLD, NEW, 2)
+
+
+@in_simulated_time
+async def test_late_move_confirms_an_address(network):
+    """Kafka 3.9 confirms no address, but DNS is no longer stale when the broker has run for a minute."""
+    async with named_brokers(network) as kafka:
+        await wait(60)
+        kafka.move(2, NEW)
+        await wait(25)
+        client = await kafka.connect(2)
+        kafka.move(2, OLD)
+        kafka.move(1, NEW)
+        await wait(90)
+        assert (kafka.probed_host(1), kafka.probed_host(2), await kafka.reached_by(client)) == (NEW, OLD, 2)
