@@ -4,6 +4,8 @@
 the responses go back as events. `discovery` finds the brokers. Knows nothing of clients.
 """
 
+import math
+
 from tidegate.config.rules import is_tls
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.actions import CheckProbe, MarkDown, Probe, ProbeHead, ResetProbe, Unwatch, Watch
@@ -11,11 +13,13 @@ from tidegate.sidecar.core.cluster.events import ClusterDescribed, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.actions import Action
+from tidegate.sidecar.net.brokers.broker_address import LOOKUP_S_MAX
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe, ProbeOwner
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.surroundings import Surroundings
+from tidegate.unpatched import time
 
 
 class BrokerMonitor(Surroundings):
@@ -35,6 +39,8 @@ class BrokerMonitor(Surroundings):
         self._spare: dict[HostPort, BrokerConnection] = {}
         # The advertised address of each broker that counters may name, also after it has left.
         self._counted: dict[NodeId, HostPort] = {}
+        # A move that fails is repeated often, and must not cause lookups of all names each time.
+        self._next_lookups_s = -math.inf
 
     def described(self, found: ClusterDescribed, server: HostPort, connection: BrokerConnection | None) -> None:
         """Reports the result of discovery.
@@ -114,6 +120,17 @@ class BrokerMonitor(Surroundings):
         for broker in self._brokers.values():
             if broker.node_id != node_id:
                 broker.address_taken(address)
+
+    def move_begun(self) -> None:
+        """Has all names looked up soon, because the names behind one load balancer move together.
+
+        Otherwise a client that starts would wait for a move at its bootstrap broker, and again at its leader.
+        """
+        now_s = time.monotonic()
+        if now_s >= self._next_lookups_s:
+            self._next_lookups_s = now_s + LOOKUP_S_MAX
+            for broker in self._brokers.values():
+                broker.address.check_soon()
 
     def has_passed_to_another(self, node_id: NodeId, address: str) -> bool:
         """Returns whether a resolved address has left this broker's name, and another broker has the address now.

@@ -312,6 +312,7 @@ class BrokerProbe:
         """
         if (old := self._probe_connection) is None:
             return False
+        self._surroundings.move_begun()
         try:
             new = await self._connector.open(self._server, addresses, Priority.PROBE)
         except BrokerUnavailable:

@@ -143,6 +143,23 @@ async def test_silent_address_is_left(network, answer):
 
 
 @in_simulated_time
+async def test_names_that_move_together(network):
+    """A client that starts connects to two brokers in turn, and waits only at the first."""
+    async with named_brokers(network) as kafka:
+        kafka.move(1, THIRD)
+        kafka.move(2, NEW)
+        network.faults["10.0.0.1", PORT] = SILENCE
+        network.faults[OLD, PORT] = SILENCE
+        began_s = elapsed_s()
+        assert await kafka.reached_by(await kafka.connect(1)) == 1
+        assert elapsed_s() < began_s + 0.7
+        await wait(0.7)
+        began_s = elapsed_s()
+        assert await kafka.reached_by(await kafka.connect(2)) == 2
+        assert elapsed_s() == about(began_s, late_s=0.05)
+
+
+@in_simulated_time
 async def test_port_stays_open_after_a_move(network):
     async with named_brokers(network) as kafka:
         client = await kafka.connect(2)
