@@ -22,7 +22,6 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from enum import Enum
-from functools import partial
 from typing import Any, Final
 
 from tidegate.config.values import HostPort
@@ -210,7 +209,7 @@ class Reachability:
                 state = PortState.DROPS
         if state is not PortState.ACCEPTS:
             self._set(node_id, state)
-            address = await self._until_accepted(lambda: [self._servers[node_id]], partial(self._refused, node_id))
+            address = await self._until_accepted(lambda: [self._servers[node_id]], node_id)
             broker = self._pool.broker(node_id)
             broker.accepts_at(address)
             self._faults[node_id] = broker.fault
@@ -218,9 +217,8 @@ class Reachability:
             self._accepted_s[node_id] = time.monotonic()
         self._set(node_id, PortState.ACCEPTS)
 
-    def _refused(self, node_id: NodeId) -> None:
-        if self._states[node_id] is PortState.DROPS:
-            self._set(node_id, PortState.REFUSES)
+    def _drops(self, node_id: NodeId | None) -> bool:
+        return node_id is not None and self._states[node_id] is PortState.DROPS
 
     async def _check_bootstrap(self) -> None:
         """Discovery has failed. Clients meet the servers' silence or refusal; else they are accepted and closed."""
@@ -259,9 +257,14 @@ class Reachability:
                     await asyncio.sleep(INTERVAL_S if number < _QUICK_REFRESHES else DISCOVERY_INTERVAL_S)
 
     async def _until_accepted(
-        self, servers: Callable[[], Sequence[HostPort]], on_refused: Callable[[], None] = lambda: None
+        self, servers: Callable[[], Sequence[HostPort]], node_id: NodeId | None = None
     ) -> HostPort:
-        """Attempts overlap, so that a host that drops packets, or is far away, does not lower their rate."""
+        """Attempts overlap, so that a host that drops packets, or is far away, does not lower their rate.
+
+        Args:
+            node_id: the listed broker that is tried. While its port drops packets, each attempt looks the name up:
+                a client that comes just too early loses its whole connect timeout, not only a backoff.
+        """
         loop = asyncio.get_running_loop()
         accepted: asyncio.Future[HostPort] = loop.create_future()
         attempts: set[asyncio.Task[None]] = set()
@@ -269,14 +272,14 @@ class Reachability:
 
         async def attempt(address: HostPort) -> None:
             state = await _try(address)
-            if state is PortState.REFUSES:
-                on_refused()
+            if state is PortState.REFUSES and self._drops(node_id):
+                self._set(node_id, PortState.REFUSES)
             elif state is PortState.ACCEPTS and not accepted.done():
                 accepted.set_result(address)
 
         try:
             for number in itertools.count():
-                if number % _ATTEMPTS_PER_LOOKUP == 0:
+                if number % _ATTEMPTS_PER_LOOKUP == 0 or self._drops(node_id):
                     addresses = await self._addresses(servers()) or addresses
                 attempts = {task for task in attempts if not task.done()}
                 attempts.update(loop.create_task(attempt(address)) for address in addresses)

@@ -265,6 +265,18 @@ async def test_lookup_once_a_second(network):
 
 
 @in_simulated_time
+async def test_silent_host_gets_a_new_address(network):
+    scene = Scene(network, 1)
+    network.faults[FIRST] = SILENCE
+    scene.client_ends()
+    await wait(1.6)
+    network.names["kafka-1"] = ["10.0.9.9"]
+    network.listen("10.0.9.9", 9092)
+    await wait(1)
+    assert scene.changes == [(0.5, DROPS), (1.75, ACCEPTS)]
+
+
+@in_simulated_time
 async def test_attempts_at_a_silent_host_overlap_and_end_after_two_seconds_or_with_a_success(network):
     scene = Scene(network, 1)
     network.faults[FIRST] = SILENCE
