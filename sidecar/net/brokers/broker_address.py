@@ -89,6 +89,9 @@ class Prober(Protocol):
     async def move(self, addresses: Sequence[HostPort]) -> bool:
         """Moves the probe connection to one of these addresses if it can; returns whether any has responded."""
 
+    def redial(self, address: HostPort) -> None:
+        """Leaves an unanswered attempt to open the probe connection, if the name has another address by now."""
+
     def review_clients(self) -> None:
         """Looks after the clients that are connected to another address than the probe connection."""
 
@@ -206,7 +209,11 @@ class BrokerAddress:
         others = [address for address in self._latest if address != failed]
         # A broker that turns connections away at all its addresses must not cause a move for each connection.
         may_move = failed not in self._latest or self._loop.time() >= self._next_move_s
-        if others and may_move and self.kept == failed and self._prober.probed_address is not None:
+        if not others or self.kept != failed:
+            return
+        if self._prober.probed_address is None:
+            self._prober.redial(others[0])
+        elif may_move:
             self._start_move(others)
 
     # Following the name

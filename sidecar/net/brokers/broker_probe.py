@@ -129,6 +129,8 @@ class BrokerProbe:
         self._may_be_new_cluster = False
         self._other_cluster: str | None = None
         self._probe_connection: BrokerConnection | None = None
+        # The addresses at which an attempt to open the probe connection awaits a response.
+        self._dialled: Sequence[HostPort] = ()
         # When the broker was connected to after an interruption; a move is none.
         self._connected_s = time.monotonic()
         self._trial = ProbeTrial(self._open_without_login, self._replace_probe_connection)
@@ -213,7 +215,19 @@ class BrokerProbe:
     def accepts_at(self, address: HostPort) -> None:
         """Sends clients to an address that accepts connections, until there is a probe connection again."""
         self.address.keep(self.address.kept or address)
+        self.redial(address)
         self._may_be_new_cluster = self._probe_connection is None and not self._cluster.live
+
+    def redial(self, address: HostPort) -> None:
+        """Leaves an unanswered attempt to open the probe connection, if the name has another address by now.
+
+        The former address of a pod may drop packets, and the attempt would last for its whole timeout.
+        """
+        if self._dialled and address not in self._dialled:
+            self._dialled = ()
+            self.address.keep(address)
+            self._keeping.cancel()
+            self._keeping = self.start_task(self._keep_probe_connection(None))
 
     def _reconnect_now(self) -> None:
         """Begins a new first attempt, without the backoff and the rate limit that the outage has built up."""
@@ -445,8 +459,8 @@ class BrokerProbe:
         if old is not None and (self._running_trial is None or self._running_trial.done()):
             self._running_trial = self.start_task(self._trial.run(old, self.login, self._connector.timeout_ms))
 
-    async def _open_without_login(self, priority: Priority = Priority.PROBE) -> BrokerConnection:
-        return await self._connector.open(self._server, await self._addresses(), priority)
+    async def _open_without_login(self) -> BrokerConnection:
+        return await self._connector.open(self._server, await self._addresses(), Priority.PROBE)
 
     def _replace_probe_connection(self, replacement: BrokerConnection | None) -> None:
         self._replacement = replacement
@@ -526,7 +540,7 @@ class BrokerProbe:
         connection = spare or self._replacement
         self._replacement = None
         if connection is None:
-            connection = await self._open_without_login(priority)
+            connection = await self._dial(priority)
         self.address.keep(connection.address)
         self._was_tried.set()
         try:
@@ -550,6 +564,16 @@ class BrokerProbe:
                 raise BrokerUnavailable("login", str(error)) from error
             return await self._open_probe_connection(None, Priority.PROBE, again=True)
         return connection
+
+    async def _dial(self, priority: Priority) -> BrokerConnection:
+        addresses = await self._addresses()
+        self._dialled = addresses
+        try:
+            return await self._connector.open(self._server, addresses, priority)
+        finally:
+            # A cancelled attempt may end after the next one has begun.
+            if self._dialled is addresses:
+                self._dialled = ()
 
     async def _inspect(self, connection: BrokerConnection) -> bool:
         """Checks the broker's cluster id; returns whether it supports ConsistencyState.

@@ -25,7 +25,7 @@ ONCE_FAILED |= {"stuck broker": 2200, "fenced broker": 2245, "host drops packets
 ONCE_FAILED |= {"swapped addresses": 2468, "draining address": 2206, "former address drops packets": 4428}
 ONCE_FAILED |= {"new cluster id after a short outage": 2551, "SCRAM without controllers": 2586}
 ONCE_FAILED |= {"swap of several addresses": 833000241, "all former addresses drop packets": 842000198}
-ONCE_FAILED |= {"new address of a host that drops packets": 843000126}
+ONCE_FAILED |= {"new address of a host that drops packets": 843000126, "probe dials a former address": 844000068}
 """Seeds that fail with release 0.7.0."""
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""

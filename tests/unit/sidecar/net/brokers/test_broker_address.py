@@ -143,6 +143,22 @@ async def test_silent_address_is_left(network, answer):
 
 
 @in_simulated_time
+async def test_restart_at_a_new_address(network):
+    """The probe connection is still dialling the former address, which drops packets, when the name moves."""
+    async with named_brokers(network) as kafka:
+        network.faults[OLD, PORT] = SILENCE
+        kafka.restart(at_2=2)
+        await wait(2)
+        kafka.move(2, NEW)
+        began_s = elapsed_s()
+        assert await kafka.reached_by(await kafka.direct(2)) == 2
+        assert await kafka.reached_by(await kafka.connect(2)) == 2
+        assert elapsed_s() < began_s + 0.7
+        await wait(0.5)
+        assert kafka.probed_host(2) == NEW
+
+
+@in_simulated_time
 async def test_names_that_move_together(network):
     """A client that starts connects to two brokers in turn, and waits only at the first."""
     async with named_brokers(network) as kafka:
