@@ -64,11 +64,16 @@ def writes_skip_brokers_for_a_reason(driver: "Driver", gave_up: GaveUp) -> None:
         case "stalled":
             has_reason = client.has_produced or client.is_ending or world.may_reach_held_limit
         case "timeout":
-            has_reason = any(each.timeout_ms for each in client.expected)
+            has_reason = any(each.timeout_ms or _is_near_usual_timeout(driver, each) for each in client.expected)
         case _:
             has_reason = not scenario.fresh or world.generation > 0
     if not has_reason:
         raise Violation("writes_skip_brokers_for_a_reason", f"{note} skips {gave_up.node_ids}: {gave_up.cause}")
+
+
+def _is_near_usual_timeout(driver: "Driver", note: Note) -> bool:
+    """A tenth of Java's request timeout of 30 s is left, or less."""
+    return driver.clock.now_ms - note.arrived_ms >= 27_000 - ROUNDING_MS
 
 
 def held_writes_end_in_time(driver: "Driver", _event: Event) -> None:

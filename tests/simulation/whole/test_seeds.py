@@ -26,6 +26,7 @@ ONCE_FAILED |= {"swapped addresses": 2468, "draining address": 2206, "former add
 ONCE_FAILED |= {"new cluster id after a short outage": 2551, "SCRAM without controllers": 2586}
 ONCE_FAILED |= {"swap of several addresses": 833000241, "all former addresses drop packets": 842000198}
 ONCE_FAILED |= {"new address of a host that drops packets": 843000126, "probe dials a former address": 844000068}
+ONCE_FAILED |= {"ACL written as a long outage ends": 846000298}
 """Seeds that fail with release 0.7.0."""
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""

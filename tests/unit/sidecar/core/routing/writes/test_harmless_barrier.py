@@ -8,6 +8,7 @@ from tests.unit.sidecar.core.routing.writes.steps import (
     PROVEN,
     conversation,
     creates,
+    patient,
     recorded,
     writes,
     written,
@@ -42,6 +43,18 @@ def test_response_that_has_used_up_its_time_leaves_at_once():
 def test_missing_or_long_timeout_leaves_the_whole_wait(timeout_ms):
     talk = conversation()
     assert creates(talk, talk.client(1), timeout_ms=timeout_ms) + talk.wait(2999) == []
+
+
+def test_missing_timeout_counts_as_30_s():
+    talk = patient()
+    assert creates(talk, talk.client(1), timeout_ms=0, after_ms=26_000) + talk.wait(999) == []
+    assert talk.wait(1) == TIMED_OUT
+
+
+@pytest.mark.parametrize(("after_ms", "wait_timeout_ms"), [(30_000, 3000), (0, 60_000)], ids=["client", "operator"])
+def test_more_patience_leaves_the_whole_wait(after_ms, wait_timeout_ms):
+    talk = patient(wait_timeout_ms=wait_timeout_ms)
+    assert creates(talk, talk.client(1), timeout_ms=0, after_ms=after_ms) + talk.wait(wait_timeout_ms - 1) == []
 
 
 @pytest.mark.parametrize("validate_only", [False, True])
