@@ -163,9 +163,8 @@ class Cluster:
         return [node_id for node_id in serving if not any(_is_fenced(node_id, image) for image in _newest(images))]
 
     def fenced_anywhere(self):
-        """Returns the brokers that the image of any running broker shows as fenced."""
-        running = [node_id for node_id in self.ports if not self.during(elapsed_s(), math.inf, node_id, "down")]
-        images = [self.backend.broker(node_id).publication.image for node_id in running]
+        """Returns the brokers that the image of any serving broker shows as fenced."""
+        images = [broker.publication.image for broker in self.backend.brokers.values() if broker.is_serving]
         return frozenset(node_id for image in images for node_id in image.cluster.brokers if _is_fenced(node_id, image))
 
     def look_up(self, node_id, api_key, version, body):
