@@ -122,7 +122,7 @@ class BrokerMonitor(Surroundings):
                 broker.address_taken(address)
 
     def move_begun(self) -> None:
-        """Has all names looked up soon, because the names behind one load balancer move together.
+        """Schedules a DNS lookup for each broker, because brokers behind one load balancer change addresses together.
 
         Otherwise a client that starts would wait for a move at its bootstrap broker, and again at its leader.
         """

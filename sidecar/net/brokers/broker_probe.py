@@ -64,7 +64,7 @@ REFUSED_CHECK_S: Final = 1.0
 FIRST_CHECK_S: Final = 0.5
 """How long a client waits at most for the first check of its broker's cluster id."""
 STALE_DNS_S: Final = 60.0
-"""For this long after a broker may have restarted, an address that its name moves to may still be a former one."""
+"""For this long after reconnecting to a broker, DNS may still return IP addresses from before the broker's restart."""
 SPREAD_S: Final = 5.0
 """Idle sidecars spread their logins to a broker that has joined or returned over this time."""
 
@@ -131,7 +131,7 @@ class BrokerProbe:
         self._probe_connection: BrokerConnection | None = None
         # The addresses at which an attempt to open the probe connection awaits a response.
         self._dialled: Sequence[HostPort] = ()
-        # When the broker was connected to after an interruption; a move is none.
+        # When the probe connection last opened after being lost. A move to another address does not count.
         self._connected_s = time.monotonic()
         self._trial = ProbeTrial(self._open_without_login, self._replace_probe_connection)
         self._running_trial: asyncio.Task[None] | None = None
@@ -359,7 +359,8 @@ class BrokerProbe:
         self._others.add(old)
         self._close_connections(but=new)
         self.address.keep(new.address)
-        # While stale answers rotate, a move may lead from one wrong address to the next.
+        # Soon after a restart, stale DNS may return the broker's former IP addresses in turn.
+        # The new probe connection may then lead to another broker, as the old one did.
         if self._node_check.can_ask(new) or time.monotonic() >= self._connected_s + STALE_DNS_S:
             self._others.confirmed.add(new.resolved_address)
         self._use(new, level - {new.resolved_address})
@@ -571,7 +572,7 @@ class BrokerProbe:
         try:
             return await self._connector.open(self._server, addresses, priority)
         finally:
-            # A cancelled attempt may end after the next one has begun.
+            # After `redial` has cancelled this task, the new task may already have set `_dialled`.
             if self._dialled is addresses:
                 self._dialled = ()
 

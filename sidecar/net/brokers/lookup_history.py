@@ -1,16 +1,16 @@
-"""When a broker's name has last resolved to each address. One lookup may return only some of a name's addresses."""
+"""Records when DNS last returned each IP address of a broker, because one lookup may return only some addresses."""
 
 import math
 from collections.abc import Iterable
 from typing import Final, final
 
 ADDRESSES_MAX: Final = 64
-"""How many addresses are remembered beyond those of the latest lookup."""
+"""How many IP addresses from earlier lookups are kept, in addition to the result of the latest lookup."""
 
 
 @final
 class LookupHistory:
-    """The results of the lookups of one name.
+    """The IP addresses that DNS has returned for one broker's host name.
 
     Attributes:
         latest: the addresses that the latest lookup has returned.

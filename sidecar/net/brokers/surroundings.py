@@ -13,7 +13,7 @@ class Surroundings:
         """A broker's probe connection leads to this resolved address from now on."""
 
     def move_begun(self) -> None:
-        """A broker's probe connection is about to move to another address of its name."""
+        """Called before the sidecar connects to a new IP address from DNS, to replace a broker's probe connection."""
 
     def has_passed_to_another(self, node_id: NodeId, address: str) -> bool:
         """Returns whether a resolved address has left this broker's name, and another broker has the address now."""
