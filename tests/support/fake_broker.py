@@ -21,6 +21,7 @@ from typing import Any, Self
 
 from tests.support.address import Address
 from tests.support.fake_login import FakeSasl, FakeSession
+from tests.support.kafka.ports import free_ports
 from tidegate.codec import CodecError, decode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
@@ -108,9 +109,9 @@ class FakeBroker:
     async def start(self) -> None:
         """Start to listen, on the same port as before a restart."""
         self._is_stopped = False
-        self._server = await asyncio.start_server(
-            self._accept, self.address.host, self.address.port, ssl=self._cluster.tls
-        )
+        # While the broker is stopped, the kernel could give an ephemeral port to any other socket on the machine.
+        port = self.address.port or free_ports(1)[0]
+        self._server = await asyncio.start_server(self._accept, self.address.host, port, ssl=self._cluster.tls)
         self.address = Address(*self._server.sockets[0].getsockname())
 
     async def stop(self) -> None:
@@ -265,8 +266,12 @@ class FakeCluster:
         self.brokers = {node_id: FakeBroker(self, node_id) for node_id in range(1, broker_count + 1)}
 
     async def __aenter__(self) -> Self:
-        for broker in self.brokers.values():
-            await broker.start()
+        # If one broker cannot start, the others' open listeners would make a later test fail.
+        async with contextlib.AsyncExitStack() as started:
+            for broker in self.brokers.values():
+                await broker.start()
+                started.push_async_callback(broker.stop)
+            started.pop_all()
         return self
 
     async def __aexit__(

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.kafka.ports import free_ports
+
 SCRIPT = Path(__file__).parents[3] / "deploy" / "healthcheck.py"
 HOST = "127.0.0.1"
 
@@ -58,10 +60,7 @@ async def test_any_other_response_is_unhealthy(response: bytes, text: str) -> No
 
 
 async def test_a_refused_connection_is_unhealthy() -> None:
-    listening = await asyncio.start_server(lambda _reader, _writer: None, HOST, 0)
-    port = listening.sockets[0].getsockname()[1]
-    listening.close()
-    await listening.wait_closed()
+    (port,) = free_ports(1)
     code, errors = await run(port)
     assert code == 1
     assert "refused" in errors

@@ -11,6 +11,7 @@ import socket
 from collections import deque
 from types import SimpleNamespace
 
+from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster
 from tests.support.simulated_time import elapsed_s
 from tidegate.codec.api_keys import ApiKey
@@ -176,6 +177,7 @@ class Network:
             # To list all APIs would take most of the time of a test.
             listed = (*broker.handlers, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
             broker.versions = {key: broker.versions[key] for key in listed}
+            broker.address = Address("127.0.0.1", next(self._ports))
             await broker.start()
         return cluster
 
@@ -222,7 +224,7 @@ class Network:
         return near, near.protocol
 
     async def create_server(self, factory, host, port, **_):
-        address = host, port or next(self._ports)
+        address = host, port
         self.listeners[address] = factory
         listening = SimpleNamespace(getsockname=lambda: address, fileno=lambda: 1 << 20)
         return SimpleNamespace(sockets=[listening], close=lambda: self.listeners.pop(address))
