@@ -360,7 +360,7 @@ class BrokerProbe:
         self._close_connections(but=new)
         self.address.keep(new.address)
         # Soon after a restart, stale DNS may return the broker's former IP addresses in turn.
-        # The new probe connection may then lead to another broker, as the old one did.
+        # Another broker may own those addresses now, so the new probe connection may reach the wrong broker.
         if self._node_check.can_ask(new) or time.monotonic() >= self._connected_s + STALE_DNS_S:
             self._others.confirmed.add(new.resolved_address)
         self._use(new, level - {new.resolved_address})
