@@ -27,13 +27,13 @@ from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
 from tidegate.sidecar.net.admin.token_page import TokenPage
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.audit.audit_log import AuditLog
-from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
-from tidegate.sidecar.net.brokers.bootstrap_watch import BootstrapWatch
+from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS as CONNECT_TIMEOUT_MS
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.reachability import Reachability
-from tidegate.sidecar.net.brokers.responses import Responses
+from tidegate.sidecar.net.brokers.discovery.bootstrap_watch import BootstrapWatch
+from tidegate.sidecar.net.brokers.forwarding.responses import Responses
+from tidegate.sidecar.net.brokers.probes.reachability import Reachability
 from tidegate.sidecar.net.clients import drain
 from tidegate.sidecar.net.clients.extra_ports import extra_ports
 from tidegate.sidecar.net.clients.hand_over import Check, HandOver

@@ -7,9 +7,9 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey, overdue_line
 from tidegate.sidecar.core.cluster.view import Head
-from tidegate.sidecar.net.brokers.cluster_client import TIMEOUTS, ClusterClient, Timeouts
-from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
-from tidegate.sidecar.net.brokers.waiter import CaughtUp, NotCaughtUp, wait_caught_up
+from tidegate.sidecar.net.brokers.commands.cluster_client import TIMEOUTS, ClusterClient, Timeouts
+from tidegate.sidecar.net.brokers.commands.waiter import CaughtUp, NotCaughtUp, wait_caught_up
+from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
 
 __all__ = [
     "BrokerPosition",

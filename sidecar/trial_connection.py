@@ -12,8 +12,8 @@ from typing import Final
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.state import Cluster
+from tidegate.sidecar.net.brokers.commands.waiter import no_response
 from tidegate.sidecar.net.brokers.connector import TIMEOUT_MS
-from tidegate.sidecar.net.brokers.waiter import no_response
 from tidegate.sidecar.survey import ClusterUnreachable, Timeouts, surveying
 from tidegate.sidecar_admin import SidecarAdmin, SidecarUnreachable
 

@@ -19,7 +19,7 @@ from tests.support.state_client import StateClient
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import embedded
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe
+from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
 
 LATE_MS: Final = 50
 CLIENTS_PER_NODE: Final = 2

@@ -42,7 +42,7 @@ from tidegate.codec.schema import Array, Field, Scalar, Struct
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar import memory
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
-from tidegate.sidecar.net.brokers.upstream import Upstream
+from tidegate.sidecar.net.brokers.forwarding.upstream import Upstream
 
 THINGS: Final = 10_000
 INNER: Final = (10, 3)

@@ -32,7 +32,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import Consistency
 from tidegate.sidecar.core.cluster import offset_validator
 from tidegate.sidecar.core.exchanges.events import StateRequested
-from tidegate.sidecar.net.brokers import advertised_hosts
+from tidegate.sidecar.net.brokers.addresses import advertised_hosts
 from tidegate.sidecar.net.brokers.broker_connection import IDLE_S, connect
 from tidegate.sidecar.net.credentials.sasl import Credentials
 

@@ -5,7 +5,8 @@ import pytest
 from tests.support.waiting import until
 from tests.unit.sidecar.running import running, settings
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
-from tidegate.sidecar.net.brokers import advertised_hosts, connector, node_check
+from tidegate.sidecar.net.brokers import connector
+from tidegate.sidecar.net.brokers.addresses import advertised_hosts, node_check
 
 pytestmark = pytest.mark.kafka
 

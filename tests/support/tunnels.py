@@ -3,7 +3,7 @@
 import socket
 
 from tests.support.address import Address
-from tidegate.sidecar.net.brokers import advertised_hosts
+from tidegate.sidecar.net.brokers.addresses import advertised_hosts
 
 
 def resolve_only_loopback(monkeypatch, *aliases):

@@ -34,5 +34,5 @@ def end_at_first_pause(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         raise TimeoutError
 
     stand_in = SimpleNamespace(timeout=asyncio.timeout, gather=asyncio.gather, sleep=end)
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.waiter.asyncio", stand_in)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.commands.waiter.asyncio", stand_in)
     return pauses

@@ -2,7 +2,7 @@
 
 A broker shows all that was committed at that moment once its position has reached the head. It acts upon it once a
 later position was seen: a broker applies ACLs, credentials and quotas before it takes the next records. Snapshots in,
-what is missing out; `sidecar.net.brokers.waiter` takes the snapshots.
+what is missing out; `sidecar.net.brokers.commands.waiter` takes the snapshots.
 
 Brokers that report no position only have to respond. They can still be asked for topics (`topic_checks`).
 """

@@ -1,6 +1,6 @@
 """A snapshot of a cluster for `tidegate lag` and `tidegate wait`: its head, and the position of each broker.
 
-`sidecar.net.brokers.cluster_client` waits first for a new head, then for every position. So the lag counts the
+`sidecar.net.brokers.commands.cluster_client` waits first for a new head, then for every position. So the lag counts the
 records that were committed before the head was read and that the broker had not applied after that. A broker may have
 applied later records too; then its lag is 0, never negative.
 """

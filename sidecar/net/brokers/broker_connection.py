@@ -6,7 +6,7 @@
 
 It authenticates again before its session expires (KIP-368); requests wait meanwhile. Brokers refuse that to another
 principal, so then it moves to a new socket, and its owner does not notice. Clients' own requests use
-`sidecar.net.brokers.upstream` instead.
+`sidecar.net.brokers.forwarding.upstream` instead.
 """
 
 import asyncio

@@ -19,11 +19,11 @@ from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.exchanges.actions import Action, AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
-from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.channels import Channels
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
-from tidegate.sidecar.net.brokers.discovery import Discovery
+from tidegate.sidecar.net.brokers.discovery.discovery import Discovery
+from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
 from tidegate.sidecar.net.driver import Driver

@@ -12,9 +12,9 @@ from tidegate.sidecar.core.cluster.ids import OWN, Identity, broker_name
 from tidegate.sidecar.core.exchanges.events import ChannelCongested
 from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
-from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Priority
+from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
 

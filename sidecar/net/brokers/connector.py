@@ -14,7 +14,7 @@ from typing import Final, final
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
-from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable, connect_error
 from tidegate.sidecar.net.brokers.staggered import first_success

@@ -18,7 +18,7 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, is_bootstrap
 from tidegate.sidecar.core.messages.addresses import ExtraPorts, NodePorts, PortsExhausted
 from tidegate.sidecar.net.admin.log_throttle import host_of
-from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 from tidegate.sidecar.net.clients.acceptor import Acceptor
 from tidegate.sidecar.net.clients.connection import Client
 from tidegate.sidecar.net.clients.connection_limit import refusal

@@ -13,7 +13,7 @@ from typing import Final
 
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.backoff import enable_keepalive
-from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 from tidegate.sidecar.net.clients.acceptor import Acceptor, Factory
 
 _BACKLOG: Final = 65_535

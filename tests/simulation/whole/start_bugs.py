@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from tidegate.sidecar.core.routing.bootstrap_port import BootstrapPort, Condition
-from tidegate.sidecar.net.brokers.broker_address import BrokerAddress
-from tidegate.sidecar.net.brokers.other_addresses import OtherAddresses
+from tidegate.sidecar.net.brokers.addresses.broker_address import BrokerAddress
+from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
 
 
 class Bug(NamedTuple):

@@ -20,8 +20,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.brokers import waiter
-from tidegate.sidecar.net.brokers.waiter import _Waiter
+from tidegate.sidecar.net.brokers.commands import waiter
+from tidegate.sidecar.net.brokers.commands.waiter import _Waiter
 
 pytestmark = pytest.mark.usefixtures("patient_surveys")
 

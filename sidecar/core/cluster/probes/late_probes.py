@@ -6,7 +6,7 @@
     ``overdue_limit_ms``   `RESET`    the connection is replaced, and the broker is down in any case
 
 The timeout is ``cluster.probe.timeout_ms``, or `SLOWER_BY` times the broker's last response time if that is longer.
-`net.brokers.probe_trial` decides whether the new connection of `CHECK` replaces the old connection.
+`net.brokers.probes.probe_trial` decides whether the new connection of `CHECK` replaces the old connection.
 
 A response ends this at any step, and counts. `position_probes` hands a probe over halfway, so that quick probes cost
 nothing here.

@@ -15,7 +15,8 @@ from tests.unit.sidecar.connections.process import refuses, until_port
 from tests.unit.sidecar.net.traffic import request
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers import broker_probe, discovery, reachability
+from tidegate.sidecar.net.brokers.discovery import discovery
+from tidegate.sidecar.net.brokers.probes import broker_probe, reachability
 
 pytestmark = pytest.mark.row("6.4")
 
@@ -31,7 +32,7 @@ def no_more_probes(monkeypatch):
 
 @pytest.mark.parametrize("brokers", [1, 2])
 async def test_a_client_that_reconnects_at_once_is_refused(brokers, no_more_probes, monkeypatch):
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.reachability.CHECK_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.probes.reachability.CHECK_TIMEOUT_S", PATIENCE_S)
     async with FakeCluster(brokers) as cluster, running(settings(cluster.brokers[1].address)) as sidecar:
         await sidecar.ready()
         port = sidecar.bootstrap._replace(port=sidecar.first_port)

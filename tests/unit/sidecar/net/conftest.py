@@ -9,16 +9,11 @@ import pytest
 from tests.support.simulated_time import elapsed_s, skip_to
 from tests.unit.sidecar.net.brokers.network import Network
 from tidegate.sidecar.net import driver
-from tidegate.sidecar.net.brokers import (
-    broker_connection,
-    broker_probe,
-    cluster_client,
-    connector,
-    discovery,
-    reachability,
-    upstream,
-    waiter,
-)
+from tidegate.sidecar.net.brokers import broker_connection, connector
+from tidegate.sidecar.net.brokers.commands import cluster_client, waiter
+from tidegate.sidecar.net.brokers.discovery import discovery
+from tidegate.sidecar.net.brokers.forwarding import upstream
+from tidegate.sidecar.net.brokers.probes import broker_probe, reachability
 
 
 def _a_little_later():

@@ -4,7 +4,7 @@ from tests.unit.sidecar.net.fakes import FakeBrokerPool, ManualClockDriver
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.core_settings import core_of
-from tidegate.sidecar.net.brokers.responses import Responses
+from tidegate.sidecar.net.brokers.forwarding.responses import Responses
 
 CONFIG = SidecarConfig.model_validate({"cluster": {"bootstrap_servers": ["127.0.0.1:9001"]}})
 

@@ -25,7 +25,7 @@ from tidegate.codec.headers import peek_request
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.sessions.apis import PLAIN, TRAITS, Kind
 from tidegate.sidecar.core.sessions.session import Scope
-from tidegate.sidecar.net.brokers.upstream import Upstream
+from tidegate.sidecar.net.brokers.forwarding.upstream import Upstream
 
 STEPS: Final = 40
 FINISHING_ROUNDS_MAX: Final = 200

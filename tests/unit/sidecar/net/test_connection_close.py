@@ -90,7 +90,7 @@ async def test_a_client_without_a_broker_is_closed_later(cluster: FakeCluster) -
 async def test_a_broker_that_never_accepts_ends_its_clients(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.upstream.CONNECT_TIMEOUT_MS", 10)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.forwarding.upstream.CONNECT_TIMEOUT_MS", 10)
     async with serving(str(cluster.brokers[1].address), cluster={"probe": FAST}) as sidecar:
         sidecar.app.driver.endpoint = lambda node_id: asyncio.Event().wait()  # type: ignore[assignment,method-assign,return-value]  # a stand-in
         async with await RawConnection.open(sidecar.nodes[1]) as client:
@@ -103,7 +103,7 @@ async def test_a_broker_that_never_accepts_ends_its_clients(
 async def test_a_silent_host_is_given_up_when_probes_fail(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.upstream.CONNECT_TIMEOUT_MS", 1000 * 10 * PATIENCE_S)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.forwarding.upstream.CONNECT_TIMEOUT_MS", 1000 * 10 * PATIENCE_S)
     async with serving(str(cluster.brokers[1].address), cluster={"probe": FAST}) as sidecar:
         sidecar.app.driver.endpoint = lambda node_id: asyncio.Event().wait()  # type: ignore[assignment,method-assign,return-value]  # a stand-in
         async with await RawConnection.open(sidecar.nodes[1]) as client:

@@ -30,7 +30,7 @@ from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.events import Address, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.exchanges.events import Tick
-from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 
 
 async def test_a_new_broker_in_a_response_keeps_event_order() -> None:

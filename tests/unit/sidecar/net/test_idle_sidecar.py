@@ -11,7 +11,8 @@ from tests.support.sidecar_app import serving
 from tests.support.waiting import until
 from tests.unit.sidecar.net.messages import request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers import broker_probe, discovery
+from tidegate.sidecar.net.brokers.discovery import discovery
+from tidegate.sidecar.net.brokers.probes import broker_probe
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,7 @@ from tests.unit.sidecar.net.string_socket import whole
 from tidegate.codec.pausing import Pausing
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.messages.requests import read_request
-from tidegate.sidecar.net.brokers.responses import Responses
+from tidegate.sidecar.net.brokers.forwarding.responses import Responses
 
 SEEDS: Final = 2000 if os.environ.get("TIDEGATE_NIGHTLY") else 60
 

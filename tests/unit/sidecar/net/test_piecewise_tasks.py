@@ -18,7 +18,7 @@ from tidegate.codec.pausing import PAUSE_BYTES, Pausing
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.events import ChannelClosed
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
-from tidegate.sidecar.net.brokers.upstream import Upstream
+from tidegate.sidecar.net.brokers.forwarding.upstream import Upstream
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks, in_pieces
 
 METADATA: Final = ApiKey.METADATA

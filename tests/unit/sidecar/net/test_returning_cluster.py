@@ -6,7 +6,7 @@ from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import ignore, wait
 from tests.unit.sidecar.net.simulated_sidecar import ACKS_ZERO, about, simulated
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 
 
 @contextlib.asynccontextmanager

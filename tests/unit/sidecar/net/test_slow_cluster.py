@@ -15,7 +15,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.actions import OpenChannel
 from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.exchanges.events import Tick
-from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 
 HANGS = math.inf
 BROKER_CONFIGS = request(ApiKey.DESCRIBE_CONFIGS, 4, 9, {"resources": [{"resource_type": 4, "resource_name": "1"}]})

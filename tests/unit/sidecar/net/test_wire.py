@@ -128,7 +128,7 @@ async def test_a_host_name_is_resolved_again_after_a_loss(
     async def resolve(host: str, port: int) -> list[tuple[str, int]]:
         return [old.address if port == told.port else (host, port)]
 
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.advertised_hosts.resolve", resolve)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.addresses.advertised_hosts.resolve", resolve)
     # The cluster still names the old address, as with a DNS name that now leads to another machine.
     response = cluster.description()
     for broker in cluster.brokers.values():

@@ -25,11 +25,11 @@ from tests.unit.sidecar.security.hostile import (
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.brokers.advertised_hosts import resolve
-from tidegate.sidecar.net.brokers.broker_address import is_own
+from tidegate.sidecar.net.brokers.addresses.advertised_hosts import resolve
+from tidegate.sidecar.net.brokers.addresses.broker_address import is_own
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.reachability import PortState, Reachability
+from tidegate.sidecar.net.brokers.probes.reachability import PortState, Reachability
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from tests.support.waiting import PATIENCE_S, until
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.brokers.responses import Responses
+from tidegate.sidecar.net.brokers.forwarding.responses import Responses
 from tidegate.sidecar.net.credentials import identities
 
 PASSWORDS = {"tidegate": "own-secret", "alice": "alice-secret", "bob": "bob-secret"}

@@ -187,7 +187,7 @@ async def test_reads_that_time_out_leave_one_counted_line(
 async def test_clients_of_an_unreachable_broker_leave_one_counted_line(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.upstream.CONNECT_TIMEOUT_MS", 10)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.forwarding.upstream.CONNECT_TIMEOUT_MS", 10)
     caplog.set_level(logging.INFO, "tidegate.upstream")
 
     async def never(node_id: NodeId) -> Endpoint:

@@ -15,7 +15,7 @@ from tidegate.codec.headers import RequestHeader, encode_request_header
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.admin import reports
-from tidegate.sidecar.net.brokers.waiter import wait_caught_up
+from tidegate.sidecar.net.brokers.commands.waiter import wait_caught_up
 from tidegate.sidecar.survey import surveying
 
 DESCRIBE_CLUSTER = request(ApiKey.DESCRIBE_CLUSTER, 1, 7, {"endpoint_type": 1})

@@ -5,7 +5,7 @@ from tidegate.config.sidecar import ClusterSecurity, SidecarConfig
 from tidegate.sidecar.core_settings import core_of
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.responses import Responses
+from tidegate.sidecar.net.brokers.forwarding.responses import Responses
 from tidegate.sidecar.net.driver import Driver
 
 TIMEOUT_MS = 2000

@@ -5,9 +5,9 @@ import pytest
 from tests.support.simulated_time import in_simulated_time
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
-from tidegate.sidecar.net.brokers import advertised_hosts
-from tidegate.sidecar.net.brokers.advertised_hosts import AdvertisedHosts
-from tidegate.sidecar.net.brokers.advertised_hosts import resolve as real_resolve
+from tidegate.sidecar.net.brokers.addresses import advertised_hosts
+from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.addresses.advertised_hosts import resolve as real_resolve
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.credentials.access import Access
 

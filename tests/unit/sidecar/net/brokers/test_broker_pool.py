@@ -48,7 +48,7 @@ from tidegate.sidecar.core.exchanges.events import BrokerAnswered, Event, NoAnsw
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable, Discovery
+from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable, Discovery
 
 
 async def test_a_link_to_a_former_address_reports_nothing() -> None:
@@ -88,7 +88,7 @@ async def test_a_broker_is_found_at_any_address_of_its_host(monkeypatch: pytest.
     async def resolve(host: str, port: int) -> list[tuple[str, int]]:
         return [("127.0.0.2", port), ("127.0.0.2", port), ("127.0.0.1", port)]
 
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.advertised_hosts.resolve", resolve)
+    monkeypatch.setattr("tidegate.sidecar.net.brokers.addresses.advertised_hosts.resolve", resolve)
     async with FakeCluster(2) as cluster, serving(str(cluster.brokers[1].address)) as sidecar:
         await until(lambda: {NodeId(1), NodeId(2)} <= set(sidecar.app.driver.core.cluster.live))
 

@@ -31,9 +31,9 @@ from tidegate.sidecar.core.cluster.events import (
 from tidegate.sidecar.core.exchanges.consistency_state import UNASKED
 from tidegate.sidecar.core.exchanges.events import StateRequested
 from tidegate.sidecar.net.brokers import broker_connection, connector
-from tidegate.sidecar.net.brokers.broker_address import is_own
-from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe
+from tidegate.sidecar.net.brokers.addresses.broker_address import is_own
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
 from tidegate.sidecar.net.driver import Driver
 
 

@@ -17,8 +17,8 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.net.brokers import connector
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.description import describe
-from tidegate.sidecar.net.brokers.discovery import INTERVAL_S, RETRY_S, ClusterUnreachable
+from tidegate.sidecar.net.brokers.discovery.description import describe
+from tidegate.sidecar.net.brokers.discovery.discovery import INTERVAL_S, RETRY_S, ClusterUnreachable
 
 REFUSED = f"cannot connect: Connection refused; {CHECK_ADDRESS}"
 

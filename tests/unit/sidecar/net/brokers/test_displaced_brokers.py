@@ -12,7 +12,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.admin import reports
-from tidegate.sidecar.net.brokers.cluster_client import ClusterClient
+from tidegate.sidecar.net.brokers.commands.cluster_client import ClusterClient
 
 
 def replace_broker(kafka, name, *, is_unregistered):

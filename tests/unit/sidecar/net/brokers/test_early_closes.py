@@ -10,7 +10,7 @@ from tests.unit.sidecar.net.simulated_sidecar import METADATA, VERSIONS, simulat
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
-from tidegate.sidecar.net.brokers.waiter import wait_caught_up
+from tidegate.sidecar.net.brokers.commands.waiter import wait_caught_up
 from tidegate.sidecar.survey import surveying
 
 WARNING = "broker 1 closed a new connection before its first response"

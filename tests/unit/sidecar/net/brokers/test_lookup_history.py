@@ -2,7 +2,7 @@
 
 import math
 
-from tidegate.sidecar.net.brokers.lookup_history import ADDRESSES_MAX, LookupHistory
+from tidegate.sidecar.net.brokers.addresses.lookup_history import ADDRESSES_MAX, LookupHistory
 
 
 def test_oldest_address_is_dropped():

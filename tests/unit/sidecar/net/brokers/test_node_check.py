@@ -12,10 +12,11 @@ from tests.unit.sidecar.net.brokers.network import checks_ids, settle
 from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
-from tidegate.sidecar.net.brokers import connector, node_check
+from tidegate.sidecar.net.brokers import connector
+from tidegate.sidecar.net.brokers.addresses import node_check
+from tidegate.sidecar.net.brokers.addresses.node_check import RETRY_S
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.node_check import RETRY_S
 
 
 @pytest.fixture(autouse=True)

@@ -15,8 +15,8 @@ from tests.unit.sidecar.net.brokers.pooled_driver import pooled_driver
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed
-from tidegate.sidecar.net.brokers import reachability
-from tidegate.sidecar.net.brokers.reachability import PortState, Reachability
+from tidegate.sidecar.net.brokers.probes import reachability
+from tidegate.sidecar.net.brokers.probes.reachability import PortState, Reachability
 
 
 async def test_a_listener_names_the_brokers_whose_ports_refuse():

@@ -13,8 +13,8 @@ from tidegate.sidecar.core.cluster.ids import NodeId, Offset, Seq
 from tidegate.sidecar.core.cluster.survey import BrokerPosition, NoHead, Survey
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
-from tidegate.sidecar.net.brokers.waiter import CaughtUp, NotCaughtUp, wait_caught_up
+from tidegate.sidecar.net.brokers.commands.waiter import CaughtUp, NotCaughtUp, wait_caught_up
+from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
 
 
 async def test_leader_that_never_responds_is_a_reason() -> None:

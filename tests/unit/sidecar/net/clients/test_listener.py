@@ -25,7 +25,7 @@ from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.messages.addresses import ExtraPorts
 from tidegate.sidecar.core.messages.disposition import plain_request
-from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 from tidegate.sidecar.net.clients import port as port_module
 from tidegate.sidecar.net.clients import state_file
 from tidegate.sidecar.net.clients.listener import BindError, Listener

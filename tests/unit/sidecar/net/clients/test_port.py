@@ -14,7 +14,7 @@ import pytest
 from tests.support.kafka.ports import free_ports
 from tests.support.waiting import PATIENCE_S
 from tidegate.config.values import HostPort
-from tidegate.sidecar.net.brokers.reachability import PortState
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 from tidegate.sidecar.net.clients import port as module
 from tidegate.sidecar.net.clients.port import Port, release
 

@@ -13,7 +13,8 @@ from tests.support.raw_client import API_VERSIONS, PlainLogin, RawConnection
 from tests.support.waiting import until
 from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.sidecar.net import backoff
-from tidegate.sidecar.net.brokers import broker_probe, discovery
+from tidegate.sidecar.net.brokers.discovery import discovery
+from tidegate.sidecar.net.brokers.probes import broker_probe
 
 
 async def test_a_rejected_login_delays_the_next_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,9 +22,9 @@ from ipaddress import ip_address
 from typing import Any, Final, Protocol, final
 
 from tidegate.config.values import HostPort
+from tidegate.sidecar.net.brokers.addresses.lookup_history import LookupHistory
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.lookup_history import LookupHistory
 
 LOOKUP_S_MAX: Final = 20.0
 """The longest time between two lookups."""

@@ -26,11 +26,11 @@ from tidegate.sidecar.core.cluster.survey import NO_POSITION, BrokerPosition, No
 from tidegate.sidecar.core.cluster.view import Head
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.net.admin.counters import Counters
-from tidegate.sidecar.net.brokers.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.description import describe, ids_differ
-from tidegate.sidecar.net.brokers.discovery import Discovery
+from tidegate.sidecar.net.brokers.discovery.description import describe, ids_differ
+from tidegate.sidecar.net.brokers.discovery.discovery import Discovery
+from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 from tidegate.unpatched import time
 
 

@@ -13,12 +13,12 @@ from tidegate.sidecar.core.cluster.events import ClusterDescribed, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.actions import Action
-from tidegate.sidecar.net.brokers.broker_address import LOOKUP_S_MAX
+from tidegate.sidecar.net.brokers.addresses.broker_address import LOOKUP_S_MAX
+from tidegate.sidecar.net.brokers.addresses.surroundings import Surroundings
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
-from tidegate.sidecar.net.brokers.broker_probe import BrokerProbe, ProbeOwner
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
-from tidegate.sidecar.net.brokers.surroundings import Surroundings
+from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe, ProbeOwner
 from tidegate.unpatched import time
 
 

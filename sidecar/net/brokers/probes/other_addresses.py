@@ -17,10 +17,10 @@ from typing import Any, Final, final
 from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
 from tidegate.sidecar.core.messages.versions import ApiVersions
+from tidegate.sidecar.net.brokers.addresses.surroundings import Surroundings
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable
-from tidegate.sidecar.net.brokers.common_position import common_position
-from tidegate.sidecar.net.brokers.surroundings import Surroundings
+from tidegate.sidecar.net.brokers.probes.common_position import common_position
 
 log = logging.getLogger("tidegate.links")
 

@@ -15,8 +15,8 @@ from tidegate.sidecar.core.cluster.checks import topic_checks
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
 from tidegate.sidecar.core.cluster.probes.head_tracker import SUSPECTS
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.cluster_client import ClusterClient
-from tidegate.sidecar.net.brokers.discovery import ClusterUnreachable
+from tidegate.sidecar.net.brokers.commands.cluster_client import ClusterClient
+from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
 from tidegate.unpatched import time
 
 PAUSE_S: Final = 0.01

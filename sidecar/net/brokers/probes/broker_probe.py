@@ -36,7 +36,9 @@ from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
-from tidegate.sidecar.net.brokers.broker_address import BrokerAddress
+from tidegate.sidecar.net.brokers.addresses.broker_address import BrokerAddress
+from tidegate.sidecar.net.brokers.addresses.node_check import NodeCheck
+from tidegate.sidecar.net.brokers.addresses.surroundings import Surroundings
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import (
     CLOSED,
@@ -46,13 +48,11 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     in_time,
 )
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
-from tidegate.sidecar.net.brokers.description import cluster_id_in, describe, ids_differ
-from tidegate.sidecar.net.brokers.early_closes import warn_of_early_close
+from tidegate.sidecar.net.brokers.discovery.description import cluster_id_in, describe, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
-from tidegate.sidecar.net.brokers.node_check import NodeCheck
-from tidegate.sidecar.net.brokers.other_addresses import OtherAddresses
-from tidegate.sidecar.net.brokers.probe_trial import ProbeTrial
-from tidegate.sidecar.net.brokers.surroundings import Surroundings
+from tidegate.sidecar.net.brokers.probes.early_closes import warn_of_early_close
+from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
+from tidegate.sidecar.net.brokers.probes.probe_trial import ProbeTrial
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.unpatched import random, time

@@ -22,8 +22,8 @@ from tidegate.sidecar.net import closing
 from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.early_closes import EARLY_S, warn_of_early_close
-from tidegate.sidecar.net.brokers.reauthentication import Reauthentication
+from tidegate.sidecar.net.brokers.forwarding.reauthentication import Reauthentication
+from tidegate.sidecar.net.brokers.probes.early_closes import EARLY_S, warn_of_early_close
 from tidegate.sidecar.net.credentials.access import Endpoint, explain_tls, open_transport, resolved_address_of
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.driver import Driver

@@ -29,7 +29,7 @@ from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.discovery import INTERVAL_S as DISCOVERY_INTERVAL_S
+from tidegate.sidecar.net.brokers.discovery.discovery import INTERVAL_S as DISCOVERY_INTERVAL_S
 
 INTERVAL_S: Final = 0.25
 CHECK_TIMEOUT_S: Final = 0.5

@@ -1,0 +1,1 @@
+"""The commands' client, which asks a cluster without a running sidecar."""

@@ -1,0 +1,1 @@
+"""Finding the cluster and its brokers."""

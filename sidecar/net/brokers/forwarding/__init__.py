@@ -1,0 +1,1 @@
+"""A client's own connection to its broker."""
