@@ -1,6 +1,7 @@
 """Public complaints about stale metadata: what somebody did, what they saw, and what ends it.
 
-It is the list of tests/integration/test_public_complaints.py, and the table in tests/support/complaints/README.md.
+It is the list of tests/integration/reads/test_public_complaints.py,
+and the table in tests/support/complaints/README.md.
 """
 
 import enum

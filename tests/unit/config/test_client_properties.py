@@ -1,6 +1,6 @@
 """A client's properties: what they become, what is refused with its line, and that no secret shows.
 
-That Kafka's own clients read them alike is in tests/integration/test_secured_clusters.py.
+That Kafka's own clients read them alike is in tests/integration/security/test_secured_clusters.py.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""What the chart renders, alone and as a dependency; tests/integration/test_kubernetes.py upgrades it."""
+"""What the chart renders, alone and as a dependency; tests/integration/deploy/test_kubernetes.py upgrades it."""
 
 import json
 import shutil

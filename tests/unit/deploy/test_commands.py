@@ -1,6 +1,7 @@
 """Every command in the README and docs/ is one that its program accepts. A new program needs a check here.
 
-What the commands do is tested with real programs: tests/integration/test_commands.py and the other tests named below.
+What the commands do is tested with real programs: tests/integration/pages/test_commands.py
+and the other tests named below.
 """
 
 import os
@@ -22,10 +23,10 @@ from tidegate.cli.group import tidegate
 PAGES: Final = [str(page.relative_to(ROOT)) for page in MANUAL]
 FOLLOWED: Final = {
     *PAGES_WITH_KAFKA,
-    "docs/reference/python.md",  # tests/integration/test_python_page.py
-    "docs/security.md",  # tests/integration/test_sidecar_acls.py
-    "docs/getting-started.md",  # its recipes: tests/integration/test_recipes.py
-    "docs/walkthrough.md",  # tests/integration/test_walkthrough.py
+    "docs/reference/python.md",  # tests/integration/pages/test_python_page.py
+    "docs/security.md",  # tests/integration/security/test_sidecar_acls.py
+    "docs/getting-started.md",  # its recipes: tests/integration/pages/test_recipes.py
+    "docs/walkthrough.md",  # tests/integration/pages/test_walkthrough.py
 }
 """Pages whose commands for Kafka and HTTP are run."""
 LINES: Final = [(page, line) for page in PAGES for line in commands(ROOT / page)]
@@ -69,7 +70,7 @@ def is_followed(page: str, _: list[str]) -> None:
 
 
 def is_installed(_: str, arguments: list[str]) -> None:
-    """tests/integration/test_kubernetes.py runs it."""
+    """tests/integration/deploy/test_kubernetes.py runs it."""
     assert arguments[0] == "install"
 
 

@@ -1,4 +1,4 @@
-"""The alert rules fire when they should; tests/integration/test_monitoring.py runs them with a real sidecar."""
+"""The alert rules fire when they should; tests/integration/monitoring runs them with a real sidecar."""
 
 import subprocess
 from typing import Any

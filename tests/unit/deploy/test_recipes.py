@@ -1,4 +1,4 @@
-"""The recipes are valid where no cluster is needed; tests/integration/test_recipes.py runs them."""
+"""The recipes are valid where no cluster is needed; tests/integration/pages/test_recipes.py runs them."""
 
 import re
 import shlex

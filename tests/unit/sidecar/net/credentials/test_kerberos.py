@@ -1,4 +1,4 @@
-"""Kerberos logins with MIT's KDC and fake brokers; tests/integration/test_kerberos.py has Kafka's."""
+"""Kerberos logins with MIT's KDC and fake brokers; tests/integration/security/test_kerberos.py has Kafka's."""
 
 import asyncio
 import contextlib

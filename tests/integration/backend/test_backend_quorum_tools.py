@@ -20,7 +20,7 @@ from tidegate.backend.net.quorum import snapshots
 
 pytestmark = pytest.mark.kafka
 
-CONSOLE: Final = Path(__file__).parent / "java" / "Console.java"
+CONSOLE: Final = Path(__file__).parents[1] / "java" / "Console.java"
 TOPICS: Final = 20
 PARTITIONS: Final = 40
 TIMEOUT_S: Final = 30

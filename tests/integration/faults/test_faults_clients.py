@@ -34,7 +34,7 @@ from tests.support.sidecar import SidecarProcess
 
 pytestmark = [pytest.mark.kafka, *KAFKA_PYTHON]
 
-JAVA = Path(__file__).parent / "java" / "HeldReads.java"
+JAVA = Path(__file__).parents[1] / "java" / "HeldReads.java"
 WAIT_TIMEOUT_MS = 500
 CONNECT_TRIES = 20
 """On a busy machine, a read may time out even before the fault."""

@@ -68,7 +68,7 @@ def test_a_producer_does_not_wait_for_a_topic_that_nobody_creates(routes, client
 @pytest.mark.kafka
 def test_a_first_try_with_java_ends_with_an_error(routes, tmp_path):
     java = Java(VERSIONS[0], tmp_path)
-    name, classes = java.compile(Path(__file__).parent / "java/FirstTry.java")
+    name, classes = java.compile(Path(__file__).parents[1] / "java/FirstTry.java")
     lines = java.run(name, routes["sidecar"], "orders", classes=classes).stdout.splitlines()
     errors = {attempt: error for attempt, _, error in (line.split("\t") for line in lines)}
     assert NO_RECORDS in errors["producer"]

@@ -16,7 +16,7 @@ from tests.support.routes import Route
 
 pytestmark = [pytest.mark.kafka, pytest.mark.ci]
 
-SCRIPT = Path(__file__).parent / "java" / "ClientScript.java"
+SCRIPT = Path(__file__).parents[1] / "java" / "ClientScript.java"
 NODE = re.compile(r"(\d+)@([^:\s]+):(\d+)")
 PAIRS = [
     (NEWEST, NEWEST),

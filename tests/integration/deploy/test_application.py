@@ -16,7 +16,7 @@ from tidegate.backend.cluster_settings import embedded
 
 pytestmark = pytest.mark.slow
 
-APPLICATION: Final = Path(__file__).parents[2] / "deploy/application/application.py"
+APPLICATION: Final = Path(__file__).parents[3] / "deploy/application/application.py"
 LAG_MS: Final = 300
 
 

@@ -27,7 +27,7 @@ from tidegate.backend.net.listener.security import Security
 
 pytestmark = pytest.mark.kafka
 
-FOLDER: Final = Path(__file__).parent / "java"
+FOLDER: Final = Path(__file__).parents[1] / "java"
 LAG_MS: Final = 150
 
 
