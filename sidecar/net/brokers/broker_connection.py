@@ -49,6 +49,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
     CLOSED,
     CLOSED_IN_LOGIN,
     BrokerUnavailable,
+    Cause,
     closed_error,
     connect_error,
     in_time,
@@ -124,7 +125,7 @@ class BrokerConnection(asyncio.Protocol):
 
     def __init__(self, address: HostPort, frame_bytes_max: int, client_id: str = CLIENT_ID) -> None:
         self.address = address
-        self.on_lost: Callable[[str], None] | None = None
+        self.on_lost: Callable[[Cause], None] | None = None
         self.on_response_begun: Callable[[int], None] | None = None
         self.versions: Mapping[int, tuple[int, int]] = MappingProxyType({})
         self.position = UNKNOWN_OFFSET
@@ -146,7 +147,7 @@ class BrokerConnection(asyncio.Protocol):
         self._responses = self._begun_bytes = 0
         self._negotiates = False
         self._unauthenticated = True
-        self._cause: str | None = None
+        self._cause: Cause | None = None
         self._is_tls = False
         self._tls: ClientTls | None = None
         self._reauthentication_timer: asyncio.TimerHandle | None = None
@@ -412,7 +413,7 @@ class BrokerConnection(asyncio.Protocol):
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
 
-    def close(self, cause: str = "ours") -> None:
+    def close(self, cause: Cause = "ours") -> None:
         """Aborts the connection; the owner is notified as of any other close."""
         if self._cause is None:
             self._cause = cause
@@ -611,7 +612,7 @@ class BrokerConnection(asyncio.Protocol):
         self.close("protocol")
         return BrokerUnavailable("protocol", f"malformed response: {error}")
 
-    def _explain_first_bytes(self) -> str | None:
+    def _explain_first_bytes(self) -> Cause | None:
         """Returns the cause if the first bytes show that the peer is not a Kafka broker."""
         if self._responses:
             return None

@@ -11,14 +11,19 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
-from typing import Final
+from typing import Final, Literal, Self
 
 from tidegate.printable import one_line
 from tidegate.sidecar.net.credentials.access import CHECK_CERTIFICATE, ClientTls, explain_tls
 
+Cause = Literal[
+    "ours", "closed", "connect", "login", "negotiation", "protocol", "resolve", "timeout", "tls", "versions",
+    "other_cluster", "tls_alert", "tls_hello", "http",
+]  # fmt: skip
+"""Why a connection has failed or ended. The values are published as labels of metrics."""
 OTHER_CLUSTER: Final = "other_cluster"
 """The cause if an advertised address leads to another cluster than the bootstrap servers."""
-_REASONS: Final[Mapping[str, str]] = MappingProxyType(
+_REASONS: Final[Mapping[Cause, str]] = MappingProxyType(
     {
         "tls_alert": "this port requires TLS; set cluster.security.protocol to SSL or SASL_SSL, or use another port",
         "tls_hello": "the peer sent a TLS client hello; use the port of a Kafka broker",
@@ -57,19 +62,26 @@ class BrokerUnavailable(Exception):
     """The connection could not be opened, or was closed before the response; the message says what to do about it.
 
     Attributes:
-        cause: for metrics, one of `sidecar.net.admin.counters.CAUSES`.
+        is_early_close: the broker has closed the connection before sending anything, as at a connection limit.
     """
 
-    def __init__(self, cause: str, message: str) -> None:
+    def __init__(self, cause: Cause, message: str, *, is_early_close: bool = False) -> None:
         # The message may quote a broker, and callers list one server a line.
         super().__init__(one_line(message))
-        self.cause = cause
+        self.cause: Cause = cause
+        self.is_early_close = is_early_close
 
-    @property
-    def is_early_close(self) -> bool:
-        """Whether the broker has closed the connection before it sent anything, as it does at a connection limit."""
-        # Callers wrap the message in new errors, and ``cause`` is a published label, which is too coarse.
-        return _OR_LIMIT in str(self)
+    def reworded(self, message: str) -> Self:
+        """Returns the same failure with another message."""
+        return type(self)(self.cause, message, is_early_close=self.is_early_close)
+
+
+class AddressForbidden(BrokerUnavailable):
+    """The sidecar must not dial the advertised address. Metrics count this under ``connect``."""
+
+
+class NotLoggedIn(BrokerUnavailable):
+    """A broker has responded, but has then rejected the login or closed the connection."""
 
 
 @contextlib.asynccontextmanager
@@ -102,22 +114,23 @@ def connect_error(
         case ConnectionRefusedError():
             return BrokerUnavailable("connect", "cannot connect: Connection refused")
         case ConnectionError() if tls is not None:
-            return BrokerUnavailable("tls", _CLOSED_IN_TLS)
+            return BrokerUnavailable("tls", _CLOSED_IN_TLS, is_early_close=True)
         case ConnectionResetError() | BrokenPipeError():
-            return BrokerUnavailable("connect", f"cannot connect: {os.strerror(errno.ECONNRESET)}{_OR_LIMIT}")
+            reason = os.strerror(errno.ECONNRESET) + _OR_LIMIT
+            return BrokerUnavailable("connect", f"cannot connect: {reason}", is_early_close=True)
         case _:
             reason = os.strerror(error.errno) if error.errno else "none of its addresses accepts connections"
             return BrokerUnavailable("connect", f"cannot connect: {reason}")
 
 
 def closed_error(
-    cause: str, responses: int, *, is_tls: bool = False, unauthenticated: bool = False
+    cause: Cause, responses: int, *, is_tls: bool = False, unauthenticated: bool = False
 ) -> BrokerUnavailable:
     """Returns the reason why the connection was closed after so many responses."""
     if cause in _REASONS:
         return BrokerUnavailable(cause, _REASONS[cause])
     if responses == 0:
-        return BrokerUnavailable(cause, _CLOSED_EARLY_TLS if is_tls else _CLOSED_EARLY)
+        return BrokerUnavailable(cause, _CLOSED_EARLY_TLS if is_tls else _CLOSED_EARLY, is_early_close=not is_tls)
     if unauthenticated and responses == 1:
         return BrokerUnavailable(cause, _CLOSED_ANONYMOUS)
     return BrokerUnavailable(cause, CLOSED)

@@ -16,7 +16,7 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
-from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable, connect_error
+from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable, NotLoggedIn, connect_error
 from tidegate.sidecar.net.brokers.staggered import first_success
 from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.credentials.canonical_names import canonical_names
@@ -48,10 +48,6 @@ class Priority(Enum):
     PROBE = "probe"
     NORMAL = "normal"
     CLIENT = "client"
-
-
-class LoginRefused(BrokerUnavailable):
-    """A broker has responded, but the login has failed."""
 
 
 @final
@@ -101,7 +97,7 @@ class Connector:
             addresses: those of the server's addresses to try; by default its name is looked up.
 
         Raises:
-            BrokerUnavailable: with the cause; `LoginRefused` if only the login has failed.
+            BrokerUnavailable: with the cause; `NotLoggedIn` if only the login has failed.
         """
         addresses = addresses or await self.resolve(server)
         try:
@@ -117,7 +113,7 @@ class Connector:
             await connection.log_in(self.access.login_at(server.host), self.timeout_ms)
         except BrokerUnavailable as error:
             if error.cause in ("login", "closed"):
-                raise LoginRefused(error.cause, str(error)) from error
+                raise NotLoggedIn(error.cause, str(error)) from error
             raise
         return connection
 
@@ -127,7 +123,7 @@ class Connector:
         # The canonical name of a mapped address would be that of the tunnel.
         if not security.uses_canonical_names or server not in self.hosts.bootstrap or self.hosts.mapped(server):
             return False
-        if isinstance(error, LoginRefused):
+        if isinstance(error, NotLoggedIn):
             return security.sasl.mechanism == "GSSAPI"
         return is_tls(security.protocol) and error.cause not in ("connect", "timeout")
 
@@ -146,7 +142,7 @@ class Connector:
         clauses = [str(error), *(f"under its canonical name {name}: {failures[name]}" for name in names)]
         # A failed handshake tells least, because most certificates have only one of the names.
         decisive = min([*failures.values(), error], key=lambda each: each.cause == "tls")
-        raise type(decisive)(decisive.cause, "; ".join(clauses))
+        raise decisive.reworded("; ".join(clauses))
 
     async def resolve(self, server: HostPort) -> list[HostPort]:
         """Returns the addresses of a server.
@@ -222,7 +218,7 @@ class Connector:
         is_untested = server not in self._reached and error.cause in ("connect", "resolve", "timeout")
         if is_untested or error.cause == OTHER_CLUSTER:
             text += f"; {self.remedy(server)}"
-        return BrokerUnavailable(error.cause, text)
+        return error.reworded(text)
 
     async def _wait_for_turn(self, broker: Hashable, priority: Priority) -> None:
         if priority is Priority.CLIENT:

@@ -14,7 +14,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from tidegate.config.values import AddressMapping, HostPort
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.broker_unavailable import AddressForbidden
 from tidegate.sidecar.net.credentials.access import Access
 
 _REMEDY: Final = "if it belongs to the cluster, add it to cluster.allowed_hosts"
@@ -66,7 +66,7 @@ class AdvertisedHosts:
 
         Raises:
             OSError: it does not resolve.
-            BrokerUnavailable: it is not allowed.
+            AddressForbidden: it is not allowed.
         """
         if (dialled := self.mapped(HostPort(host, port))) is not None:
             return await resolve(dialled.host, dialled.port)
@@ -76,14 +76,14 @@ class AdvertisedHosts:
         if self._allowed:
             names = (host.lower(), host.lower().removesuffix("."))
             if not any(fnmatchcase(name, pattern.lower()) for name in names for pattern in self._allowed):
-                raise BrokerUnavailable("connect", f"{host} is not an allowed host; {_REMEDY}")
+                raise AddressForbidden("connect", f"{host} is not an allowed host; {_REMEDY}")
             return addresses
         private = [address for address in addresses if not _is_public(address[0])]
         if private == addresses or self._access.verifies_brokers or await self._has_public_bootstrap():
             return addresses
         if not private:
             why = f"{host} has a public address ({addresses[0][0]}), but no bootstrap server has; {_REMEDY}, or use TLS"
-            raise BrokerUnavailable("connect", why)
+            raise AddressForbidden("connect", why)
         return private
 
     async def _has_public_bootstrap(self) -> bool:

@@ -23,7 +23,7 @@ from typing import Any, Final, Protocol, final
 
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers.addresses.lookup_history import LookupHistory
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.broker_unavailable import AddressForbidden, BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
 
 LOOKUP_S_MAX: Final = 20.0
@@ -167,7 +167,7 @@ class BrokerAddress:
         try:
             return sorted(await self._look_up(), key=lambda address: address != self.kept)
         except BrokerUnavailable as error:
-            if self.kept is None or error.cause == "connect":
+            if self.kept is None or isinstance(error, AddressForbidden):
                 raise
             return [self.kept]
 
@@ -175,7 +175,7 @@ class BrokerAddress:
         addresses = await self._connector.resolve(self.server)
         if any(is_own(self._own_addresses, at.host, at.port) for at in addresses):
             why = f"it is advertised at {self.server}, a port of this sidecar"
-            raise BrokerUnavailable("connect", f"{why}; correct the broker's advertised.listeners")
+            raise AddressForbidden("connect", f"{why}; correct the broker's advertised.listeners")
         self.history.record(map(str, addresses), self._loop.time())
         return addresses
 

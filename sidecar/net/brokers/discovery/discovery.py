@@ -25,8 +25,7 @@ from tidegate.sidecar.core.cluster.events import Address, BrokersListed, Brokers
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset, is_bootstrap
 from tidegate.sidecar.net.backoff import LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
-from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
-from tidegate.sidecar.net.brokers.connector import LoginRefused
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, NotLoggedIn, in_time
 from tidegate.sidecar.net.brokers.discovery.description import advertised, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
@@ -255,7 +254,7 @@ class Discovery:
     async def _ask_server(self, server: HostPort) -> Listing:
         try:
             connection = await self._monitor.connector.connect(server)
-        except LoginRefused:
+        except NotLoggedIn:
             self._refusing.add(server)
             raise
         try:

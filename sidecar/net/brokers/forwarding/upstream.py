@@ -396,7 +396,9 @@ class Upstream(asyncio.Protocol):
         else:
             reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
         text = f"client {self._client.peer}: cannot connect to {broker_name(self.node_id)}: {reason}"
-        self._driver.log_throttle.log(log, logging.INFO, text, (self.node_id, reason))
+        # Probes keep their connections, so they do not report a failure of TLS.
+        level = logging.WARNING if isinstance(error, ssl.SSLError) else logging.INFO
+        self._driver.log_throttle.log(log, level, text, (self.node_id, reason))
 
     async def _open_logged_in(self, endpoint: Endpoint, login: Login, connected: socket.socket) -> None:
         """Opens a connection that the sidecar authenticates on behalf of its client."""
@@ -507,7 +509,11 @@ class Upstream(asyncio.Protocol):
                 driver.dropped(self._client.peer, self._watch.unsent_bytes, "broker_closed")
         if not self._side.ended:
             if not self._relay.has_responded:
-                self._report_early_close()
+                # With TLS 1.3, a broker rejects the sidecar's certificate only after the handshake.
+                if isinstance(exc, ssl.SSLError):
+                    self._log_unreachable(exc)
+                else:
+                    self._report_early_close()
             if self._client.sent_acks_zero and not self._finishing:
                 watched_bytes = 0 if self._watch is None else self._watch.unsent_bytes
                 size = max(watched_bytes, self._undelivered_at_eof, self.undelivered_bytes)

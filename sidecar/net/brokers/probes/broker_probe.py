@@ -43,7 +43,9 @@ from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConn
 from tidegate.sidecar.net.brokers.broker_unavailable import (
     CLOSED,
     OTHER_CLUSTER,
+    AddressForbidden,
     BrokerUnavailable,
+    Cause,
     closed_error,
     in_time,
 )
@@ -143,7 +145,7 @@ class BrokerProbe:
         self._node_check = NodeCheck(address.node_id, probes.cluster, self._start_correction)
         self._quorum_connection: BrokerConnection | None = None
         self._quorum_lock = asyncio.Lock()
-        self._connections: dict[BrokerConnection, Callable[[str], None] | None] = {}
+        self._connections: dict[BrokerConnection, Callable[[Cause], None] | None] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._lost = asyncio.Event()
         spare = self._own(spare) if spare and spare.is_open else None
@@ -237,7 +239,7 @@ class BrokerProbe:
         self._keeping = self.start_task(self._keep_probe_connection(None, Priority.CLIENT))
 
     async def connect(
-        self, login: Login | None, on_lost: Callable[[str], None] | None = None, priority: Priority = Priority.NORMAL
+        self, login: Login | None, on_lost: Callable[[Cause], None] | None = None, priority: Priority = Priority.NORMAL
     ) -> BrokerConnection:
         """Opens a further connection, which ends with `close`.
 
@@ -266,16 +268,16 @@ class BrokerProbe:
         """Returns the broker's addresses, first the one that its clients are connected to."""
         try:
             return await self.address.candidates()
-        except BrokerUnavailable as error:
-            if error.cause == "connect" and (throttle := self._owner.log_throttle) is not None:
+        except AddressForbidden as error:
+            if (throttle := self._owner.log_throttle) is not None:
                 throttle.log(log, logging.WARNING, f"{self._subject} is not used: {error}", subject=self._subject)
             raise
 
-    def _own(self, connection: BrokerConnection, on_lost: Callable[[str], None] | None = None) -> BrokerConnection:
+    def _own(self, connection: BrokerConnection, on_lost: Callable[[Cause], None] | None = None) -> BrokerConnection:
         """Counts an open connection, and has `close` close it."""
         counters = self._owner.counters
 
-        def lost(cause: str) -> None:
+        def lost(cause: Cause) -> None:
             counters.broker_connections[self.node_id] -= 1
             counters.closed["broker", cause] += 1
             if (notify := self._connections.pop(connection)) is not None:
@@ -286,7 +288,7 @@ class BrokerProbe:
         self._connections[connection], connection.on_lost = on_lost, lost
         return connection
 
-    def _close_connections(self, cause: str = "ours", but: BrokerConnection | None = None) -> None:
+    def _close_connections(self, cause: Cause = "ours", but: BrokerConnection | None = None) -> None:
         """Closes the connections to the probed address. Those to other addresses may be impossible to replace."""
         for connection in list(self._connections):
             if connection is not but and not self._others.owns(connection):
@@ -398,7 +400,7 @@ class BrokerProbe:
             raise
         return connection
 
-    def _other_connection_lost(self, _cause: str) -> None:
+    def _other_connection_lost(self, _cause: Cause) -> None:
         self.address.check_soon()
 
     @property
@@ -416,7 +418,7 @@ class BrokerProbe:
             BrokerUnavailable: it is not open, or the broker is down.
         """
         if self._probe_connection is None or self.fault is not None:
-            cause = "login" if self._is_refused else "closed"
+            cause: Cause = "login" if self._is_refused else "closed"
             raise BrokerUnavailable(cause, str(self.fault or "it is not connected"))
         return self._probe_connection
 
@@ -647,7 +649,7 @@ class BrokerProbe:
     def _probe_delayed(self, delay_ms: float, throttled: bool) -> None:
         self._owner.handle(ProbeDelayed(self.node_id, delay_ms, throttled))
 
-    def _probe_connection_lost(self, cause: str) -> None:
+    def _probe_connection_lost(self, cause: Cause) -> None:
         assert self._probe_connection is not None, "only the probe connection reports here"
         error = self._probe_connection.closed_error()
         self._probe_connection = None
@@ -666,7 +668,7 @@ class BrokerProbe:
         self.fault = None if cause == "closed" else error
         self._owner.handle(ProbeClosed(self.node_id, cause))
 
-    def _report_down(self, cause: str) -> None:
+    def _report_down(self, cause: Cause) -> None:
         """Counts and logs that the probe connection has failed, unless the broker is down already."""
         if self.fault is not None:
             return

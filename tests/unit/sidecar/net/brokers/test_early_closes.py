@@ -1,6 +1,7 @@
 """A broker at `max.connections.per.ip` accepts a connection and closes it; the sidecar says so."""
 
 import logging
+import ssl
 
 import pytest
 
@@ -89,3 +90,16 @@ async def test_other_closes_are_no_limit(network, caplog, first, after_s):
         await wait(1)
         assert client.closed_s is not None
     assert warnings(caplog) == []
+
+
+@in_simulated_time
+async def test_late_tls_alert_is_no_limit(network, caplog):
+    alert = ssl.SSLError()
+    alert.reason = "SSLV3_ALERT_BAD_CERTIFICATE"
+    async with simulated(network, broker_count=1) as sidecar:
+        client = await sidecar.connect(first=None)
+        client.upstream.breaks(alert)
+        await wait(1)
+        (warning,) = warnings(caplog)
+    assert "certificate" in warning
+    assert LIMIT not in warning
