@@ -79,6 +79,7 @@ class ClientConnection:
         is_running: the same, also with ``acks=0``.
         client_id: set by the driver with the first request for records, or to a coordinator.
         end_cause: why it is closing: its broker is gone, and responses that wait are still delivered; empty before.
+        is_stopped: the connection is about to be closed, and forwards no further request; set by the driver.
         waiting_bytes: total size of the responses that wait for an earlier one.
         waiting_request_bytes: total size of the gated requests that wait, or were sent to other brokers.
         unread_response: the latest exchange whose response is not read further, because it waits for an earlier one.
@@ -99,6 +100,7 @@ class ClientConnection:
     session_name: str = "service"
     closed: bool = False
     end_cause: str = ""
+    is_stopped: bool = False
     carries_data: bool = False
     is_running: bool = False
     client_id: str | None = None
@@ -120,6 +122,7 @@ class ClientConnection:
         """Returns how many requests may be read from the client: none while a write waits."""
         if (
             self.writes_queued
+            or self.is_stopped
             or self.waiting_bytes > self.waiting_bytes_max
             or self.waiting_request_bytes > WAITING_REQUEST_BYTES_MAX
         ):
@@ -214,6 +217,9 @@ class ClientConnection:
         if not self._queue:
             return None
         exchange = self._queue[0]
+        # A read may still have to make way for the responses behind it, unless none of them can be delivered.
+        if self.is_stopped and (exchange.kind is Kind.WRITE or self._is_behind_failed_read(exchange)):
+            return None
         if exchange.kind is Kind.READ:
             if self._writes_sent and self._is_behind_write(exchange):
                 return None
@@ -447,6 +453,10 @@ class ClientConnection:
     def awaits_data(self) -> bool:
         """Whether a producer or consumer has other requests in flight, whose responses it would lose if closed."""
         return self.carries_data and bool(self.relayed.count or any(each.kind is Kind.PLAIN for each in self.exchanges))
+
+    def _is_behind_failed_read(self, read: Exchange) -> bool:
+        earlier = self.exchanges[: self.exchanges.index(read)]
+        return any(each.kind is Kind.READ and each.state is SETTLED and each.channel is None for each in earlier)
 
     def _is_behind_write(self, read: Exchange) -> bool:
         """Returns whether an earlier write has no response; a read that is sent again may have later ones behind it."""

@@ -19,6 +19,13 @@ from tidegate.sidecar.core.exchanges.names import Use
 
 
 @dataclass(frozen=True, slots=True)
+class ForwardingResumed:
+    """A connection no longer `is_stopped`, because its client will not send the remaining requests again."""
+
+    connection: ClientConnection
+
+
+@dataclass(frozen=True, slots=True)
 class ClientClosing:
     """The driver is about to close the connection; what can be delivered still is."""
 
@@ -195,6 +202,7 @@ class Tick:
 
 Event = (
     ClientClosing
+    | ForwardingResumed
     | ClientClosed
     | UpstreamOpened
     | UpstreamClosed

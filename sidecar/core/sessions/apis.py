@@ -1,9 +1,10 @@
 """The table of all APIs: which read, write or reveal metadata, and which must go to the client's own broker.
 
-An API that is newer than the table is `PLAIN`. The reasons: ARCHITECTURE.md, "Promises" and "Routing".
+An API that is newer than the table is `PLAIN`, and so counts as a change.
+The reasons: ARCHITECTURE.md, "Promises" and "Routing".
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final
 
@@ -40,12 +41,16 @@ class Traits:
     Attributes:
         effective: the response shows what is effective on the broker, not only what its image has.
         pinned: only the client's own broker can respond.
+        changes: a copy that reaches the broker late may repeat or undo something, so our closes wait for the response.
+            Logins, fetches, heartbeats, JoinGroup, SyncGroup and telemetry do not count. Their clients recover from a
+            late copy, and brokers keep some of them on purpose, so that a consumer could never be closed.
     """
 
     kind: Kind
     session_effect: SessionEffect
     effective: bool = False
     pinned: bool = False
+    changes: bool = False
 
     @property
     def shows_shared_effects(self) -> bool:
@@ -61,12 +66,13 @@ def api_name(api_key: int) -> str:
         return "Unknown"
 
 
-PLAIN: Final = Traits(kind=Kind.PLAIN, session_effect=SessionEffect.NONE)
+PLAIN: Final = Traits(kind=Kind.PLAIN, session_effect=SessionEffect.NONE, changes=True)
+_REPEATABLE: Final = replace(PLAIN, changes=False)
 _REVEALS: Final = Traits(kind=Kind.PLAIN, session_effect=SessionEffect.BROKER)
 _REVEALS_HEAD: Final = Traits(kind=Kind.PLAIN, session_effect=SessionEffect.HEAD)
 _READ: Final = Traits(kind=Kind.READ, session_effect=SessionEffect.BROKER)
-_WRITE: Final = Traits(kind=Kind.WRITE, session_effect=SessionEffect.HEAD)
-_ACCESS: Final = Traits(kind=Kind.WRITE, session_effect=SessionEffect.HEAD_EFFECTIVE)
+_WRITE: Final = Traits(kind=Kind.WRITE, session_effect=SessionEffect.HEAD, changes=True)
+_ACCESS: Final = Traits(kind=Kind.WRITE, session_effect=SessionEffect.HEAD_EFFECTIVE, changes=True)
 
 TRAITS: Final[dict[int, Traits]] = {
     # Gated reads
@@ -114,48 +120,48 @@ TRAITS: Final[dict[int, Traits]] = {
     ApiKey.STREAMS_GROUP_DESCRIBE: _REVEALS,
     ApiKey.OFFSET_FETCH: _REVEALS,
     ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: _REVEALS,
-    ApiKey.ALTER_SHARE_GROUP_OFFSETS: _REVEALS,
-    ApiKey.DELETE_SHARE_GROUP_OFFSETS: _REVEALS,
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: replace(_REVEALS, changes=True),
+    ApiKey.DELETE_SHARE_GROUP_OFFSETS: replace(_REVEALS, changes=True),
     ApiKey.DESCRIBE_TRANSACTIONS: _REVEALS,
     # Reveals an assignment that the leader of a classic group has made from the Metadata of any broker
     ApiKey.SYNC_GROUP: _REVEALS_HEAD,
     # Repeats it, but to monitors, which ask in bulk: each response would cost the controller a DescribeQuorum
-    ApiKey.DESCRIBE_GROUPS: PLAIN,
+    ApiKey.DESCRIBE_GROUPS: _REPEATABLE,
     # The controller responds, which may be ahead of every broker
     ApiKey.LIST_PARTITION_REASSIGNMENTS: _REVEALS_HEAD,
     ApiKey.DESCRIBE_QUORUM: _REVEALS_HEAD,
     # Reveal metadata only if a partition has a new leader, for which their responses are searched
     ApiKey.PRODUCE: PLAIN,
-    ApiKey.FETCH: PLAIN,
-    ApiKey.SHARE_FETCH: PLAIN,
+    ApiKey.FETCH: _REPEATABLE,
+    ApiKey.SHARE_FETCH: _REPEATABLE,
     ApiKey.SHARE_ACKNOWLEDGE: PLAIN,
     # Has the finalized features, which no gated read shows; and anybody may send it, before any login
-    ApiKey.API_VERSIONS: PLAIN,
+    ApiKey.API_VERSIONS: _REPEATABLE,
     # Use metadata: the response names no topic, partition or broker that the request did not name
-    ApiKey.LIST_OFFSETS: PLAIN,
+    ApiKey.LIST_OFFSETS: _REPEATABLE,
     ApiKey.OFFSET_COMMIT: PLAIN,
     ApiKey.DELETE_RECORDS: PLAIN,
-    ApiKey.OFFSET_FOR_LEADER_EPOCH: PLAIN,
+    ApiKey.OFFSET_FOR_LEADER_EPOCH: _REPEATABLE,
     ApiKey.ADD_PARTITIONS_TO_TXN: PLAIN,
     ApiKey.WRITE_TXN_MARKERS: PLAIN,
     ApiKey.TXN_OFFSET_COMMIT: PLAIN,
     ApiKey.ALTER_REPLICA_LOG_DIRS: PLAIN,
     ApiKey.OFFSET_DELETE: PLAIN,
-    ApiKey.DESCRIBE_PRODUCERS: PLAIN,
+    ApiKey.DESCRIBE_PRODUCERS: _REPEATABLE,
     # The state of groups, transactions and clients, which is not in the metadata log
-    ApiKey.JOIN_GROUP: PLAIN,
-    ApiKey.HEARTBEAT: PLAIN,
+    ApiKey.JOIN_GROUP: _REPEATABLE,
+    ApiKey.HEARTBEAT: _REPEATABLE,
     ApiKey.LEAVE_GROUP: PLAIN,
-    ApiKey.LIST_GROUPS: PLAIN,
+    ApiKey.LIST_GROUPS: _REPEATABLE,
     ApiKey.DELETE_GROUPS: PLAIN,
     ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: PLAIN,
     ApiKey.INIT_PRODUCER_ID: PLAIN,
     ApiKey.ADD_OFFSETS_TO_TXN: PLAIN,
     ApiKey.END_TXN: PLAIN,
-    ApiKey.LIST_TRANSACTIONS: PLAIN,
-    ApiKey.PUSH_TELEMETRY: PLAIN,
+    ApiKey.LIST_TRANSACTIONS: _REPEATABLE,
+    ApiKey.PUSH_TELEMETRY: _REPEATABLE,
     # Derived from the configs of client metrics, but only the client library sees it
-    ApiKey.GET_TELEMETRY_SUBSCRIPTIONS: PLAIN,
+    ApiKey.GET_TELEMETRY_SUBSCRIPTIONS: _REPEATABLE,
     # Sent by brokers and controllers to each other, never by clients
     ApiKey.LEADER_AND_ISR: PLAIN,
     ApiKey.STOP_REPLICA: PLAIN,
@@ -166,18 +172,18 @@ TRAITS: Final[dict[int, Traits]] = {
     ApiKey.END_QUORUM_EPOCH: PLAIN,
     ApiKey.ALTER_PARTITION: PLAIN,
     ApiKey.ENVELOPE: PLAIN,
-    ApiKey.FETCH_SNAPSHOT: PLAIN,
+    ApiKey.FETCH_SNAPSHOT: _REPEATABLE,
     ApiKey.BROKER_REGISTRATION: PLAIN,
-    ApiKey.BROKER_HEARTBEAT: PLAIN,
+    ApiKey.BROKER_HEARTBEAT: _REPEATABLE,
     ApiKey.ALLOCATE_PRODUCER_IDS: PLAIN,
     ApiKey.CONTROLLER_REGISTRATION: PLAIN,
     ApiKey.ASSIGN_REPLICAS_TO_DIRS: PLAIN,
     ApiKey.UPDATE_RAFT_VOTER: PLAIN,
     ApiKey.INITIALIZE_SHARE_GROUP_STATE: PLAIN,
-    ApiKey.READ_SHARE_GROUP_STATE: PLAIN,
+    ApiKey.READ_SHARE_GROUP_STATE: _REPEATABLE,
     ApiKey.WRITE_SHARE_GROUP_STATE: PLAIN,
     ApiKey.DELETE_SHARE_GROUP_STATE: PLAIN,
-    ApiKey.READ_SHARE_GROUP_STATE_SUMMARY: PLAIN,
+    ApiKey.READ_SHARE_GROUP_STATE_SUMMARY: _REPEATABLE,
 }
 
 DATA: Final = frozenset(
@@ -219,6 +225,11 @@ _NO_USES: Final = frozenset(
         ApiKey.LIST_PARTITION_REASSIGNMENTS,
     }
 )
+
+
+def is_change(api_key: int) -> bool:
+    """Returns `Traits.changes`."""
+    return TRAITS.get(api_key, PLAIN).changes
 
 
 def is_use(api_key: int) -> bool:

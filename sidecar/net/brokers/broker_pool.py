@@ -16,6 +16,7 @@ from tidegate.sidecar.core.cluster.actions import (
 )
 from tidegate.sidecar.core.cluster.checks.write_checks import Describe
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
+from tidegate.sidecar.core.exchanges import lifecycle
 from tidegate.sidecar.core.exchanges.actions import Action, AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
@@ -107,7 +108,9 @@ class BrokerPool(BrokerMonitor):
 
     def found_other_cluster(self, node_id: NodeId) -> None:
         """Closes the clients that were faster than the check, and asks whether the cluster was formatted again."""
-        self.close_clients(node_id)
+        for client in self._driver.clients:
+            if client.connection.node_id == node_id:
+                client.report(lifecycle.Event.FORCED, "broker_left")
         self.discovery.refresh()
 
     def client_addresses(self, node_id: NodeId) -> set[str | None]:

@@ -1,11 +1,11 @@
 """Ends the connections of clients for an upgrade, so that no broker can stop the clients of the others for long.
 
-    serving    wait for slow requests, and for brokers that are slow with records; refuse after `POSTPONE_S`
+    serving    wait for slow requests, and for brokers that are slow with changes; refuse after `POSTPONE_S`
     paused     new connections queue at the ports, and `quiet_closer` ends the others; if that fails, back to serving
 
 Nothing that a client has handed over is dropped for an upgrade. No connection is closed while its client waits for the
-response to a Produce, because the client would write the records again. At a broker that hangs for good, that wait ends
-when the client gives up its request.
+response to a change (`postponement`), such as a Produce, a commit or a metadata write. At a broker that hangs for good,
+that wait ends when the client gives up its request.
 """
 
 import asyncio
@@ -15,27 +15,29 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final
 
+from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
+from tidegate.sidecar.core.exchanges.exchange import Exchange
+from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.net.clients.drain import has_pending_writes, until
 from tidegate.sidecar.net.clients.listener import Listener
-from tidegate.sidecar.net.clients.quiet_closer import QuietCloser, oldest_produce_ms, oldest_request_ms
+from tidegate.sidecar.net.clients.postponement import POSTPONE_S, unacknowledged_change
+from tidegate.sidecar.net.clients.quiet_closer import QuietCloser, oldest_request_ms
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle, Delivery
 
 log = logging.getLogger("tidegate.upgrade")
 
-POSTPONE_S: Final = 120.0
-"""How long an upgrade waits for brokers to take records and to acknowledge them."""
 DELIVERY_S: Final = 1.0
 """A broker is slow if it takes longer for the records that have arrived so far."""
 SLOW_REQUESTS_S: Final = 4.0
 """How long an upgrade waits for a moment without slow requests."""
 SLOW_REQUEST_MS: Final = 100.0
 """A request that has been in flight for longer is slow, such as a JoinGroup."""
-STUCK_PRODUCE_MS: Final = 3000.0
-"""A broker is slow if a Produce has been in flight for longer: the next one would get no response in the pause."""
+STUCK_CHANGE_MS: Final = 3000.0
+"""A broker is slow if a change has been in flight for longer: the next one would get no response in the pause."""
 SLOW_BROKER_S: Final = 10.0
-"""How long such a broker still counts as slow. Meanwhile a pause begins only while the broker has no Produce."""
+"""How long such a broker still counts as slow. Meanwhile a pause begins only while the broker has no change."""
 PAUSE_S: Final = 4.5
 """The limit of the pause in this process; the next one needs a second or two more."""
 NEW_CLIENTS_S: Final = 0.25
@@ -47,7 +49,7 @@ RESPONSES_S: Final = 3.0
 LATE_RESPONSES_S: Final = 1.0
 """The same if slow requests were waited for in vain."""
 ACKNOWLEDGEMENTS_S: Final = 4.0
-"""Until when the responses to Produce are waited for. If a response is still missing, the pause has failed."""
+"""Until when the responses to changes are waited for. If a response is still missing, the pause has failed."""
 RETRY_S: Final = 10.0
 """How long clients are served at least, before they are paused again."""
 _POLL_S: Final = 0.1
@@ -72,7 +74,7 @@ class HandOver:
         self._check = check
         self._now_s = asyncio.get_running_loop().time
         self._began_s = self._now_s()
-        # When each broker was last seen with a stuck Produce.
+        # When each broker was last seen with a stuck change.
         self._stuck_s: dict[NodeId, float] = {}
 
     async def run(self) -> None:
@@ -93,17 +95,17 @@ class HandOver:
     # While clients are served
 
     def _is_calm(self, began_ms: float) -> bool:
-        """Returns whether no request is slow, and every Produce from before ``began_ms`` has its response.
+        """Returns whether no request is slow, and every change from before ``began_ms`` has its response.
 
-        Only its response shows that a recent Produce is quick. Finding that out in the pause would stop all clients.
+        Only its response shows that a recent change is quick. Finding that out in the pause would stop all clients.
         """
         if self._slow_acknowledgement():
             return False
         since_ms = self._driver.now_ms() - SLOW_REQUEST_MS
-        return all(
-            oldest_request_ms(client) > since_ms and oldest_produce_ms(client) > began_ms
-            for client in self._driver.clients
-        )
+        clients = self._driver.clients
+        if any(oldest_request_ms(client) <= since_ms for client in clients):
+            return False
+        return all(change is None or change.sent_ms > began_ms for change in map(unacknowledged_change, clients))
 
     async def _obstacle(self) -> str:
         """Returns why a pause would take too long or do harm; empty if it would not."""
@@ -117,20 +119,21 @@ class HandOver:
         return self._slow_acknowledgement()
 
     def _slow_acknowledgement(self, stuck_ms: float | None = None) -> str:
-        """Notes the brokers with a stuck Produce, and names a slow broker that has any Produce; empty if none has.
+        """Notes the brokers with a stuck change, and names a slow broker that has any change; empty if none has.
 
         Args:
-            stuck_ms: the age from which a Produce is stuck, instead of `STUCK_PRODUCE_MS`.
+            stuck_ms: the age from which a change is stuck, instead of `STUCK_CHANGE_MS`.
         """
-        since_ms = self._driver.now_ms() - (STUCK_PRODUCE_MS if stuck_ms is None else stuck_ms)
-        why = ""
+        since_ms = self._driver.now_ms() - (STUCK_CHANGE_MS if stuck_ms is None else stuck_ms)
+        slow: list[Exchange] = []
         for client in self._driver.clients:
-            arrived_ms = oldest_produce_ms(client)
-            if arrived_ms <= since_ms:
+            if (change := unacknowledged_change(client)) is None:
+                continue
+            if change.sent_ms <= since_ms:
                 self._stuck_s[client.upstream.node_id] = self._now_s()
-            if arrived_ms < math.inf and self._has_slow_broker(client):
-                why = f"{broker_name(client.upstream.node_id)} is slow to acknowledge records"
-        return why
+            if self._has_slow_broker(client):
+                slow.append(change)
+        return _slow_to_answer(min(slow, key=lambda change: change.sent_ms)) if slow else ""
 
     def _has_slow_broker(self, client: ClientHandle) -> bool:
         return self._now_s() < self._stuck_s.get(client.upstream.node_id, -math.inf) + SLOW_BROKER_S
@@ -194,10 +197,10 @@ class HandOver:
             closer.stop(driver.clients)
             return close_quiet_clients()
 
-        def close_producers() -> bool:
-            """Returns whether no producer is left."""
+        def close_writers() -> bool:
+            """Returns whether no client with a change is left."""
             stop_clients()
-            return not closer.has_producers
+            return not closer.has_writers
 
         def is_delivering() -> bool:
             found: list[ClientHandle | Delivery] = [client for client in driver.clients if client.is_delivering]
@@ -206,15 +209,15 @@ class HandOver:
         def close_clients() -> bool:
             """Returns whether their records are delivered, and their writes proven."""
             closer.close_all()
-            return not (closer.has_producers or is_delivering() or has_pending_writes(driver))
+            return not (closer.has_writers or is_delivering() or has_pending_writes(driver))
 
-        # A broker that is slow or silent must not get another Produce, whose response would come too late.
+        # A broker that is slow or silent must not get another change, whose response would come too late.
         is_silent = driver.core.cluster.is_silent
         closer.stop(each for each in driver.clients if self._has_slow_broker(each) or is_silent(each.upstream.node_id))
         await until(all_are_set_up, NEW_CLIENTS_S)
         await until(close_quiet_clients, paused_s + QUIET_CLIENTS_S - self._now_s())
         await until(stop_clients, paused_s + responses_s - self._now_s())
-        await until(close_producers, paused_s + ACKNOWLEDGEMENTS_S - self._now_s())
+        await until(close_writers, paused_s + ACKNOWLEDGEMENTS_S - self._now_s())
         if why := self._slow_acknowledgement(stuck_ms=0):
             return why
         await until(close_clients, paused_s + PAUSE_S - self._now_s())
@@ -223,6 +226,12 @@ class HandOver:
         for upstream in (*self._undelivered(), *writing):
             return _slow_to_read(upstream)
         return self._slow_acknowledgement(stuck_ms=0) or await self._unfinished_write()
+
+
+def _slow_to_answer(change: Exchange) -> str:
+    api_key = change.request.api_key
+    task = "acknowledge records" if api_key == ApiKey.PRODUCE else f"answer {api_name(api_key)}"
+    return f"{broker_name(change.connection.node_id)} is slow to {task}"
 
 
 def _slow_to_read(upstream: Delivery) -> str:

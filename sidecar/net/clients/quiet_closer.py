@@ -1,4 +1,4 @@
-"""Closes each client connection for an upgrade at a moment when the client loses least, and never over a Produce.
+"""Closes each client connection for an upgrade at a moment when the client loses least, and never over a change.
 
     served     the connection is closed once it is quiet, so that no request is cut
     stopped    no further request is forwarded; the connection is closed once the earlier requests have their responses
@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.software import Software
-from tidegate.sidecar.net.backoff import has_left
+from tidegate.sidecar.net.clients.postponement import unacknowledged_change
 from tidegate.sidecar.net.closing import unread_bytes
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
@@ -41,20 +41,21 @@ class QuietCloser:
         self._silences: dict[ClientHandle, _Silence] = {}
         # The clients whose further requests are held back, each with its usual limit of requests in flight.
         self._held: dict[ClientHandle, int] = {}
-        # The clients that have had a Produce in flight during the pause.
-        self._producers: set[ClientHandle] = set()
+        # The clients that have had a change in flight during the pause.
+        self._writers: set[ClientHandle] = set()
 
     def stop(self, clients: Iterable[ClientHandle]) -> None:
         """Forwards no further requests of these clients.
 
-        A producer is held instead of drained, for two reasons. A drain cannot be undone if the broker turns out to be
+        A client is held instead of drained, for two reasons. A drain cannot be undone if the broker turns out to be
         slow. A drain also reads on while a request is incomplete, which is nearly always so with a busy producer.
-        Records with `acks=0` are not held, because they have to be delivered in any case.
+        Records with `acks=0` are not held, because they have to be delivered in any case. A new client is not held
+        either, because its first request may have such records.
         """
         for client in clients:
-            if client.sent_acks_zero or not client.connection.is_running:
+            if client.sent_acks_zero or client.first_request_id is None:
                 client.drain("drained")
-            elif client not in self._held and not client.closing():
+            elif client not in self._held and client.is_open:
                 self._held[client] = client.connection.in_flight_max
                 client.connection.in_flight_max = 0
                 # The relay asks the connection for its limit only while the connection has exchanges.
@@ -67,8 +68,8 @@ class QuietCloser:
         for client in self._driver.clients:
             if client.closing() or client.gets_no_responses:
                 continue
-            if oldest_produce_ms(client) < math.inf:
-                self._producers.add(client)
+            if unacknowledged_change(client) is not None:
+                self._writers.add(client)
             silence = self._silences.get(client)
             if not self._is_idle(client):
                 self._silences.pop(client, None)
@@ -78,18 +79,18 @@ class QuietCloser:
                 self._close(client, "drained")
 
     @property
-    def has_producers(self) -> bool:
-        """Whether a client that has produced during the pause still waits for a response, or for time to read it."""
+    def has_writers(self) -> bool:
+        """Whether a client with a change during the pause still waits for a response, or for time to read it."""
         return any(
-            oldest_produce_ms(client) < math.inf or (client in self._producers and client in self._silences)
+            unacknowledged_change(client) is not None or (client in self._writers and client in self._silences)
             for client in self._driver.clients
             if not (client.closing() or client.gets_no_responses)
         )
 
     def close_all(self) -> None:
-        """Closes the connections whatever is in flight, except for a Produce."""
+        """Closes the connections whatever is in flight, except for a change."""
         for client in self._driver.clients:
-            if oldest_produce_ms(client) == math.inf:
+            if unacknowledged_change(client) is None:
                 self._close(client, "shutdown")
 
     def resume(self) -> None:
@@ -131,16 +132,3 @@ def oldest_request_ms(client: ClientHandle) -> float:
     """
     exchanges = client.connection.track_all_exchanges()
     return min((each.arrived_ms for each in exchanges if each.request.api_key != ApiKey.FETCH), default=math.inf)
-
-
-def oldest_produce_ms(client: ClientHandle) -> float:
-    """Returns when the oldest Produce arrived whose records a close would duplicate; infinite if there is none."""
-    if client.closing() or client.gets_no_responses:
-        return math.inf
-    exchanges = client.connection.track_all_exchanges()
-    if client.relay.request_left and not client.sent_acks_zero:
-        # The last request is still being streamed, and a broker discards an incomplete request.
-        exchanges = exchanges[:-1]
-    oldest_ms = min((each.arrived_ms for each in exchanges if each.request.api_key == ApiKey.PRODUCE), default=math.inf)
-    # A client that has closed its side has given up on the response, as after its `request.timeout.ms`.
-    return math.inf if oldest_ms == math.inf or has_left(client.transport) else oldest_ms

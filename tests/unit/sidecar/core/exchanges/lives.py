@@ -8,12 +8,13 @@ from collections import deque
 from typing import NamedTuple
 
 from tidegate.codec.software import Software
-from tidegate.sidecar.core.exchanges.lifecycle import RELAYING, RESPONDING, Action, Event, State
+from tidegate.sidecar.core.exchanges.lifecycle import RELAYING, RESPONDING, TAKING_REQUESTS, Action, Event, State
 
-OURS = (Event.DISMISSED, Event.DRAIN, Event.READ_FAILED, Event.BROKER_FAILED, Event.BROKER_STALLED, Event.ABORT)
+CHOSEN = (Event.DISMISSED, Event.DRAIN, Event.READ_FAILED)
+OURS = (*CHOSEN, Event.FORCED, Event.BROKER_FAILED, Event.BROKER_STALLED, Event.ABORT)
 BY_BROKER = (Event.BROKER_CLOSED, Event.BROKER_RESET, Event.BROKER_FAILED, Event.BROKER_STALLED)
 WAITS_FOR_PEER = (State.CLIENT_DONE, State.HALF_CLOSED, State.FORWARDING, State.FLUSHING, State.CLOSING)
-TIMEOUTS_MAX = 5
+TIMEOUTS_MAX = 6
 
 
 class Violation(Exception):
@@ -24,6 +25,7 @@ class World(NamedTuple):
     """A connection, which is also its `Facts`.
 
     Attributes:
+        sends_changes: its requests change something.
         request: is "unwritten", "unread" in our socket, "waiting" in the sidecar, or "forwarded".
         transport: is "open", "told" to end, or "gone".
         met: the first ending that the client could notice: "close" or "reset".
@@ -33,6 +35,7 @@ class World(NamedTuple):
     software: Software
     sent_acks_zero: bool
     awaits_login: bool
+    sends_changes: bool
     in_flight: int
     has_responded: bool
     state: State = State.OPEN
@@ -48,7 +51,8 @@ class World(NamedTuple):
     is_counted: bool = False
     gave_up: bool = False
 
-    is_half_read = False
+    is_half_read = is_revoked = False
+    awaits_change = property(lambda it: it.sends_changes and it.in_flight and it.can_forward and not it.has_left)
     has_waiting_input = property(lambda it: it.request == "waiting")
     has_begun = property(lambda it: it.request in ("waiting", "forwarded"))
     is_idle = property(lambda it: not it.in_flight and not it.has_waiting_input)
@@ -59,10 +63,11 @@ class World(NamedTuple):
 
 def explore(table):
     """Returns all worlds that can be reached, and the rules that were used; raises `Violation`."""
-    clients = [(software, acks_0, False) for software in Software for acks_0 in (False, True)]
+    clients = [(software, acks_0, False, False) for software in Software for acks_0 in (False, True)]
+    clients += [(Software.OTHER, acks_0, False, True) for acks_0 in (False, True)]
     todo = deque(
         World(*client, in_flight, has_responded)
-        for client in (*clients, (Software.OTHER, False, True))
+        for client in (*clients, (Software.OTHER, False, True, False))
         for in_flight, has_responded in ((1, False), (1, True))
     )
     seen, used = set(todo), set()
@@ -82,9 +87,9 @@ def _moves(it):
     relays, is_open = it.state in RELAYING, it.transport == "open"
     if it.request == "unwritten" and is_open and not it.has_left:
         yield it._replace(request="unread"), None
-    if it.request == "unread" and is_open and relays and it.state is not State.FAILING:
+    if it.request == "unread" and is_open and it.state in TAKING_REQUESTS:
         yield it._replace(request="waiting"), Event.PROGRESS
-    if it.request == "waiting" and relays and not it.is_broker_slow:
+    if it.request == "waiting" and it.state in TAKING_REQUESTS and not it.is_broker_slow:
         yield it._replace(request="forwarded", in_flight=it.in_flight + (not it.sent_acks_zero)), Event.PROGRESS
     if it.in_flight and relays:
         is_written = it.has_unsent_output or it.state in RESPONDING
@@ -104,7 +109,7 @@ def _moves(it):
     if relays:
         yield it._replace(is_broker_slow=not it.is_broker_slow), None
         yield from ((it._replace(can_forward=False, is_broker_slow=False), event) for event in BY_BROKER)
-        yield from ((it, event) for event in (Event.READ_FAILED, Event.DISMISSED, Event.DRAIN))
+        yield from ((it, event) for event in (*CHOSEN, Event.FORCED))
         yield it._replace(gave_up=True), Event.REJECTED
         if it.has_left and it.has_input and not it.is_broker_slow:
             yield it._replace(gave_up=True), Event.CLIENT_STUCK
@@ -159,6 +164,11 @@ def _check(before, event, it):
         _require(not is_handed_over or it.gave_up or not it.can_forward, "input", "it could be delivered", it)
     if it.origin is Event.DRAIN and before.state in RESPONDING and it.state not in RESPONDING:
         _require(not it.in_flight or event is Event.TIMEOUT, "responses", "a drain does not wait for one", it)
+    if before.awaits_change and before.state in RESPONDING and it.state not in RESPONDING:
+        is_chosen = event in (*CHOSEN, Event.PROGRESS) or (
+            event is Event.TIMEOUT and before.state is not State.POSTPONED
+        )
+        _require(not is_chosen, "changes", "the client would repeat a change that is still on its way", it)
     if event in BY_BROKER:
         _require(it.state not in RELAYING, "ending", "the client outlives its upstream connection", it)
 

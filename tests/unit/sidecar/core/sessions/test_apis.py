@@ -5,7 +5,7 @@ import pytest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Broker, Channel
-from tidegate.sidecar.core.sessions.apis import GATED_READS, TRAITS, api_name, is_use
+from tidegate.sidecar.core.sessions.apis import GATED_READS, TRAITS, api_name, is_change, is_use
 from tidegate.sidecar.core.sessions.bounds import Bound, satisfies
 
 OF_THE_AUTHORIZER = {ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_DELEGATION_TOKEN}
@@ -38,3 +38,10 @@ def test_gated_reads_writes_and_what_depends_on_no_brokers_metadata_are_no_uses(
 
 def test_an_api_has_kafkas_name_and_all_unknown_ones_share_one():
     assert [api_name(api_key) for api_key in (19, 9999)] == ["CreateTopics", "Unknown"]
+
+
+def test_only_named_apis_are_no_changes():
+    words = {"DESCRIBE", "LIST", "READ", "FETCH", "HEARTBEAT", "TELEMETRY", "SASL", "JOIN", "SYNC", "FIND"}
+    reads = {ApiKey.METADATA, ApiKey.API_VERSIONS, ApiKey.OFFSET_FOR_LEADER_EPOCH}
+    exempt = reads | {key for key in ApiKey if words & set(key.name.split("_"))}
+    assert {key for key in (*ApiKey, 9999) if not is_change(key)} == exempt
