@@ -25,8 +25,8 @@ from tests.benchmarks.routes import DIRECT, SIDECAR, Route, sidecar
 from tests.comparison.cases import CROWD
 from tests.support.address import Address
 from tests.support.kafka.ports import HOST, free_ports
+from tests.support.sidecar_app import running, settings
 from tests.unit.sidecar.net.fakes import BROKERS, Harness
-from tests.unit.sidecar.running import running, settings
 from tidegate.codec import encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES, frame

@@ -16,9 +16,9 @@ from tests.support.kafka.ports import free_ports
 from tests.support.monitoring import PACKAGE, rules
 from tests.support.programs import program
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.sidecar_app import ServingSidecar
 from tests.support.waiting import until
 from tests.unit.sidecar.net.traffic import request
-from tests.unit.sidecar.running import Running
 from tidegate.codec.api_keys import ApiKey
 
 INTERVAL: Final = "1s"
@@ -89,7 +89,7 @@ async def run_prometheus(folder, config):
         await process.wait()
 
 
-async def wait_behind_the_head(sidecar: Running, cluster: FakeCluster) -> None:
+async def wait_behind_the_head(sidecar: ServingSidecar, cluster: FakeCluster) -> None:
     """Makes a fetch wait behind a read that no broker can answer, and another read time out."""
     async with (
         await RawConnection.open(sidecar.bootstrap) as consumer,

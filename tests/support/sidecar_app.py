@@ -8,16 +8,22 @@
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final
 
+import aiohttp
+from kio.schema.metadata.v12 import MetadataRequest
+
 from tests.support.address import Address
 from tests.support.kafka.ports import free_ports
+from tests.support.waiting import until
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.sidecar.app import App
 from tidegate.sidecar.core.cluster.actions import Probe, ProbeHead
 
 NODE_PORTS = 4
+ALL_TOPICS = MetadataRequest(topics=None, allow_auto_topic_creation=False, include_topic_authorized_operations=False)
 START_TIMEOUT_S = 60.0
 END_TIMEOUT_S = 60.0
 SLOW: Final[Mapping[str, Any]] = {"timeout_ms": 10_000}
@@ -26,46 +32,16 @@ FAST: Final[Mapping[str, Any]] = {**SLOW, "idle_interval_ms": 20, "min_interval_
 """The same with many probes, so that the sidecar soon notices what the test changes."""
 
 
-class ServingSidecar:
-    """A running sidecar.
-
-    Attributes:
-        app: the application.
-        bootstrap, admin: its addresses.
-        nodes: the address of each broker for clients.
-        probes: position probes sent so far.
-        heads: DescribeQuorum requests sent so far.
-    """
-
-    def __init__(self, app: App) -> None:
-        self.app = app
-        self.bootstrap, self.admin = (
-            Address(at.host, at.port) for at in (app.config.listeners[0].bind, app.config.admin.bind)
-        )
-        self.nodes: dict[int, Address] = {}
-        self.probes = 0
-        self.heads = 0
-        execute = app.driver.broker_pool.execute
-
-        def counted(action) -> None:
-            self.probes += isinstance(action, Probe)
-            self.heads += isinstance(action, ProbeHead)
-            execute(action)
-
-        app.driver.broker_pool.execute = counted
-
-
-@contextlib.asynccontextmanager
-async def serving(
-    bootstrap: str, *, listener: Mapping[str, Any] | None = None, **sections: Mapping[str, Any]
-) -> AsyncIterator[ServingSidecar]:
-    """Runs a sidecar for these brokers, with these sections of the configuration; stops it without a drain.
+def settings(*bootstrap: Address | str, listener: Mapping[str, Any] | None = None, **sections: Any) -> SidecarConfig:
+    """Returns a configuration for these brokers, with free ports, `FAST` probes and no drain.
 
     Args:
-        listener: keys of its only listener besides the ports.
+        listener: keys of the only listener besides the ports.
+        sections: each replaces the whole section.
     """
     port, admin, *node_ports = free_ports(2 + NODE_PORTS)
     tree: dict[str, Any] = {
+        "cluster": {"bootstrap_servers": [str(address) for address in bootstrap], "probe": FAST},
         "listeners": [
             {"bind": f"127.0.0.1:{port}", "node_ports": f"{node_ports[0]}-{node_ports[-1]}", **(listener or {})}
         ],
@@ -73,22 +49,102 @@ async def serving(
         "limits": {"drain_timeout_ms": 0},
         **sections,
     }
-    tree["cluster"] = {"bootstrap_servers": bootstrap.split(","), "probe": SLOW, **sections.get("cluster", {})}
-    lines: asyncio.Queue[str] = asyncio.Queue()
-    app = App(SidecarConfig.model_validate(tree), lines.put_nowait)
-    task = asyncio.create_task(app.run())
+    return SidecarConfig.model_validate(tree)
+
+
+class ServingSidecar:
+    """A sidecar that has been started.
+
+    Attributes:
+        app, task, lines: the application, the task that runs it, and what it has printed.
+        bootstrap, admin: its addresses.
+        nodes: the address of each broker for clients; filled by `serving`.
+        probes: position probes sent so far.
+        heads: DescribeQuorum requests sent so far.
+    """
+
+    def __init__(self, config: SidecarConfig) -> None:
+        self.config = config
+        self.lines: asyncio.Queue[str] = asyncio.Queue()
+        self.app = App(config, self.lines.put_nowait)
+        self.task = asyncio.create_task(self.app.run())
+        self.bootstrap = Address(config.listeners[0].bind.host, config.listeners[0].bind.port)
+        self.admin = Address(config.admin.bind.host, config.admin.bind.port)
+        self.first_port = config.listeners[0].node_ports.first
+        self.nodes: dict[int, Address] = {}
+        self.probes = 0
+        self.heads = 0
+        execute = self.app.driver.broker_pool.execute
+
+        def counted(action) -> None:
+            self.probes += isinstance(action, Probe)
+            self.heads += isinstance(action, ProbeHead)
+            execute(action)
+
+        self.app.driver.broker_pool.execute = counted
+
+    async def ready(self) -> str:
+        """Waits for the ready line."""
+        line = asyncio.create_task(self.lines.get())
+        await asyncio.wait((line, self.task), timeout=START_TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED)
+        if self.task.done():
+            self.task.result()
+        assert line.done(), "it is not ready yet"
+        return line.result()
+
+    async def get(self, path: str, method: str = "GET") -> tuple[int, Any]:
+        """Requests an admin path; returns the status and the JSON value."""
+        url = f"http://{self.config.admin.bind}{path}"
+        async with aiohttp.ClientSession() as session, session.request(method, url) as response:
+            return response.status, await response.json()
+
+    async def end(self) -> None:
+        """Stops the sidecar at once."""
+        self.app.stop()
+        self.app.stop()
+        await asyncio.wait_for(self.task, END_TIMEOUT_S)
+
+
+@contextlib.asynccontextmanager
+async def running(config: SidecarConfig) -> AsyncIterator[ServingSidecar]:
+    """Starts a sidecar without waiting for it, for tests of its start and its end."""
+    sidecar = ServingSidecar(config)
     try:
-        sidecar = ServingSidecar(app)
-        async with asyncio.timeout(START_TIMEOUT_S):
-            await lines.get()
-        for party in app.driver.listeners:
-            for node_id in app.driver.core.cluster.members.addresses:
-                at = party.ports.advertised(node_id)
+        yield sidecar
+    finally:
+        if not sidecar.task.done():
+            await sidecar.end()
+
+
+@contextlib.asynccontextmanager
+async def serving(bootstrap: str, **sections: Any) -> AsyncIterator[ServingSidecar]:
+    """Yields a `running` sidecar once it is ready. It has these `settings`, but the default intervals of probes."""
+    sections["cluster"] = {"bootstrap_servers": bootstrap.split(","), "probe": SLOW, **sections.get("cluster", {})}
+    async with running(settings(**sections)) as sidecar:
+        await sidecar.ready()
+        for listener in sidecar.app.driver.listeners:
+            for node_id in sidecar.app.driver.core.cluster.members.addresses:
+                at = listener.ports.advertised(node_id)
                 assert at is not None, "every broker has a port"
                 sidecar.nodes[node_id] = Address(*at)
         yield sidecar
-    finally:
-        app.stop()
-        app.stop()
-        async with asyncio.timeout(END_TIMEOUT_S):
-            await task
+        # Raises the exception of a sidecar that has ended by itself.
+        await sidecar.end()
+
+
+async def readiness(sidecar: ServingSidecar, ready: bool) -> dict[str, Any]:
+    """Waits until the sidecar is ready, or is not, and knows its guarantee; returns the report at `/readyz`."""
+
+    def is_settled() -> bool:
+        found = sidecar.app.readiness()
+        return found.ready is ready and not any(reason.endswith(" yet") for reason in found.reasons)
+
+    await until(is_settled)
+    status, found = await sidecar.get("/readyz")
+    assert status == (200 if ready else 503)
+    assert isinstance(found, dict)
+    return found
+
+
+def occupied(port: int) -> socket.socket:
+    return socket.create_server(("127.0.0.1", port))

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import until
-from tests.unit.sidecar.running import running, settings
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.net.brokers import connector
 from tidegate.sidecar.net.brokers.addresses import advertised_hosts, node_check

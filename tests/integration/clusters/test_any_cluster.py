@@ -20,10 +20,10 @@ from tests.support.backend import BackendThread
 from tests.support.certificates import Authority
 from tests.support.gateway import CLOSE, Gateway
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import PATIENCE_S, until
 from tests.support.workload.exchange import FRESH, STALE
 from tests.support.workload.topics import read_topics, write_topics
-from tests.unit.sidecar.running import running, settings
 from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.metadata.access.authorizer import AuthorizerSettings
 from tidegate.backend.net.listener.security import Security

@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar_admin import SidecarAdmin
-from tests.unit.sidecar.running import readiness, running, settings
+from tests.support.sidecar_app import readiness, running, settings
 from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 

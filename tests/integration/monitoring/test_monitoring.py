@@ -15,7 +15,7 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.monitoring import PACKAGE, backend_admin, queries, rules
 from tests.support.programs import program
-from tests.unit.sidecar.running import running, settings
+from tests.support.sidecar_app import running, settings
 from tidegate.codec.api_keys import ApiKey
 
 pytestmark = pytest.mark.slow

@@ -14,9 +14,9 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.programs import program
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar import PATIENT
+from tests.support.sidecar_app import ALL_TOPICS, running, settings
 from tests.support.slow_brokers import SlowBrokers
 from tests.support.state_client import StateClient
-from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import embedded
 from tidegate.codec.api_keys import ApiKey

@@ -16,8 +16,8 @@ from kio.schema.metadata.v12 import MetadataResponse
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar_app import ALL_TOPICS
 from tests.support.waiting import PATIENCE_S
-from tests.unit.sidecar.running import ALL_TOPICS
 from tidegate.builds import running_build
 
 ROOT = Path(__file__).parents[3]

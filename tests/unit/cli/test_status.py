@@ -11,9 +11,9 @@ from click.testing import CliRunner, Result
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import until
 from tests.unit.cli.fake_admin import BROKER, RESPONSES, http_server
-from tests.unit.sidecar.running import running, settings
 from tidegate.cli import status as command
 from tidegate.cli.group import tidegate
 

@@ -4,7 +4,7 @@ from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.address import Address
 from tests.support.raw_client import RawConnection
-from tests.unit.sidecar.running import ALL_TOPICS
+from tests.support.sidecar_app import ALL_TOPICS
 
 
 async def metadata(address):

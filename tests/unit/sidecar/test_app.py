@@ -14,8 +14,8 @@ from tests.support.address import Address
 from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
 from tests.support.kafka.ports import free_ports
 from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.sidecar_app import ALL_TOPICS, NODE_PORTS, occupied, readiness, running, settings
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.running import ALL_TOPICS, NODE_PORTS, occupied, readiness, running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.app import StartError
 from tidegate.sidecar.core.cluster.events import Address as BrokerAddress

@@ -9,11 +9,10 @@ from tests.support.address import Address
 from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
-from tests.support.sidecar_app import serving
+from tests.support.sidecar_app import running, serving, settings
 from tests.support.state_client import StateClient
 from tests.support.waiting import end_at_first_pause, until
 from tests.unit.sidecar.net.brokers.network import amend
-from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import server_context

@@ -7,9 +7,9 @@ from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import until
 from tests.support.workload.topics import metadata_of
-from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar import systemd

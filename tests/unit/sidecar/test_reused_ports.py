@@ -7,11 +7,10 @@ from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.fake_broker import FakeBroker, FakeCluster
 from tests.support.raw_client import RawConnection
-from tests.support.sidecar_app import ServingSidecar, serving
+from tests.support.sidecar_app import ALL_TOPICS, ServingSidecar, running, serving, settings
 from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.advertised import advertised, clusters_reached
-from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.values import PortRange
 from tidegate.sidecar.core.cluster.ids import NodeId

@@ -9,8 +9,8 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import PATIENCE_S
-from tests.unit.sidecar.running import running, settings
 from tidegate.sidecar.net.clients import drain
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.fake_broker import FakeCluster
-from tests.unit.sidecar.running import running, settings
+from tests.support.sidecar_app import running, settings
 
 
 @pytest.mark.row("2.2")

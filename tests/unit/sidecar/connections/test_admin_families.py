@@ -10,9 +10,9 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar_app import settings
 from tests.support.waiting import until
 from tests.unit.sidecar.connections.process import change, get, refuses, upgraded
-from tests.unit.sidecar.running import settings
 from tidegate.sidecar.app import App
 from tidegate.sidecar.net.clients.sockets import NamedSocket, Sockets
 

@@ -11,13 +11,12 @@ from kio.schema.metadata.v12 import MetadataResponse
 
 from tests.support.fake_broker import FakeBroker, FakeCluster
 from tests.support.raw_client import RawClientError, RawConnection
-from tests.support.sidecar_app import FAST, serving
+from tests.support.sidecar_app import ALL_TOPICS, FAST, running, serving, settings
 from tests.support.waiting import until
 from tests.unit.sidecar.connections.delivery import produce, scene
 from tests.unit.sidecar.connections.endings import ACKNOWLEDGED, connected, hang, response
 from tests.unit.sidecar.net.brokers.fetches import fetch_request, streamed
 from tests.unit.sidecar.net.traffic import request
-from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.net.backoff import has_left

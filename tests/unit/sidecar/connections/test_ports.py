@@ -9,11 +9,10 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.raw_client import PlainLogin, RawClientError, RawConnection
-from tests.support.sidecar_app import SLOW, serving
+from tests.support.sidecar_app import SLOW, running, serving, settings
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.connections.process import refuses, until_port
 from tests.unit.sidecar.net.traffic import request
-from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.net.brokers.discovery import discovery
 from tidegate.sidecar.net.brokers.probes import broker_probe, reachability

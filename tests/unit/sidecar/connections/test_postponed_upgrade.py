@@ -8,10 +8,10 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.connections.delivery import Scene, produce
 from tests.unit.sidecar.connections.endings import ACKNOWLEDGED, connected, hang, response
-from tests.unit.sidecar.running import running, settings
 from tidegate.sidecar import upgrade
 
 pytestmark = pytest.mark.ci

@@ -15,10 +15,10 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.connections.process import change, get, refuses, until_port, upgraded
 from tests.unit.sidecar.net.traffic import request
-from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort

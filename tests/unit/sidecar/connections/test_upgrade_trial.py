@@ -9,9 +9,9 @@ from tests.support.fake_login import FakeSasl
 from tests.support.issuer import Issuer
 from tests.support.kdc import REALM, Kdc, accept_kerberos
 from tests.support.sidecar import SidecarProcess
+from tests.support.sidecar_app import running, settings
 from tests.unit.sidecar.connections.process import upgraded
 from tests.unit.sidecar.net.credentials.logins import is_served
-from tests.unit.sidecar.running import running, settings
 from tidegate.config.values import HostPort
 from tidegate.sidecar import trial_connection
 from tidegate.sidecar.trial_connection import Reach, connection_fault, reach_at, reach_of

@@ -26,9 +26,8 @@ from tests.support.hostile.client import HostileClient
 from tests.support.hostile.moves import moves
 from tests.support.kafka.ports import free_ports
 from tests.support.raw_client import PlainLogin, RawConnection
-from tests.support.sidecar_app import FAST, ServingSidecar, serving
+from tests.support.sidecar_app import ALL_TOPICS, FAST, ServingSidecar, serving
 from tests.support.waiting import until
-from tests.unit.sidecar.running import ALL_TOPICS
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar import logs
 from tidegate.sidecar.net.clients import connection, ending

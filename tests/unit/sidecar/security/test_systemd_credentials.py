@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.fake_broker import FakeCluster
-from tests.unit.sidecar.running import running, settings
+from tests.support.sidecar_app import running, settings
 
 OLD = "systemd has not renewed its copy of"
 

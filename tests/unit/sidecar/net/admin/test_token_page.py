@@ -12,7 +12,7 @@ from kio.schema.metadata.v12 import MetadataResponse
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar import PATIENT
-from tests.unit.sidecar.running import ALL_TOPICS, Running, running, settings
+from tests.support.sidecar_app import ALL_TOPICS, ServingSidecar, running, settings
 from tidegate import ConsistencyContext
 from tidegate.cli.group import tidegate
 from tidegate.sidecar_admin import SidecarAdmin
@@ -21,7 +21,7 @@ from tidegate.sidecar_admin import SidecarAdmin
 class Scene:
     """A cluster, and a sidecar before it."""
 
-    def __init__(self, cluster: FakeCluster, sidecar: Running) -> None:
+    def __init__(self, cluster: FakeCluster, sidecar: ServingSidecar) -> None:
         self.cluster = cluster
         self.sidecar = sidecar
         self.admin = SidecarAdmin(f"http://{sidecar.config.admin.bind}")

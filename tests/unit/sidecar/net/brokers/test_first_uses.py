@@ -8,11 +8,10 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.sidecar import PATIENT
-from tests.support.sidecar_app import serving
+from tests.support.sidecar_app import running, serving, settings
 from tests.support.state_client import StateClient
 from tests.support.waiting import until
 from tests.unit.sidecar.core.routing.writes.reader import MISSING, topic
-from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.routing.writes import coordinator_waits

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.fake_broker import FakeCluster
+from tests.support.sidecar_app import running, settings
 from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.support.waiting import until
 from tests.unit.sidecar.net.brokers.network import checks_ids, settle
-from tests.unit.sidecar.running import running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.net.brokers import connector

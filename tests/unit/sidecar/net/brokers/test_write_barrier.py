@@ -18,13 +18,13 @@ from kio.static.primitive import i16, i32, i32Timedelta
 from tests.support.fake_broker import FakeCluster, FakeRequest
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar import PATIENT
+from tests.support.sidecar_app import ServingSidecar, running, settings
 from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 from tests.support.workload.acls import erase_acls, write_acls
 from tests.support.workload.exchange import Write
 from tests.unit.sidecar.net import simulated_sidecar
 from tests.unit.sidecar.net.messages import request as request_frame
-from tests.unit.sidecar.running import Running, running, settings
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import SidecarLogging
@@ -59,13 +59,13 @@ def with_barrier(cluster: FakeCluster, level: str, **consistency: Any) -> Any:
     return settings(cluster.brokers[1].address, consistency={**PATIENT, "write_barrier": level, **consistency})
 
 
-async def sends_write(sidecar: Running, client: RawConnection) -> None:
+async def sends_write(sidecar: ServingSidecar, client: RawConnection) -> None:
     """The response to the write has arrived, and is held."""
     await client.send(CREATE)
     await until(lambda: bool(sidecar.app.driver.core.gate.barrier.writes))
 
 
-async def connect(sidecar: Running) -> RawConnection:
+async def connect(sidecar: ServingSidecar) -> RawConnection:
     """Connects to the port of broker 1, once both brokers are known."""
     await sidecar.ready()
     await until(lambda: len(sidecar.app.driver.core.cluster.live) == 2)

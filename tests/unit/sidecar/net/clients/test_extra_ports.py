@@ -6,9 +6,9 @@ import pytest
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
+from tests.support.sidecar_app import occupied, running, settings
 from tests.support.waiting import until
 from tests.unit.sidecar.advertised import advertised, clusters_reached
-from tests.unit.sidecar.running import occupied, running, settings
 from tidegate.config.load import from_arguments
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import PortRange
@@ -92,7 +92,7 @@ async def test_a_successor_takes_over_the_extra_ports(ports, monkeypatch):
             await until(former.task.done)
         # Without the sockets, broker 3 would now take the port of broker 1.
         await cluster.brokers.pop(1).stop()
-        monkeypatch.setattr("tests.unit.sidecar.running.App", partial(App, sockets=Sockets(former.app.for_successor)))
+        monkeypatch.setattr("tests.support.sidecar_app.App", partial(App, sockets=Sockets(former.app.for_successor)))
         bootstrap = settings(cluster.brokers[2].address).cluster
         async with running(config.model_copy(update={"cluster": bootstrap})) as successor:
             assert await served(successor) == {node_id: before[node_id] for node_id in (2, 3, 4)}

@@ -12,13 +12,13 @@ import pytest
 
 from tests.support.certificates import Authority
 from tests.support.kafka.ports import free_ports
+from tests.support.sidecar_app import occupied
 from tests.support.simulated_time import in_simulated_time, sleep_until
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.net.audit.auditing import auditing
 from tests.unit.sidecar.net.brokers.network import delay, plain_login
 from tests.unit.sidecar.net.lone_driver import LoneDriver
 from tests.unit.sidecar.net.simulated_sidecar import FETCH, about, instant, simulated
-from tests.unit.sidecar.running import occupied
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.sidecar import Listener as ListenerConfig

@@ -10,8 +10,8 @@ from kio.schema.metadata.v12 import MetadataResponse
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.raw_client import API_VERSIONS, PlainLogin, RawConnection
+from tests.support.sidecar_app import ALL_TOPICS, running, settings
 from tests.support.waiting import until
-from tests.unit.sidecar.running import ALL_TOPICS, running, settings
 from tidegate.sidecar.net import backoff
 from tidegate.sidecar.net.brokers.discovery import discovery
 from tidegate.sidecar.net.brokers.probes import broker_probe
