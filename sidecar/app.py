@@ -1,6 +1,6 @@
 """The sidecar application: builds all parts from the configuration, runs them, and shuts them down.
 
-Only this module catches `Exception`.
+This module catches `Exception` for the periodic tasks, and `sidecar.net.driver` for the core's turns.
 """
 
 import asyncio

@@ -44,7 +44,6 @@ from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.positions import has_position
 from tidegate.sidecar.core.messages.versions import ApiVersions, read_api_versions
 from tidegate.sidecar.core.sessions.apis import api_name
-from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_unavailable import (
     CLOSED,
     CLOSED_IN_LOGIN,
@@ -65,6 +64,7 @@ from tidegate.sidecar.net.credentials.sasl import (
     with_token,
 )
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
+from tidegate.sidecar.net.tcp import enable_keepalive
 from tidegate.unpatched import random, time
 
 log = logging.getLogger("tidegate.connection")

@@ -12,9 +12,9 @@ from contextlib import suppress
 from typing import Final
 
 from tidegate.config.values import HostPort
-from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.probes.reachability import PortState
 from tidegate.sidecar.net.clients.acceptor import Acceptor, Factory
+from tidegate.sidecar.net.tcp import enable_keepalive
 
 _BACKLOG: Final = 65_535
 """The system lowers it to its own limit (``somaxconn``). Beyond it clients try again after seconds, or are reset."""

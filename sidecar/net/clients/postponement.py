@@ -13,8 +13,8 @@ from typing import Final
 from tidegate.sidecar.core.exchanges.exchange import READY, Exchange
 from tidegate.sidecar.core.exchanges.lifecycle import Event
 from tidegate.sidecar.core.sessions.apis import is_change
-from tidegate.sidecar.net.backoff import has_left
 from tidegate.sidecar.net.interfaces import ClientHandle
+from tidegate.sidecar.net.tcp import has_left
 
 POSTPONE_S: Final = 120.0
 """How long a close or an upgrade waits for brokers: longer than clients' default request timeouts."""

@@ -14,7 +14,7 @@ from tidegate.testing.embedded_kafka import EmbeddedKafka
 RARE_CALLS = """
 import pathlib, select, socket, sys, types
 from tidegate.backend.storage.disk import FileDisk
-from tidegate.sidecar.net.backoff import has_left
+from tidegate.sidecar.net.tcp import has_left
 
 assert not hasattr(select, "POLLRDHUP") and not hasattr(socket, "TCP_KEEPIDLE")
 ours, theirs = socket.socketpair()

@@ -19,7 +19,6 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.net import closing
-from tidegate.sidecar.net.backoff import enable_keepalive
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.forwarding.reauthentication import Reauthentication
@@ -30,6 +29,7 @@ from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import UpstreamOwner
 from tidegate.sidecar.net.relay import Relay
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
+from tidegate.sidecar.net.tcp import enable_keepalive
 from tidegate.sidecar.net.tls import take_unread, was_reset
 
 log = logging.getLogger("tidegate.upstream")

@@ -17,7 +17,7 @@ from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.connections.delivery import produce, scene
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.net.backoff import has_left
+from tidegate.sidecar.net.tcp import has_left
 
 pytestmark = pytest.mark.ci
 

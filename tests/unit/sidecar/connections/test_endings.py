@@ -19,7 +19,7 @@ from tests.unit.sidecar.net.brokers.fetches import fetch_request, streamed
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
-from tidegate.sidecar.net.backoff import has_left
+from tidegate.sidecar.net.tcp import has_left
 
 LIST_GROUPS = request(ApiKey.LIST_GROUPS, 3, {})
 

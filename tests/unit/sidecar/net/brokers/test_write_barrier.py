@@ -28,7 +28,7 @@ from tests.unit.sidecar.net.messages import request as request_frame
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import SidecarLogging
-from tidegate.sidecar.net.backoff import reset
+from tidegate.sidecar.net.tcp import reset
 
 pytestmark = pytest.mark.ci
 

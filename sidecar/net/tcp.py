@@ -1,0 +1,60 @@
+"""What transports do not offer of a TCP socket: keepalive, a reset, and noticing a close without reading."""
+
+import asyncio
+import errno
+import select
+import socket
+import struct
+import sys
+from typing import Final
+
+_KEEPALIVE_IDLE_S: Final = 60
+_KEEPALIVE_INTERVAL_S: Final = 20
+_KEEPALIVE_PROBES: Final = 3
+_NO_LINGER: Final = struct.pack("ii", 1, 0)
+
+if sys.platform == "darwin":
+    _TCP_KEEPIDLE: Final = socket.TCP_KEEPALIVE
+    # Linux reports this only when both sides have closed.
+    _PEER_HAS_CLOSED: Final = select.POLLHUP
+else:
+    _TCP_KEEPIDLE: Final = socket.TCP_KEEPIDLE
+    _PEER_HAS_CLOSED: Final = select.POLLRDHUP
+
+
+def enable_keepalive(connection: socket.socket) -> None:
+    """Enables TCP keepalive: the kernel closes the connection two minutes after its peer has disappeared.
+
+    Connections that a listening socket accepts inherit it.
+    """
+    _set_option(connection, socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    _set_option(connection, socket.IPPROTO_TCP, _TCP_KEEPIDLE, _KEEPALIVE_IDLE_S)
+    _set_option(connection, socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_INTERVAL_S)
+    _set_option(connection, socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _KEEPALIVE_PROBES)
+
+
+def has_left(transport: asyncio.BaseTransport) -> bool:
+    """Whether the peer has closed its side, or the connection is broken, whatever data is still unread."""
+    connection = transport.get_extra_info("socket")
+    if connection is None or connection.fileno() < 0:
+        return False
+    poll = select.poll()
+    poll.register(connection.fileno(), _PEER_HAS_CLOSED)
+    return bool(poll.poll(0))
+
+
+def reset(transport: asyncio.Transport) -> None:
+    """Closes the connection with a TCP reset; written data that has not arrived may be lost."""
+    connection = transport.get_extra_info("socket")
+    if connection is not None:
+        _set_option(connection, socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+    transport.abort()
+
+
+def _set_option(connection: socket.socket, level: int, option: int, value: int | bytes) -> None:
+    try:
+        connection.setsockopt(level, option, value)
+    except OSError as error:
+        # macOS refuses options once the peer has reset the connection. The next read reports the reset.
+        if error.errno not in (errno.EINVAL, errno.ECONNRESET):
+            raise
