@@ -3,7 +3,7 @@
 import socket
 
 from tests.support.address import Address
-from tidegate.sidecar.net.brokers.addresses import advertised_hosts
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 
 
 def resolve_only_loopback(monkeypatch, *aliases):
@@ -14,7 +14,7 @@ def resolve_only_loopback(monkeypatch, *aliases):
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
         return [("127.0.0.1", port)]
 
-    monkeypatch.setattr(advertised_hosts, "resolve", resolve)
+    monkeypatch.setattr(Resolver, "resolve", staticmethod(resolve))
 
 
 def advertise_inner_names(cluster):

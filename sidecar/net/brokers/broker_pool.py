@@ -1,10 +1,12 @@
 """The sidecar's own connections to all brokers: those of the monitor, and what it needs for clients besides."""
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from tidegate.codec import CodecError
 from tidegate.config.values import HostPort
+from tidegate.printable import one_line
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
     IdleEnded,
@@ -19,6 +21,7 @@ from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId
 from tidegate.sidecar.core.exchanges import lifecycle
 from tidegate.sidecar.core.exchanges.actions import Action, AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, NoAnswer
+from tidegate.sidecar.net.brokers.addresses.resolver import SLOW_S
 from tidegate.sidecar.net.brokers.broker_connection import LongResponse
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.channels import Channels
@@ -29,6 +32,8 @@ from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import LoginFailed, known_credential
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
+
+log = logging.getLogger("tidegate.links")
 
 _ANSWER_BYTES_MAX: Final = 262_144
 """The longest response that `BrokerPool.call` decodes: the Metadata of some thousand partitions."""
@@ -48,6 +53,11 @@ class BrokerPool(BrokerMonitor):
         self.discovery = Discovery(self, bootstrap, connector.timeout_ms)
         self._driver = driver
         self._channels: dict[NodeId, Channels] = {}
+        connector.resolver.on_slow = self._warn_of_slow_dns
+
+    def _warn_of_slow_dns(self, host: str) -> None:
+        text = f"DNS is slow: no answer for {one_line(host)} within {SLOW_S:g} s; check the name servers of this host"
+        self._driver.log_throttle.log(log, logging.WARNING, text, "slow DNS")
 
     def execute(self, action: Action) -> None:
         """The same for all actions on the sidecar's own connections; what comes of them is reported later."""

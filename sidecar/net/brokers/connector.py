@@ -15,11 +15,11 @@ from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable, NotLoggedIn, connect_error
 from tidegate.sidecar.net.brokers.staggered import first_success
 from tidegate.sidecar.net.credentials.access import Access
-from tidegate.sidecar.net.credentials.canonical_names import canonical_names
 from tidegate.unpatched import time
 
 TIMEOUT_MS: Final = 10_000
@@ -30,7 +30,6 @@ NEXT_NAME_S: Final = 1.0
 CONNECTS_MAX: Final = 3
 WINDOW_S: Final = 1.05
 """`CONNECTS_MAX` connections to a broker begin in this time: a second, and a margin for their way there."""
-BACKGROUND_LOOKUPS_MAX: Final = 4
 _REACHED_MAX: Final = 1000
 _YIELD_S: Final = 0.02
 
@@ -62,7 +61,7 @@ class Connector:
         security: the settings that `access` was loaded from.
         hosts: the hosts that nodes may be advertised at.
         timeout_ms: for opening a connection, and again for its login.
-        background_lookups: limits the lookups that nobody waits for, so that they cannot fill the resolver's queue.
+        resolver: makes all lookups.
 
     Raises:
         config.faults.ConfigError: a configured file cannot be used.
@@ -83,7 +82,7 @@ class Connector:
         self.hosts = AdvertisedHosts(self.access, bootstrap, allowed_hosts, address_map)
         self.timeout_ms = timeout_ms
         self.frame_bytes_max = frame_bytes_max
-        self.background_lookups = asyncio.Semaphore(BACKGROUND_LOOKUPS_MAX)
+        self.resolver = Resolver(timeout_ms)
         self._begun: deque[tuple[float, Hashable]] = deque()
         self._reached: deque[HostPort] = deque(maxlen=_REACHED_MAX)
 
@@ -130,7 +129,10 @@ class Connector:
     async def _connect_behind_alias(
         self, alias: HostPort, addresses: Sequence[HostPort], error: BrokerUnavailable
     ) -> BrokerConnection:
-        by_name = await canonical_names(addresses, self.timeout_ms)
+        found = await asyncio.gather(*(self.resolver.canonical_name(address.host) for address in addresses))
+        by_name: dict[str, list[HostPort]] = {}
+        for name, address in zip(found, addresses, strict=True):
+            by_name.setdefault(name, []).append(address)
 
         async def attempt(name: str) -> BrokerConnection:
             return await self._connect_as(HostPort(name, alias.port), by_name[name])
@@ -151,8 +153,10 @@ class Connector:
             BrokerUnavailable: its name does not resolve, or is not allowed.
         """
         try:
-            async with asyncio.timeout(self.timeout_ms / 1000):
-                return [HostPort(*address) for address in await self.hosts.resolve(server.host, server.port)]
+            return [HostPort(*address) for address in await self.hosts.resolve(server.host, server.port, self.resolver)]
+        except TimeoutError as error:
+            slow = BrokerUnavailable("timeout", f"DNS did not answer within {self.timeout_ms} ms")
+            raise self._explained(slow, server) from error
         except OSError as error:
             raise self._explained(connect_error(error, server.host, None, self.timeout_ms), server) from error
 

@@ -16,7 +16,7 @@ from tests.support.sidecar_app import serving
 from tests.support.waiting import PATIENCE_S, until
 from tidegate.backend.cluster_settings import embedded
 from tidegate.cli.group import tidegate
-from tidegate.sidecar.net.brokers.addresses import advertised_hosts
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 
 pytestmark = pytest.mark.slow
 
@@ -78,7 +78,7 @@ async def test_restarted_application_follows_the_name(former, new, monkeypatch):
     async def resolve(host, port):
         return [tuple(leads_to.get(host, (host, port)))]
 
-    monkeypatch.setattr(advertised_hosts, "resolve", resolve)
+    monkeypatch.setattr(Resolver, "resolve", staticmethod(resolve))
     monkeypatch.setattr("tidegate.sidecar.net.brokers.discovery.bootstrap_watch.LOOKUP_S", 0.2)
     async with serving(f"{NAME}:9092") as sidecar:
         applications = {"direct": client_of(leads_to[NAME]), "through": client_of(sidecar.bootstrap)}

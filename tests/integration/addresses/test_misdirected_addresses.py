@@ -6,7 +6,8 @@ from tests.support.sidecar_app import running, settings
 from tests.support.waiting import until
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED
 from tidegate.sidecar.net.brokers import connector
-from tidegate.sidecar.net.brokers.addresses import advertised_hosts, node_check
+from tidegate.sidecar.net.brokers.addresses import node_check
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 
 pytestmark = pytest.mark.kafka
 
@@ -14,8 +15,8 @@ pytestmark = pytest.mark.kafka
 @pytest.mark.parametrize("logs_in", [False, True], ids=["plaintext", "sasl"])
 async def test_the_guarantee_is_full_only_while_each_address_leads_to_its_broker(kafka, logs_in, tmp_path, monkeypatch):
     brokers = kafka.sasl_brokers if logs_in else kafka.brokers
-    mesh, resolve = {brokers[2].port: brokers[1].port}, advertised_hosts.resolve
-    monkeypatch.setattr(advertised_hosts, "resolve", lambda host, port: resolve(host, mesh.get(port, port)))
+    mesh, resolve = {brokers[2].port: brokers[1].port}, Resolver.resolve
+    monkeypatch.setattr(Resolver, "resolve", lambda self, host, port: resolve(self, host, mesh.get(port, port)))
     monkeypatch.setattr(node_check, "RETRY_S", 0.1)
     monkeypatch.setattr(connector, "CONNECTS_MAX", 1000)
     cluster = {"bootstrap_servers": [str(brokers[1])]}

@@ -32,7 +32,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import Consistency
 from tidegate.sidecar.core.cluster import offset_validator
 from tidegate.sidecar.core.exchanges.events import StateRequested
-from tidegate.sidecar.net.brokers.addresses import advertised_hosts
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import IDLE_S, connect
 from tidegate.sidecar.net.credentials.sasl import Credentials
 
@@ -281,7 +281,7 @@ async def test_the_first_address_of_each_name_is_silent(gateway, monkeypatch, ca
         async def resolve(host, port):
             return [silent.getsockname(), (host, port)]
 
-        monkeypatch.setattr(advertised_hosts, "resolve", resolve)
+        monkeypatch.setattr(Resolver, "resolve", staticmethod(resolve))
         async with sidecar_of(gateway) as sidecar:
             await works_as_directly(gateway, sidecar)
             await has_guarantee(sidecar, "full")
@@ -343,7 +343,7 @@ async def test_a_scram_client_outlives_the_probe(scram_cluster, scram, monkeypat
         close_probes = gateway.closer_of_own_connections()
         direct, through = await log_in(gateway.nodes[2]), await log_in(node(sidecar, 2))
         with contextlib.closing(direct), contextlib.closing(through):
-            monkeypatch.setattr(advertised_hosts, "resolve", resolve)
+            monkeypatch.setattr(Resolver, "resolve", staticmethod(resolve))
             close_probes()
             await until(lambda: all(broker.up and broker.incarnation for broker in known.view.brokers.values()))
             await look_until(sidecar, lambda: known.view.head is not None and known.view.head.offset > through.position)

@@ -11,6 +11,7 @@ import uuid
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from tidegate.sidecar.net.brokers.addresses import resolver
 from tidegate.sidecar.net.clients.connection import Client
 
 EPOCH_S = 1_700_000_000
@@ -38,6 +39,8 @@ def simulated(loop, seed, log_handler):
             for each in _globals(modules, "random", random.Random)
         ),
         *(patch.object(module, "socket", sockets) for module in modules if vars(module).get("socket") is socket),
+        # Only the threads are replaced, so lookups are shared and bounded as in a real process.
+        patch.object(resolver, "getaddrinfo", lambda host: loop.getaddrinfo(host, 0)),
         patch.object(uuid, "uuid4", lambda: uuid.UUID(bytes=random.randbytes(16))),
         patch.object(Client, "__hash__", number_of),
         patch.multiple(logger, handlers=[log_handler], propagate=False),

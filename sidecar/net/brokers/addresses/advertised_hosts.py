@@ -5,8 +5,6 @@ Without it, brokers have to be in `cluster.allowed_hosts`; by default, no host w
 bootstrap servers have private ones. What `cluster.address_map` leads to is always allowed: the operator has named it.
 """
 
-import asyncio
-import errno
 import socket
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
@@ -14,23 +12,11 @@ from ipaddress import ip_address
 from typing import Final
 
 from tidegate.config.values import AddressMapping, HostPort
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_unavailable import AddressForbidden
 from tidegate.sidecar.net.credentials.access import Access
 
 _REMEDY: Final = "if it belongs to the cluster, add it to cluster.allowed_hosts"
-
-
-async def resolve(host: str, port: int) -> list[tuple[str, int]]:
-    """Returns the addresses of an advertised host, which may be any text.
-
-    Raises:
-        OSError: it does not resolve.
-    """
-    try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (ValueError, OverflowError) as error:
-        raise socket.gaierror(errno.EINVAL, "no valid host name and port") from error
-    return list(dict.fromkeys((str(entry[4][0]), port) for entry in found))
 
 
 class AdvertisedHosts:
@@ -61,7 +47,7 @@ class AdvertisedHosts:
         """Returns whether a bootstrap server has this host."""
         return any(server.host == host for server in self.bootstrap)
 
-    async def resolve(self, host: str, port: int) -> list[tuple[str, int]]:
+    async def resolve(self, host: str, port: int, resolver: Resolver) -> list[tuple[str, int]]:
         """Returns the allowed addresses of a host, each with the port to dial.
 
         Raises:
@@ -69,8 +55,8 @@ class AdvertisedHosts:
             AddressForbidden: it is not allowed.
         """
         if (dialled := self.mapped(HostPort(host, port))) is not None:
-            return await resolve(dialled.host, dialled.port)
-        addresses = await resolve(host, port)
+            return await resolver.resolve(dialled.host, dialled.port)
+        addresses = await resolver.resolve(host, port)
         if self.is_bootstrap(host):
             return addresses
         if self._allowed:
@@ -79,19 +65,19 @@ class AdvertisedHosts:
                 raise AddressForbidden("connect", f"{host} is not an allowed host; {_REMEDY}")
             return addresses
         private = [address for address in addresses if not _is_public(address[0])]
-        if private == addresses or self._access.verifies_brokers or await self._has_public_bootstrap():
+        if private == addresses or self._access.verifies_brokers or await self._has_public_bootstrap(resolver):
             return addresses
         if not private:
             why = f"{host} has a public address ({addresses[0][0]}), but no bootstrap server has; {_REMEDY}, or use TLS"
             raise AddressForbidden("connect", why)
         return private
 
-    async def _has_public_bootstrap(self) -> bool:
+    async def _has_public_bootstrap(self, resolver: Resolver) -> bool:
         for server in self.bootstrap:
             dialled = self.mapped(server) or server
             try:
-                addresses = await resolve(dialled.host, dialled.port)
-            except OSError:
+                addresses = await resolver.resolve(dialled.host, dialled.port)
+            except socket.gaierror:
                 continue
             if any(_is_public(address) for address, _ in addresses):
                 return True

@@ -23,6 +23,7 @@ from typing import Any, Final, Protocol, final
 
 from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers.addresses.lookup_history import LookupHistory
+from tidegate.sidecar.net.brokers.addresses.resolver import is_name
 from tidegate.sidecar.net.brokers.broker_unavailable import AddressForbidden, BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
 
@@ -61,15 +62,6 @@ def _is_local(host: str) -> bool:
         except OSError:
             return False
     return True
-
-
-def is_name(host: str) -> bool:
-    """Returns whether a host has to be looked up."""
-    try:
-        ip_address(host)
-    except ValueError:
-        return True
-    return False
 
 
 class Prober(Protocol):
@@ -231,8 +223,7 @@ class BrokerAddress:
                 self._missing_since_s = None
                 continue
             try:
-                async with self._connector.background_lookups:
-                    addresses = await self._look_up()
+                addresses = await self._look_up()
             except BrokerUnavailable:
                 self._missing_since_s = None
                 continue

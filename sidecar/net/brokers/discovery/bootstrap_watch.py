@@ -25,7 +25,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from tidegate.config.values import HostPort
-from tidegate.sidecar.net.brokers.addresses.broker_address import is_name
+from tidegate.sidecar.net.brokers.addresses.resolver import is_name
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.discovery.description import describe, ids_differ
 from tidegate.sidecar.net.brokers.discovery.discovery import Discovery

@@ -10,6 +10,7 @@ from tests.support.simulated_time import elapsed_s, skip_to
 from tests.unit.sidecar.net.brokers.network import Network
 from tidegate.sidecar.net import driver
 from tidegate.sidecar.net.brokers import broker_connection, connector
+from tidegate.sidecar.net.brokers.addresses import resolver
 from tidegate.sidecar.net.brokers.commands import cluster_client, waiter
 from tidegate.sidecar.net.brokers.discovery import discovery
 from tidegate.sidecar.net.brokers.forwarding import upstream
@@ -28,6 +29,7 @@ def network(monkeypatch):
     found = Network()
     for name in ("getaddrinfo", "sock_connect", "create_connection", "create_server"):
         monkeypatch.setattr(asyncio.SelectorEventLoop, name, getattr(found, name))
+    monkeypatch.setattr(resolver, "getaddrinfo", lambda host: found.getaddrinfo(host, 0))
     clock = SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time())
     for module in (broker_connection, broker_probe, connector, reachability, waiter):
         monkeypatch.setattr(module, "time", clock)

@@ -27,6 +27,7 @@ from tidegate.codec.registry import known_versions
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import CLIENT_ID
 from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.state_file import StateFile
@@ -128,7 +129,7 @@ async def test_a_host_name_is_resolved_again_after_a_loss(
     async def resolve(host: str, port: int) -> list[tuple[str, int]]:
         return [old.address if port == told.port else (host, port)]
 
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.addresses.advertised_hosts.resolve", resolve)
+    monkeypatch.setattr(Resolver, "resolve", staticmethod(resolve))
     # The cluster still names the old address, as with a DNS name that now leads to another machine.
     response = cluster.description()
     for broker in cluster.brokers.values():

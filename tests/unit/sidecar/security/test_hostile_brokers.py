@@ -25,8 +25,8 @@ from tests.unit.sidecar.security.hostile import (
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.cluster.ids import NodeId
-from tidegate.sidecar.net.brokers.addresses.advertised_hosts import resolve
 from tidegate.sidecar.net.brokers.addresses.broker_address import is_own
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.probes.reachability import PortState, Reachability
@@ -126,7 +126,7 @@ def test_own_addresses_are_recognised_behind_a_wildcard() -> None:
 @pytest.mark.parametrize("host", ["x" * 300, "a..b", "", "nul\0byte"])
 async def test_resolver_failures_are_os_errors(host: str) -> None:
     with pytest.raises(OSError, match=r"\w"):
-        await resolve(host, 9092)
+        await Resolver(60_000).resolve(host, 9092)
 
 
 async def test_a_bootstrap_host_that_is_no_name_is_explained() -> None:

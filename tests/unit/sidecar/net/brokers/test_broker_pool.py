@@ -45,6 +45,7 @@ from tidegate.sidecar.core.cluster.events import (
 from tidegate.sidecar.core.cluster.ids import OWN, NodeId
 from tidegate.sidecar.core.exchanges.actions import AskBroker
 from tidegate.sidecar.core.exchanges.events import BrokerAnswered, Event, NoAnswer, Tick
+from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
@@ -88,7 +89,7 @@ async def test_a_broker_is_found_at_any_address_of_its_host(monkeypatch: pytest.
     async def resolve(host: str, port: int) -> list[tuple[str, int]]:
         return [("127.0.0.2", port), ("127.0.0.2", port), ("127.0.0.1", port)]
 
-    monkeypatch.setattr("tidegate.sidecar.net.brokers.addresses.advertised_hosts.resolve", resolve)
+    monkeypatch.setattr(Resolver, "resolve", staticmethod(resolve))
     async with FakeCluster(2) as cluster, serving(str(cluster.brokers[1].address)) as sidecar:
         await until(lambda: {NodeId(1), NodeId(2)} <= set(sidecar.app.driver.core.cluster.live))
 

@@ -1,14 +1,12 @@
 """Connecting to host names."""
 
 import asyncio
-import gc
 import socket
 import ssl
 import time
 from typing import Any
 
 import pytest
-import uvloop
 
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
@@ -25,34 +23,13 @@ from tidegate.sidecar.net.credentials.access import ClientTls
 
 @needs_other_host
 async def test_all_addresses_of_a_host_are_tried(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def getaddrinfo(host: str, port: int, **_: Any) -> list[Any]:
+    def getaddrinfo(host: str, port: int, **_: Any) -> list[Any]:
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (ip, port)) for ip in ("127.0.0.2", "127.0.0.1")]
 
-    loop = asyncio.get_running_loop()
     async with FakeCluster() as cluster:
-        monkeypatch.setattr(loop, "getaddrinfo", getaddrinfo)
+        monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
         (await Connector(ClusterSecurity()).connect(HostPort("kafka", cluster.brokers[1].address.port))).close()
         assert cluster.brokers[1].accepted == 1
-
-
-def test_an_abandoned_lookup_reports_nothing() -> None:
-    reports: list[dict[str, Any]] = []
-
-    async def abandon() -> None:
-        loop = asyncio.get_running_loop()
-        loop.set_exception_handler(lambda _, context: reports.append(context))
-        opening = asyncio.create_task(Connector(ClusterSecurity()).connect(HostPort("no-host.invalid", 9092)))
-        await asyncio.sleep(0)
-        opening.cancel()
-        # The lookups end in the order in which they began.
-        for _ in range(3):
-            with pytest.raises(OSError, match=r"\w"):
-                await loop.getaddrinfo("no-host.invalid", 9092)
-        gc.collect()
-
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        runner.run(abandon())
-    assert not reports
 
 
 async def test_the_fourth_connection_to_a_broker_waits_for_a_second():
@@ -133,7 +110,7 @@ async def test_the_next_address_is_tried_after_a_quarter_second_and_each_for_ten
 async def test_a_lookup_has_the_same_timeout(network):
     network.names["kafka"] = SILENCE
     found = await failure(Connector(ClusterSecurity(), 2500).resolve(HostPort("kafka", 9092)))
-    assert (found, elapsed_s()) == (("timeout", f"no response within 2500 ms; {map_address('kafka:9092')}"), 2.5)
+    assert (found, elapsed_s()) == (("timeout", f"DNS did not answer within 2500 ms; {map_address('kafka:9092')}"), 2.5)
 
 
 @in_simulated_time

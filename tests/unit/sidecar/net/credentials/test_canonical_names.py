@@ -1,6 +1,5 @@
 """With `client.dns.lookup=resolve_canonical_bootstrap_servers_only`, a bootstrap server may be an alias."""
 
-import asyncio
 import socket
 from pathlib import Path
 
@@ -31,15 +30,9 @@ async def dns(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     addresses = {ALIAS: "127.0.0.1", CANONICAL: "127.0.0.1"}
 
-    async def getaddrinfo(host, port, **_):
-        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (addresses.get(host, host), port))]
-
-    async def getnameinfo(address, flags):
-        return CANONICAL, str(address[1])
-
-    loop = asyncio.get_running_loop()
-    monkeypatch.setattr(loop, "getaddrinfo", getaddrinfo)
-    monkeypatch.setattr(loop, "getnameinfo", getnameinfo)
+    look_up = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *a, **k: look_up(addresses.get(host, host), *a, **k))
+    monkeypatch.setattr(socket, "getnameinfo", lambda address, flags: (CANONICAL, str(address[1])))
     return addresses
 
 

@@ -1,0 +1,134 @@
+"""Asks DNS, so that a slow name server delays only those who need its answer. Knows nothing of brokers.
+
+The event loop's own lookups would not do. uvloop runs two at once, cancels none, and ends only after all, so slow
+DNS builds up a queue of minutes. Here each name has one lookup at a time, whose result all callers share. Each
+lookup has a thread, for which the end of the process does not wait. Nothing is cached.
+"""
+
+import asyncio
+import errno
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from ipaddress import ip_address
+from typing import Any, Final, final
+
+from tidegate.unpatched import thread
+
+LOOKUPS_MAX: Final = 256
+"""How many lookups run at once. Further callers wait, and leave nothing behind if they give up."""
+SLOW_S: Final = 2.0
+_PORTS: Final = range(1 << 16)
+
+_Question = Callable[[str], Awaitable[Any]]
+
+
+def is_name(host: str) -> bool:
+    """Returns whether a host has to be looked up."""
+    try:
+        ip_address(host)
+    except ValueError:
+        return True
+    return False
+
+
+@final
+class Resolver:
+    """The lookups of one sidecar, or of one command.
+
+    Args:
+        timeout_ms: how long a caller waits. The lookup goes on, so a later caller may still get the result.
+
+    Attributes:
+        on_slow: called with a host whose lookup has run for `SLOW_S`.
+    """
+
+    def __init__(self, timeout_ms: int) -> None:
+        self.on_slow: Callable[[str], None] = lambda _host: None
+        self._timeout_ms = timeout_ms
+        self._running: dict[tuple[_Question, str], asyncio.Future[Any]] = {}
+
+    async def resolve(self, host: str, port: int) -> list[tuple[str, int]]:
+        """Returns the addresses of a host, which may be any text.
+
+        Raises:
+            OSError: the host does not resolve; `TimeoutError` if DNS is too slow.
+        """
+        if port in _PORTS:
+            with suppress(ValueError):
+                found = await self._ask(getaddrinfo, host)
+                return list(dict.fromkeys((str(entry[4][0]), port) for entry in found))
+        raise socket.gaierror(errno.EINVAL, "no valid host name and port")
+
+    async def canonical_name(self, address: str) -> str:
+        """Returns the name of an IP address, as Java finds it behind an alias (KIP-235); without any, the address."""
+        with suppress(OSError, ValueError):
+            name, _ = await self._ask(getnameinfo, address)
+            # The owner of an address can claim any name for it, so the name must lead back to the address.
+            if (address, 0) in await self.resolve(name, 0):
+                return str(name)
+        return address
+
+    async def _ask(self, question: _Question, host: str) -> Any:
+        async with asyncio.timeout(self._timeout_ms / 1000):
+            while (question, host) not in self._running and len(self._running) >= LOOKUPS_MAX:
+                await asyncio.wait(self._running.values(), return_when=asyncio.FIRST_COMPLETED)
+            lookup = self._running.get((question, host)) or self._start(question, host)
+            await asyncio.wait([lookup])
+        if (error := lookup.exception()) is not None:
+            # A copy, because the shared error would keep the tracebacks of all callers in a reference cycle.
+            raise type(error)(*error.args)
+        return lookup.result()
+
+    def _start(self, question: _Question, host: str) -> asyncio.Future[Any]:
+        def ended(lookup: asyncio.Future[Any]) -> None:
+            del self._running[question, host]
+            slow.cancel()
+            if not lookup.cancelled():
+                # Otherwise asyncio would log a failure that no caller has waited for.
+                lookup.exception()
+
+        lookup = asyncio.ensure_future(question(host))
+        slow = asyncio.get_running_loop().call_later(SLOW_S, self.on_slow, host)
+        lookup.add_done_callback(ended)
+        self._running[question, host] = lookup
+        return lookup
+
+
+def getaddrinfo(host: str) -> Awaitable[Any]:
+    """Asks the operating system for the addresses of a host."""
+    call = partial(socket.getaddrinfo, host, 0, type=socket.SOCK_STREAM)
+    if is_name(host):
+        return _in_thread(call)
+    result = asyncio.get_running_loop().create_future()
+    result.set_result(call())
+    return result
+
+
+def getnameinfo(address: str) -> Awaitable[Any]:
+    """Asks the operating system for the name of an IP address."""
+    return _in_thread(partial(socket.getnameinfo, (address, 0), socket.NI_NAMEREQD))
+
+
+def _in_thread(call: Callable[[], Any]) -> Awaitable[Any]:
+    loop = asyncio.get_running_loop()
+    result = loop.create_future()
+
+    def run() -> None:
+        try:
+            finish = partial(result.set_result, call())
+        except Exception as error:  # noqa: BLE001 - the callers get the error
+            finish = partial(result.set_exception, error.with_traceback(None))
+        # The loop may be closed by now.
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(finish)
+
+    with suppress(RuntimeError):
+        # `threading` would block the loop until the new thread has had its turn at a processor.
+        thread.start_new_thread(run, ())
+        return result
+    with suppress(RuntimeError):
+        # The loop may have an idle thread, and a `PrivateLoop` works without any.
+        return loop.run_in_executor(None, call)
+    raise socket.gaierror(socket.EAI_AGAIN, "no thread can be started for the lookup")
