@@ -108,7 +108,7 @@ class BrokerPool(BrokerMonitor):
             return False
         if broker.address.kept != HostPort(silent.host, silent.port):
             return True
-        broker.address.search(broker.address.kept)
+        broker.address._start_search(broker.address.kept)
         return False
 
     def probe_opened(self, node_id: NodeId, address: str) -> None:

@@ -18,7 +18,7 @@ from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHo
 from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable, NotLoggedIn, connect_error
-from tidegate.sidecar.net.brokers.staggered import first_success
+from tidegate.sidecar.net.brokers.staggered import Further, first_success
 from tidegate.sidecar.net.credentials.access import Access
 from tidegate.unpatched import time
 
@@ -161,9 +161,16 @@ class Connector:
             raise self._explained(connect_error(error, server.host, None, self.timeout_ms), server) from error
 
     async def open(
-        self, server: HostPort, addresses: Sequence[HostPort], priority: Priority = Priority.NORMAL
+        self,
+        server: HostPort,
+        addresses: Sequence[HostPort],
+        priority: Priority = Priority.NORMAL,
+        further: Further[HostPort] | None = None,
     ) -> BrokerConnection:
         """Returns a connection to the first of a server's addresses that responds to ApiVersions; without a login.
+
+        Args:
+            further: see `first_success`.
 
         Raises:
             BrokerUnavailable: none does.
@@ -182,7 +189,7 @@ class Connector:
                 frame_bytes_max=self.frame_bytes_max,
             )
 
-        connection, failures = await first_success(addresses, attempt, delay_s=NEXT_ADDRESS_S)
+        connection, failures = await first_success(addresses, attempt, delay_s=NEXT_ADDRESS_S, further=further)
         if connection is None:
             try:
                 # An address that has responded tells more than one that has not.

@@ -33,6 +33,7 @@ NAMES = {1: "kafka-1.test", 2: "kafka-2.test"}
 FIRST, SECOND, THIRD = "127.0.0.11", "127.0.0.12", "127.0.0.13"
 TOPIC, USER, PASSWORD, MECHANISM = "orders", "carol", "carol-secret", "SCRAM-SHA-256"
 STALE_S = 8
+LONG_STALE_S = 100
 TIMEOUT_S = 15
 
 
@@ -193,17 +194,41 @@ async def scene(named_kafka, monkeypatch, tmp_path):
         yield scene
 
 
-async def test_pods_swap_addresses(scene):
+def swap_pods(scene):
     first = scene.forwarders[FIRST]
     second = scene.forwarders[SECOND]
     first.target, second.target = second.target, first.target
     first.cut()
     second.cut()
+
+
+async def test_pods_swap_addresses(scene):
+    swap_pods(scene)
     # The duration of the fault, not a wait for a state.
     await asyncio.sleep(STALE_S)
     scene.names.update({NAMES[1]: SECOND, NAMES[2]: FIRST})
     assert await scene.failures_by_route(producers=3) == {"direct": 0, "through": 0}
     await until(lambda: scene.is_full)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("named_kafka", [FIXTURES["kafka_39"]], indirect=True)
+async def test_swap_with_long_stale_dns(scene):
+    """One name recovers before the other, so both have the same address for a while, as behind a balancer."""
+    swap_pods(scene)
+    # The duration of the fault, not a wait for a state.
+    await asyncio.sleep(LONG_STALE_S - TIMEOUT_S)
+    async with scene.producer("through") as misled:
+        assert await failures_of(misled) == len(NAMES)
+        pool = scene.sidecar.app.driver.broker_pool
+        wrong = {1: f"{FIRST}:{scene.kafka.port}", 2: f"{SECOND}:{scene.kafka.port}"}
+        assert all(address in pool.client_addresses(node_id) for node_id, address in wrong.items())
+        scene.names[NAMES[1]] = SECOND
+        await until(lambda: pool.broker(1).is_probed_at(wrong[2]))
+        scene.names[NAMES[2]] = FIRST
+        await until(lambda: not any(address in pool.client_addresses(node_id) for node_id, address in wrong.items()))
+        assert await failures_of(misled) == 0
+    assert await scene.failures_by_route(producers=3) == {"direct": 0, "through": 0}
 
 
 async def test_old_balancer_refuses(scene):

@@ -1,10 +1,15 @@
 """What the connections to one broker need to know of that broker's clients, and of the other brokers."""
 
 from tidegate.sidecar.core.cluster.ids import NodeId
+from tidegate.sidecar.net.brokers.addresses.lookup_history import LookupHistory
 
 
 class Surroundings:
     """Surroundings without clients or other brokers; `BrokerMonitor` adds the brokers, and `BrokerPool` the clients."""
+
+    def history_of(self, node_id: NodeId) -> LookupHistory:
+        """Returns the history of a broker's name, which outlasts the time in which a restarting broker is unlisted."""
+        return LookupHistory()
 
     def found_other_cluster(self, node_id: NodeId) -> None:
         """A broker of another cluster has responded at this broker's address."""

@@ -13,7 +13,8 @@ from tidegate.sidecar.core.cluster.events import ClusterDescribed, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.probes.schedule import ProbeSchedule
 from tidegate.sidecar.core.exchanges.actions import Action
-from tidegate.sidecar.net.brokers.addresses.broker_address import LOOKUP_S_MAX
+from tidegate.sidecar.net.brokers.addresses.lookup_history import LookupHistory, is_shared
+from tidegate.sidecar.net.brokers.addresses.lookup_schedule import LOOKUP_S_MAX
 from tidegate.sidecar.net.brokers.addresses.surroundings import Surroundings
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
@@ -39,6 +40,7 @@ class BrokerMonitor(Surroundings):
         self._spare: dict[HostPort, BrokerConnection] = {}
         # The advertised address of each broker that counters may name, also after it has left.
         self._counted: dict[NodeId, HostPort] = {}
+        self._histories: dict[NodeId, LookupHistory] = {}
         # A move that fails is repeated often, and must not cause lookups of all names each time.
         self._next_lookups_s = -math.inf
 
@@ -88,6 +90,7 @@ class BrokerMonitor(Surroundings):
         for node_id in self._counted.keys() - members.addresses.keys() - members.fenced.keys():
             if found.lists_fenced or node_id in displaced or self._counted[node_id] in advertised:
                 del self._counted[node_id]
+                del self._histories[node_id]
                 for by_cause in (counters.probe_failures, counters.given_up):
                     for key in [key for key in by_cause if key[0] == node_id]:
                         del by_cause[key]
@@ -115,6 +118,10 @@ class BrokerMonitor(Surroundings):
             case ResetProbe(node_id) if node_id in brokers:
                 brokers[node_id].reset_probe()
 
+    def history_of(self, node_id: NodeId) -> LookupHistory:
+        """Keeps a history for as long as the broker's counters. A stand-in is only another name for some broker."""
+        return LookupHistory() if is_bootstrap(node_id) else self._histories.setdefault(node_id, LookupHistory())
+
     def probe_opened(self, node_id: NodeId, address: str) -> None:
         """Tells the other brokers, whose names may have had this address until now."""
         for broker in self._brokers.values():
@@ -139,6 +146,9 @@ class BrokerMonitor(Surroundings):
         """
         own = self._brokers[node_id].address.history
         if address in own.latest:
+            return False
+        # Only the name in a TLS handshake can choose among the brokers behind one address.
+        if is_tls(self.connector.security.protocol) and is_shared(address, self._histories.values()):
             return False
         return any(
             broker.is_probed_at(address) or broker.address.history.seen_s(address) > own.seen_s(address)

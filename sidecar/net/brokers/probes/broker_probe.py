@@ -36,7 +36,7 @@ from tidegate.sidecar.core.messages.versions import ApiVersions
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.backoff import BACKOFF_S_MAX, LOGIN_BACKOFF_FACTOR, LOGIN_BACKOFF_S_MAX, Backoff
-from tidegate.sidecar.net.brokers.addresses.broker_address import BrokerAddress
+from tidegate.sidecar.net.brokers.addresses.broker_address import ADDRESS_CHECK_S, BrokerAddress
 from tidegate.sidecar.net.brokers.addresses.node_check import NodeCheck
 from tidegate.sidecar.net.brokers.addresses.surroundings import Surroundings
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, BrokerConnection
@@ -52,6 +52,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.discovery.description import cluster_id_in, describe, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
+from tidegate.sidecar.net.brokers.probes.admission import Admission, Event, State
 from tidegate.sidecar.net.brokers.probes.early_closes import warn_of_early_close
 from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
 from tidegate.sidecar.net.brokers.probes.probe_trial import ProbeTrial
@@ -65,8 +66,6 @@ REFUSED_CHECK_S: Final = 1.0
 """How often a broker that rejects the login is checked for being up; logins are tried less often."""
 FIRST_CHECK_S: Final = 0.5
 """How long a client waits at most for the first check of its broker's cluster id."""
-STALE_DNS_S: Final = 60.0
-"""For this long after reconnecting to a broker, DNS may still return IP addresses from before the broker's restart."""
 SPREAD_S: Final = 5.0
 """Idle sidecars spread their logins to a broker that has joined or returned over this time."""
 
@@ -116,25 +115,17 @@ class BrokerProbe:
         self.idle_pause = IdlePause(probes)
         self.fault: BrokerUnavailable | None = None
         self.is_closed = False
-        self._server = HostPort(address.host, address.port)
-        self.name = f"{broker_name(address.node_id)} at {self._server}"
-        self._subject = broker_name(address.node_id)
+        server = HostPort(address.host, address.port)
+        self.name = f"{broker_name(address.node_id)} at {server}"
         self._owner = owner
         self._connector = connector
         self._surroundings = surroundings or Surroundings()
-        self.address = BrokerAddress(self._server, connector, owner.own_addresses, self)
+        history = self._surroundings.history_of(self.node_id)
+        self.address = BrokerAddress(server, connector, owner.own_addresses, self, history)
         self._others = OtherAddresses(self.node_id, self._surroundings, self._open_for_clients, self.start_task)
-        self._was_tried = asyncio.Event()
         self._cluster = probes.cluster
-        self._first_attempt_ended = asyncio.Event()
-        # The port is back after all brokers were down, so the cluster may have been formatted again.
-        self._may_be_new_cluster = False
-        self._other_cluster: str | None = None
+        self._admission = Admission()
         self._probe_connection: BrokerConnection | None = None
-        # The addresses at which an attempt to open the probe connection awaits a response.
-        self._dialled: Sequence[HostPort] = ()
-        # When the probe connection last opened after being lost. A move to another address does not count.
-        self._connected_s = time.monotonic()
         self._trial = ProbeTrial(self._open_without_login, self._replace_probe_connection)
         self._running_trial: asyncio.Task[None] | None = None
         # The probe in flight, if it also goes to other addresses.
@@ -169,12 +160,16 @@ class BrokerProbe:
         for connection in list(self._connections):
             connection.close()
 
+    @property
+    def _subject(self) -> str:
+        return broker_name(self.node_id)
+
     # Connections
 
     @property
     def login(self) -> Login | None:
         """The sidecar's own login at this broker; None without SASL."""
-        return self._connector.access.login_at(self._server.host)
+        return self._connector.access.login_at(self.address.server.host)
 
     async def endpoint(self) -> Endpoint:
         """Returns the broker's endpoint for new connections; looks its name up only while no address is kept.
@@ -187,54 +182,41 @@ class BrokerProbe:
             address, *others = await self._addresses()
             if others:
                 self.idle_pause.end()
-                await self._was_tried.wait()
+                await self.address.was_tried.wait()
                 address = self.address.kept or address
         access = self._connector.access
-        return Endpoint(address.host, address.port, access.tls(self._server.host), self.login)
+        return Endpoint(address.host, address.port, access.tls(self.address.server.host), self.login)
 
     async def client_endpoint(self) -> Endpoint:
         """The same for a client, which must not be led to another cluster.
 
-        The client waits for the first check of the cluster id, also after all brokers were down. Otherwise a new id
-        would close its connection in the middle of a call. The wait is brief, because the check needs the sidecar's
-        login, and the client may have its own.
+        The wait for `Admission` is brief, because the check needs the sidecar's login, and the client may have its own.
 
         Raises:
             BrokerUnavailable: as `endpoint`, or the address leads to another cluster.
         """
-        if self._may_be_new_cluster:
+        admission = self._admission
+        if admission.state is State.STALE:
             self._reconnect_now()
-        if not self._first_attempt_ended.is_set():
+        if admission.state is State.PENDING:
             self.idle_pause.end()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(FIRST_CHECK_S, self.timeout_ms / 2000)):
-                    await self._first_attempt_ended.wait()
-        if self._other_cluster is not None:
-            raise BrokerUnavailable(OTHER_CLUSTER, self._other_cluster)
-        self.address.check_soon()
+                    await admission.checked.wait()
+        if admission.other_cluster is not None:
+            raise BrokerUnavailable(OTHER_CLUSTER, admission.other_cluster)
+        self.address.client_came()
         return await self.endpoint()
 
     def accepts_at(self, address: HostPort) -> None:
         """Sends clients to an address that accepts connections, until there is a probe connection again."""
-        self.address.keep(self.address.kept or address)
-        self.redial(address)
-        self._may_be_new_cluster = self._probe_connection is None and not self._cluster.live
-
-    def redial(self, address: HostPort) -> None:
-        """Leaves an unanswered attempt to open the probe connection, if the name has another address by now.
-
-        The former address of a pod may drop packets, and the attempt would last for its whole timeout.
-        """
-        if self._dialled and address not in self._dialled:
-            self._dialled = ()
+        if self._probe_connection is None:
             self.address.keep(address)
-            self._keeping.cancel()
-            self._keeping = self.start_task(self._keep_probe_connection(None))
+            self._admission.handle(Event.PORT_BACK if self._cluster.live else Event.OUTAGE)
 
     def _reconnect_now(self) -> None:
         """Begins a new first attempt, without the backoff and the rate limit that the outage has built up."""
-        self._may_be_new_cluster = False
-        self._first_attempt_ended.clear()
+        self._admission.handle(Event.BEGUN)
         self._keeping.cancel()
         self._keeping = self.start_task(self._keep_probe_connection(None, Priority.CLIENT))
 
@@ -251,13 +233,13 @@ class BrokerProbe:
         """
         host, port, _, _ = await self.endpoint()
         try:
-            connection = await self._connector.open(self._server, [HostPort(host, port)], priority)
+            connection = await self._connector.open(self.address.server, [HostPort(host, port)], priority)
         except BrokerUnavailable as error:
             if (other := await self.address.alternative(HostPort(host, port))) is None:
                 if error.is_early_close and self._probe_connection is not None:
                     warn_of_early_close(self._owner.log_throttle, self.node_id)
                 raise
-            connection = await self._connector.open(self._server, [other], priority)
+            connection = await self._connector.open(self.address.server, [other], priority)
         await connection.log_in(login, self._connector.timeout_ms)
         # Before a login that its listener requires, a broker takes no second ApiVersions request.
         if login is not None or (self._connector.access.login is None and self._probe_connection is not None):
@@ -330,7 +312,7 @@ class BrokerProbe:
             return False
         self._surroundings.move_begun()
         try:
-            new = await self._connector.open(self._server, addresses, Priority.PROBE)
+            new = await self._connector.open(self.address.server, addresses, Priority.PROBE)
         except BrokerUnavailable:
             return False
         with contextlib.suppress(BrokerUnavailable), contextlib.ExitStack() as cleanup:
@@ -354,6 +336,7 @@ class BrokerProbe:
         """Replaces the probe connection; ``level`` has the addresses that have just shown the new one's position."""
         log.info("%s has moved from %s to %s", self.name, old.address, new.address)
         self._end_probe()
+        self.address.responded()
         self._connections[old] = self._other_connection_lost
         old.report_delays(lambda _delay_ms, _throttled: None)
         if old.resolved_address not in level:
@@ -361,9 +344,7 @@ class BrokerProbe:
         self._others.add(old)
         self._close_connections(but=new)
         self.address.keep(new.address)
-        # Soon after a restart, stale DNS may return the broker's former IP addresses in turn.
-        # Another broker may own those addresses now, so the new probe connection may reach the wrong broker.
-        if self._node_check.can_ask(new) or time.monotonic() >= self._connected_s + STALE_DNS_S:
+        if self._node_check.can_ask(new) or not self.address.may_be_stale:
             self._others.confirmed.add(new.resolved_address)
         self._use(new, level - {new.resolved_address})
 
@@ -392,7 +373,7 @@ class BrokerProbe:
             self._others.review(self._probe_connection.resolved_address)
 
     async def _open_for_clients(self, address: HostPort) -> BrokerConnection:
-        connection = await self._connector.open(self._server, [address])
+        connection = await self._connector.open(self.address.server, [address])
         try:
             await self._log_in_and_check(connection)
         except BaseException:
@@ -441,6 +422,7 @@ class BrokerProbe:
         if connection is not self._probe_connection:
             return
         self.fault = None
+        self.address.responded()
         self._trial.probe_answered()
         self._end_trial()
         found = partial(PositionReceived, self.node_id, sent, versions=response.versions, other_addresses=others)
@@ -463,7 +445,7 @@ class BrokerProbe:
             self._running_trial = self.start_task(self._trial.run(old, self.login, self._connector.timeout_ms))
 
     async def _open_without_login(self) -> BrokerConnection:
-        return await self._connector.open(self._server, await self._addresses(), Priority.PROBE)
+        return await self._connector.open(self.address.server, await self._addresses(), Priority.PROBE)
 
     def _replace_probe_connection(self, replacement: BrokerConnection | None) -> None:
         self._replacement = replacement
@@ -515,10 +497,9 @@ class BrokerProbe:
             backoff.succeeded(self)
             login_backoff.succeeded(self)
             self._lost.clear()
-            self._connected_s = time.monotonic()
-            self._may_be_new_cluster = False
-            self._other_cluster = None
-            self._first_attempt_ended.set()
+            self.address.connected(connection.address)
+            self._admission.other_cluster = None
+            self._admission.handle(Event.ENDED)
             if self._node_check.can_ask(connection) and not self.is_misdirected:
                 self._others.confirmed.add(connection.resolved_address)
             else:
@@ -543,9 +524,10 @@ class BrokerProbe:
         connection = spare or self._replacement
         self._replacement = None
         if connection is None:
-            connection = await self._dial(priority)
+            addresses = await self._addresses()
+            connection = await self._connector.open(self.address.server, addresses, priority, self._next_address)
         self.address.keep(connection.address)
-        self._was_tried.set()
+        self.address.was_tried.set()
         try:
             if spare is None:
                 if connection.session is None:
@@ -568,15 +550,10 @@ class BrokerProbe:
             return await self._open_probe_connection(None, Priority.PROBE, again=True)
         return connection
 
-    async def _dial(self, priority: Priority) -> BrokerConnection:
-        addresses = await self._addresses()
-        self._dialled = addresses
-        try:
-            return await self._connector.open(self._server, addresses, priority)
-        finally:
-            # After `redial` has cancelled this task, the new task may already have set `_dialled`.
-            if self._dialled is addresses:
-                self._dialled = ()
+    async def _next_address(self, dialled: Sequence[HostPort]) -> HostPort:
+        """The former address of a pod may drop packets, and an attempt there lasts for its whole timeout."""
+        await asyncio.sleep(ADDRESS_CHECK_S)
+        return await self.address.until_left(dialled)
 
     async def _inspect(self, connection: BrokerConnection) -> bool:
         """Checks the broker's cluster id; returns whether it supports ConsistencyState.
@@ -600,7 +577,7 @@ class BrokerProbe:
                 # Asked again as discovery asks, because a gateway may replace the id in only one kind of response.
                 cluster_id = (await describe(connection)).cluster_id
         if ids_differ(cluster_id, self._cluster.members.cluster_id):
-            raise self._connector.other_cluster(self._server, cluster_id, self._cluster.members.cluster_id)
+            raise self._connector.other_cluster(self.address.server, cluster_id, self._cluster.members.cluster_id)
         return state_in(payload, ApiKey.METADATA, version) is not None
 
     def _start_correction(self) -> None:
@@ -609,7 +586,7 @@ class BrokerProbe:
 
     async def _await_correction(self) -> None:
         """Replaces all connections once the address leads to its broker again: they may still lead to another."""
-        connect = partial(self._connector.connect, self._server)
+        connect = partial(self._connector.connect, self.address.server)
         await self._node_check.until_corrected(connect, self._connector.timeout_ms)
         self.address.forget()
         self._close_connections()
@@ -628,12 +605,12 @@ class BrokerProbe:
 
     def _failed(self, error: BrokerUnavailable) -> None:
         self.fault = error
-        self._was_tried.set()
-        self._first_attempt_ended.set()
+        self.address.was_tried.set()
+        self._admission.handle(Event.ENDED)
         self._owner.counters.probe_failures[self.node_id, error.cause] += 1
         if self._is_refused:
             # Without a login the cluster is unknown, and clients with their own login must be served.
-            self._other_cluster = None
+            self._admission.other_cluster = None
             self._owner.handle(LoginRefused(self.node_id, str(error)))
             return
         self.address.forget()
@@ -641,9 +618,10 @@ class BrokerProbe:
             throttle.log(log, logging.WARNING, f"{self.name} is down: {error}", (self.name, error.cause), self._subject)
         self._owner.handle(ProbeClosed(self.node_id, error.cause))
         # `accepts_at` follows only an outage that has lasted long enough for the broker's port to refuse.
-        self._may_be_new_cluster = error.cause == "connect" and not self._cluster.live
+        if error.cause == "connect" and not self._cluster.live:
+            self._admission.handle(Event.OUTAGE)
         if error.cause == OTHER_CLUSTER:
-            self._other_cluster = str(error)
+            self._admission.other_cluster = str(error)
             self._surroundings.found_other_cluster(self.node_id)
 
     def _probe_delayed(self, delay_ms: float, throttled: bool) -> None:
@@ -654,7 +632,7 @@ class BrokerProbe:
         error = self._probe_connection.closed_error()
         self._probe_connection = None
         self._end_probe()
-        self.address.connection_lost()
+        self.address.history.connection_lost()
         self._lost.set()
         if self.is_closed:
             return

@@ -225,8 +225,7 @@ class Reachability:
         if self._pool.discovery.has_timed_out:
             self._set(None, PortState.QUEUES)
             return
-        states = await asyncio.gather(*map(_try, await self._addresses(self._bootstrap())))
-        if any(state is not PortState.REFUSES for state in states):
+        if not all(await asyncio.gather(*map(self._is_refusing, self._bootstrap()))):
             self._set(None, PortState.ACCEPTS)
             return
         self._set(None, PortState.REFUSES)
@@ -259,44 +258,58 @@ class Reachability:
     async def _until_accepted(
         self, servers: Callable[[], Sequence[HostPort]], node_id: NodeId | None = None
     ) -> HostPort:
-        """Attempts overlap, so that a host that drops packets, or is far away, does not lower their rate.
+        """Attempts overlap, so that neither a host that drops packets nor slow DNS lowers their rate.
 
         Args:
-            node_id: the listed broker that is tried. While its port drops packets, each attempt looks the name up:
-                a client that comes just too early loses its whole connect timeout, not only a backoff.
+            node_id: the listed broker that is tried, whose `BrokerAddress` looks the name up.
         """
         loop = asyncio.get_running_loop()
         accepted: asyncio.Future[HostPort] = loop.create_future()
         attempts: set[asyncio.Task[None]] = set()
-        addresses: list[HostPort] = []
+        lookups: dict[HostPort, asyncio.Task[None]] = {}
+        listed = None if node_id is None else self._pool.broker(node_id).address
+        known = {} if listed is None else {listed.server: listed.latest}
 
         async def attempt(address: HostPort) -> None:
             state = await _try(address)
             if state is PortState.REFUSES and self._drops(node_id):
                 self._set(node_id, PortState.REFUSES)
+                for search in lookups.values():
+                    search.cancel()
             elif state is PortState.ACCEPTS and not accepted.done():
                 accepted.set_result(address)
 
+        async def look_up(server: HostPort) -> None:
+            former = known.get(server, [])
+            with suppress(BrokerUnavailable):
+                if listed is not None and former and self._drops(node_id):
+                    kept = await listed.until_left(former)
+                    known[server] = list(dict.fromkeys([kept, *listed.latest]))
+                else:
+                    known[server] = await (listed.look_up() if listed else self._pool.connector.resolve(server))
+                attempts.update(loop.create_task(attempt(at)) for at in known[server] if at not in former)
+
         try:
             for number in itertools.count():
-                if number % _ATTEMPTS_PER_LOOKUP == 0 or self._drops(node_id):
-                    addresses = await self._addresses(servers()) or addresses
                 attempts = {task for task in attempts if not task.done()}
-                attempts.update(loop.create_task(attempt(address)) for address in addresses)
+                for server in servers():
+                    attempts.update(loop.create_task(attempt(address)) for address in known.get(server, ()))
+                    if number % _ATTEMPTS_PER_LOOKUP == 0 and (server not in lookups or lookups[server].done()):
+                        lookups[server] = loop.create_task(look_up(server))
                 await asyncio.wait([accepted], timeout=INTERVAL_S)
                 if accepted.done():
                     break
         finally:
-            for task in attempts:
+            for task in (*attempts, *lookups.values()):
                 task.cancel()
         return accepted.result()
 
-    async def _addresses(self, servers: Sequence[HostPort]) -> list[HostPort]:
-        addresses: list[HostPort] = []
-        for server in servers:
-            with suppress(BrokerUnavailable):
-                addresses += await self._pool.connector.resolve(server)
-        return addresses
+    async def _is_refusing(self, server: HostPort) -> bool:
+        try:
+            addresses = await self._pool.connector.resolve(server)
+        except BrokerUnavailable:
+            return True
+        return all(state is PortState.REFUSES for state in await asyncio.gather(*map(_try, addresses)))
 
 
 async def _try(address: HostPort) -> PortState | None:
