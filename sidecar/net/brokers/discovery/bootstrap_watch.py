@@ -19,12 +19,14 @@ So the periodic lookups lead to ever fewer questions.
 import asyncio
 import contextlib
 import logging
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from math import inf
 from typing import Final, NamedTuple
 
 from tidegate.config.values import HostPort
+from tidegate.sidecar.net.brokers.addresses import lookup_schedule
 from tidegate.sidecar.net.brokers.addresses.resolver import is_name
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.discovery.description import describe, ids_differ
@@ -95,6 +97,8 @@ class BootstrapWatch:
         self._seen: dict[tuple[HostPort, HostPort], str | None] = {}
         self._switched: dict[HostPort, str | None] = {}
         self._is_unanimous = False
+        # The addresses that have left a question unanswered. No client waits for such an address again.
+        self._silent: deque[HostPort] = deque(maxlen=REMEMBERED_MAX)
 
         # The next check.
         self._occasion = _Occasion.TIMER
@@ -145,6 +149,14 @@ class BootstrapWatch:
         hosts = self._connector.hosts
         return any(is_name((hosts.mapped(server) or server).host) for server in hosts.bootstrap)
 
+    @property
+    def _client_lookup_s(self) -> float:
+        """The brokers' own names are rarely switched to another cluster, so they keep their slower pace."""
+        listed = {HostPort(at.host, at.port) for at in self._members.addresses.values()}
+        return (
+            lookup_schedule.CLIENT_LOOKUP_S if listed.issuperset(self._connector.hosts.bootstrap) else CLIENT_LOOKUP_S
+        )
+
     def _hold(self, duration_s: float) -> None:
         self._holds_until_s = self._loop.time() + duration_s
 
@@ -170,7 +182,7 @@ class BootstrapWatch:
                 continue
             self._holds_until_s = -inf
             if occasion is _Occasion.FIRST_CLIENT:
-                self._next_client_lookup_s = self._loop.time() + CLIENT_LOOKUP_S
+                self._next_client_lookup_s = self._loop.time() + self._client_lookup_s
             elif occasion is _Occasion.SIGNAL or self._is_unanimous:
                 self._next_client_lookup_s = -inf
 
@@ -187,14 +199,27 @@ class BootstrapWatch:
         to_ask = addresses if occasion is _Occasion.SIGNAL else self._unseen(addresses)
         if (to_ask or self._switched) and (occasion is not _Occasion.TIMER or self._take_turn()):
             if not self._switched:
-                if self._loop.time() < self._holds_until_s:
-                    self._hold(HOLD_S)
-                await self._ask(list(to_ask.items()))
+                await self._ask_new(to_ask, addresses)
                 self._update_switched(addresses)
             if self._switched:
                 await self._ask_all(addresses, occasion)
         if (warning := self.warning) is not None:
             self._warn(warning)
+
+    async def _ask_new(self, new: _Addresses, addresses: _Addresses) -> None:
+        """Asks the ``new`` addresses. A client that waits is held only while their answers may lead to a change."""
+        targets = list(new.items())
+        if self._loop.time() < self._holds_until_s:
+            known = [
+                (server, [at]) for server, found in addresses.items() for at in found if at not in new.get(server, ())
+            ]
+            if any(address not in self._silent for found in new.values() for address in found[:ADDRESSES_MAX]):
+                self._hold(HOLD_S)
+                # One answer from the present cluster ends the hold.
+                targets += known[:1]
+            elif known:
+                self._hold(0)
+        await self._ask(targets)
 
     async def _ask_all(self, addresses: _Addresses, occasion: _Occasion) -> None:
         """Asks each address of each server, and follows if that is allowed and all name the same new cluster."""
@@ -278,13 +303,19 @@ class BootstrapWatch:
     async def _ask(self, targets: Sequence[tuple[HostPort, Sequence[HostPort]]]) -> list[_Answer]:
         """Asks all servers at once, each at the first of the given addresses that responds; returns the answers."""
         answers: list[_Answer] = []
+        unanswered = list(targets)
 
         async def ask(server: HostPort, addresses: Sequence[HostPort]) -> None:
             try:
                 answer = await self._ask_server(server, addresses[:ADDRESSES_MAX])
             except BrokerUnavailable as error:
+                if error.cause != "timeout":
+                    unanswered.remove((server, addresses))
                 self._warn_of_failure(server, error)
                 return
+            unanswered.remove((server, addresses))
+            if answer.cluster_id == self._cluster_id and self._occasion < _Occasion.FIRST_CLIENT:
+                self._hold(0)
             if not answers:
                 deadline.reschedule(self._loop.time() + STRAGGLER_S)
             answers.append(answer)
@@ -294,6 +325,9 @@ class BootstrapWatch:
             async with asyncio.timeout(None) as deadline, asyncio.TaskGroup() as tasks:
                 for server, addresses in targets:
                     tasks.create_task(ask(server, addresses))
+        for server, addresses in unanswered:
+            self._silent.extend(addresses[:ADDRESSES_MAX])
+            self._warn(f"cannot ask bootstrap server {server} for its cluster id: no response at {addresses[0]}")
         return answers
 
     async def _ask_server(self, server: HostPort, addresses: Sequence[HostPort]) -> _Answer:
