@@ -12,7 +12,7 @@ does for the backend. `load` takes a file through these steps, each of which rep
 
 The other modules:
 
-    files that keys name    tls, cipher_suites, key_stores, jks, pkcs12, users
+    files that keys name    tls, file_patterns, cipher_suites, key_stores, jks, pkcs12, users
     reloads                 changes, weakening
     lists of the keys       keys, schema
     commands and library    cluster_arguments

@@ -81,7 +81,7 @@ class Ssl(Section):
     """TLS settings."""
 
     ca_file: FileOrInline | None = None
-    """Trusted certificate authorities, as PEM, DER, PKCS12 or JKS; for brokers, null trusts those of the system."""
+    """Trusted CAs, as PEM, DER, PKCS12 or JKS; may be a pattern. For brokers, null trusts those of the system."""
     ca_password_file: FileOrInline | None = None
     """File with the password of `ca_file`, if that is PKCS12 or JKS."""
     crl_file: File | None = None

@@ -12,13 +12,14 @@ import os
 import re
 import ssl
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from operator import attrgetter
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
 
 from tidegate.config.faults import ConfigError, Fault
+from tidegate.config.file_patterns import matching_files
 from tidegate.config.files import DefaultTrustStore, Inline, Source, file_error, read_secret
 from tidegate.config.sidecar import ClientAuth, Ssl
 
@@ -94,9 +95,14 @@ def server_context(files: Ssl, client_auth: ClientAuth) -> TlsContext:
 
 
 def files_of(files: Ssl) -> list[Path]:
-    """Return the files that a context is created from, to watch them for changes."""
+    """Return the files that a context is created from, to watch them for changes; this may list a folder."""
+    authorities: Sequence[Source | None] = [files.ca_file]
+    if files.ca_file is not None:
+        # The reload reports a pattern without a match.
+        with contextlib.suppress(ConfigError):
+            authorities = matching_files(files.ca_file, "ca_file")
     named = (
-        files.ca_file,
+        *authorities,
         files.ca_password_file,
         files.crl_file,
         files.cert_file,
@@ -112,7 +118,8 @@ def _load_common(context: TlsContext, files: Ssl) -> None:
         context.set_ciphers(":".join(files.cipher_suites))
     if files.ca_file is not None:
         try:
-            _load_authorities(context, files.ca_file, files.ca_password_file)
+            for file in matching_files(files.ca_file, "ca_file"):
+                _load_authorities(context, file, files.ca_password_file)
         except ConfigError as error:
             if not isinstance(files.ca_file, DefaultTrustStore):
                 raise

@@ -148,8 +148,8 @@ class Reloader:
         if file_states == self._file_states:
             self._unsettled = None
         elif file_states == self._unsettled:
-            names = sorted(str(file) for file, state in file_states.items() if self._file_states.get(file, ()) != state)
-            await self.reload(f"{', '.join(names)} changed" if names else "fewer files configured")
+            names = sorted({str(file) for file, _ in file_states.items() ^ self._file_states.items()})
+            await self.reload(f"{', '.join(names)} changed")
         else:
             self._unsettled = file_states
 

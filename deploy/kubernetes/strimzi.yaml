@@ -12,8 +12,8 @@
 #         - {resource: {type: topic, name: orders}, operations: [All]}
 #         - {resource: {type: group, name: orders}, operations: [Read]}
 secrets:
+  # Without items: while Strimzi replaces the CA's key, the brokers still use the former CA, which is in ca-DATE.crt.
   - name: my-cluster-cluster-ca-cert
-    items: [{key: ca.crt, path: ca.crt}]
   - name: orders                 # it has a ca.crt too, but that of the clients
     items: [{key: user.crt, path: user.crt}, {key: user.key, path: user.key}]
 config:
@@ -22,7 +22,7 @@ config:
     security:
       protocol: SSL
       ssl:
-        ca_file: /etc/tidegate/ca.crt
+        ca_file: /etc/tidegate/ca*.crt
         cert_file: /etc/tidegate/user.crt
         key_file: /etc/tidegate/user.key
   listeners:

@@ -6,16 +6,24 @@ import sys
 import pytest
 
 from tests.integration.secured_clients import round_trip
+from tests.support.certificates import Authority
 from tests.support.kafka.ports import HOST, free_ports
 from tests.unit.deploy.manifests import FOLDER, helm, manifests, pod
+from tidegate.config.load import load_sidecar
 
 
 @pytest.mark.kafka
 def test_values_for_strimzi_serve_a_cluster_with_mutual_tls(kafka, tmp_path, topic_name):
     user = kafka.authority.sign("tidegate")
+    # Strimzi has begun to replace the CA's key, and the brokers still have certificates of the former CA.
+    authorities = {"ca.crt": Authority(tmp_path, "new").ca_file, "ca-2027-01-31T08-00-00Z.crt": kafka.authority.ca_file}
     secrets = {
-        "my-cluster-cluster-ca-cert": {"ca.crt": kafka.authority.ca_file},
-        "orders": {"user.crt": user.cert_file, "user.key": user.key_file},
+        "my-cluster-cluster-ca-cert": authorities,
+        "orders": {
+            "ca.crt": Authority(tmp_path, "clients").ca_file,
+            "user.crt": user.cert_file,
+            "user.key": user.key_file,
+        },
     }
     port, admin, *nodes = free_ports(5)
     here = (
@@ -32,8 +40,10 @@ def test_values_for_strimzi_serve_a_cluster_with_mutual_tls(kafka, tmp_path, top
     for name, text in found["ConfigMap"]["data"].items():
         (tmp_path / name).write_text(text)
     for secret in (source["secret"] for source in mounted):
-        for item in secret["items"]:
+        for item in secret.get("items") or [{"key": key, "path": key} for key in secrets[secret["name"]]]:
             (tmp_path / item["path"]).symlink_to(secrets[secret["name"]][item["key"]])
+    pattern = load_sidecar(tmp_path / "sidecar.yaml").cluster.security.ssl.ca_file
+    assert {file.name: file.readlink() for file in tmp_path.glob(pattern.name)} == authorities
 
     command = [sys.executable, "-m", "tidegate", *container["args"]]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as sidecar:

@@ -40,8 +40,17 @@ from tidegate.sidecar.net.credentials.sasl import Credentials
 pytestmark = pytest.mark.kafka
 
 PAGE = ROOT / "docs/security.md"
-NAMES = ("api-key", "oauth", "iam", "scram", "strimzi", "jks", "librdkafka")
+NAMES = ("api-key", "oauth", "iam", "scram", "jks", "librdkafka")
 STARTS = dict(zip(NAMES, blocks("properties", PAGE, "Examples"), strict=True))
+PKCS12 = """security.protocol=SSL
+ssl.truststore.type=PEM
+ssl.truststore.location=ca.crt
+ssl.keystore.type=PKCS12
+ssl.keystore.location=user.p12
+ssl.keystore.password=${dir:.:user.password}
+config.providers=dir
+config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
+"""
 SECURITY = "org.apache.kafka.common.security"
 SCRAM_MODULE = f"{SECURITY}.scram.ScramLoginModule required"
 SCRAM = "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"
@@ -64,9 +73,9 @@ OF_JAVA = {
     "trust store without password": STARTS["jks"].replace("ssl.truststore.password=store-secret", ""),
     "cipher suites": STARTS["jks"] + "ssl.enabled.protocols=TLSv1.2,TLSv1.1\nssl.endpoint.identification.algorithm=\n"
     "ssl.cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
-    "store with authorities": STARTS["strimzi"].replace("user.p12", "crowded.p12"),
-    "allowed paths": STARTS["strimzi"].replace("dir:.:", "dir:<folder>:")
-    + "config.providers.dir.param.allowed.paths=<folder>",
+    "pkcs12 key store": PKCS12,
+    "store with authorities": PKCS12.replace("user.p12", "crowded.p12"),
+    "allowed paths": PKCS12.replace("dir:.:", "dir:<folder>:") + "config.providers.dir.param.allowed.paths=<folder>",
     "oauth of 4.1": STARTS["oauth"].partition("\\")[0] + ";\nsasl.oauthbearer.client.credentials.client.id=alice\n"
     "sasl.oauthbearer.client.credentials.client.secret=alice-secret",
 }
@@ -197,7 +206,7 @@ def test_start_of_the_page(name, secured, write, tmp_path):
 
 
 def test_other_commands_of_the_page(secured, write, tmp_path):
-    write(STARTS["strimzi"])
+    write(PKCS12)
     lines = [line for line in commands(PAGE)[1:] if line.startswith("tidegate ")]
     output = run_in_shell("\n".join(lines), secured, tmp_path)
     assert secured.tls_bootstrap in output

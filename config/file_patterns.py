@@ -1,0 +1,44 @@
+"""Finds the files of a name that may be a pattern, such as `ca*.crt`. Knows nothing of their contents."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from tidegate.config.files import DefaultTrustStore, Source, file_error
+from tidegate.config.redaction import is_content, is_file_name
+
+MATCHES_MAX: Final = 1000
+_WILDCARD: Final = re.compile(r"[*?]|\[.+\]")
+
+
+def matching_files(name: Source, key: str) -> list[Source]:
+    """Return the files that match as in a shell; just the name if it has no wildcard, or if a file has that very name.
+
+    Args:
+        key: the setting, which errors show instead of a name that may be a secret.
+
+    Raises:
+        ConfigError: a pattern matches no file, or more than `MATCHES_MAX`.
+    """
+    if not isinstance(name, Path) or isinstance(name, DefaultTrustStore):
+        return [name]
+    if not _WILDCARD.search(str(name)) or os.path.lexists(name):
+        return [name]
+    # A folder that exists is meant as written, even if its name has brackets.
+    folder = next(filter(os.path.isdir, name.parents), name.parent)
+    matches = (folder / match for match in glob.iglob(str(name.relative_to(folder)), root_dir=folder))
+    # Kubernetes removes the link to a Secret's key only after its target.
+    files = sorted(islice(filter(os.path.isfile, matches), MATCHES_MAX + 1))
+    if len(files) > MATCHES_MAX:
+        raise file_error(name, f"matches more than {MATCHES_MAX} files")
+    if not files:
+        is_path = is_file_name(str(name)) or (folder.name and not is_content(str(name)))
+        raise file_error(
+            name if is_path else key, "matches no file; check the pattern, and that its folder can be listed"
+        )
+    return [*files]
