@@ -6,6 +6,7 @@
     spring_kafka, quarkus_kafka      the settings of each of the application's clients, under Kafka's names
     clients                          which of them the sidecar takes
     own_prefixes                     whether a protocol that the framework does not read is for the same brokers
+    own_selection                    whether another framework's own selection of files settles the doubts
 
 Only what ordinary projects use is followed. Whatever else could set a value gives it a `doubt`, and a setting with a
 doubt is refused if it is needed. tests/differential/test_frameworks.py compares the results with the frameworks' own.

@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain, combinations
 from pathlib import Path
 from typing import Final
@@ -17,10 +18,20 @@ from tidegate.config.faults import ConfigError
 from tidegate.config.files import decode, read_bytes
 from tidegate.config.frameworks import quarkus_config, quarkus_kafka, spring_config, spring_kafka
 from tidegate.config.frameworks.application_yaml import Dialect, read_application_yaml
-from tidegate.config.frameworks.clients import OF_LOGIN, PLAIN_FILE, PROTOCOL, SERVERS, Client, Settings, choose
+from tidegate.config.frameworks.clients import (
+    OF_LOGIN,
+    PLAIN_FILE,
+    PROTOCOL,
+    SERVERS,
+    Client,
+    Reading,
+    Settings,
+    choose,
+)
 from tidegate.config.frameworks.command_line import assignments
 from tidegate.config.frameworks.other_frameworks import OtherFramework, find_other_framework
 from tidegate.config.frameworks.own_prefixes import is_secure, own_protocol
+from tidegate.config.frameworks.own_selection import read_as_selected
 from tidegate.config.frameworks.sources import FILES_MAX, SUFFIXES, Application, first, has_usual_name, listed
 
 log = logging.getLogger("tidegate.config")
@@ -62,27 +73,50 @@ def application_properties(
     application = Application(
         file=file, content=content, dialect=dialect, environment=environment, command=command, other_framework=other
     )
+    read = partial(_read, plain=plain, needs_servers=needs_servers, is_guess=dialect == "unknown" and other is None)
+    try:
+        reading = read(application)
+    except ConfigError:
+        if (selected := read_as_selected(application, read, needs_servers=needs_servers)) is None:
+            raise
+        reading = selected
+    if needs_servers and SERVERS not in reading.settings:
+        reading = read_as_selected(application, read, needs_servers=True) or reading
+    for warning in reading.warnings:
+        application.warn(warning)
+    return reading.settings
+
+
+def _read(application: Application, plain: Settings, *, needs_servers: bool, is_guess: bool) -> Reading:
+    """Return the settings of the first kind of clients that has any; raises `ConfigError` if they are in doubt.
+
+    Args:
+        plain: the file's properties, as a plain client would read them.
+        is_guess: nothing shows the framework.
+    """
+    warnings: list[str] = []
     # The later ones are the application's own keys. They count only if the framework is told nothing about Kafka.
     *candidates, (unknown,) = _whichever_options_count(application) or _candidates(application)
     for index, clients in enumerate(candidates):
         if any(SERVERS in each.settings or PROTOCOL in each.settings for each in clients):
-            found = choose(clients, needs_servers=needs_servers)
-            if PROTOCOL not in found and (index > 0 or dialect == "unknown"):
+            found = choose(clients, warnings.append, needs_servers=needs_servers)
+            if PROTOCOL not in found and (index > 0 or application.dialect == "unknown"):
                 _refuse_protocol(unknown)
             # Otherwise the protocol is certain, and the other keys may be those of a second cluster.
             others = [] if PROTOCOL in found else [each for own in candidates[index + 1 :] for each in own]
             ignored = _first_secure(each.settings.get(PROTOCOL) for each in (*others, unknown))
             if ignored and not _first_secure(each.settings.get(PROTOCOL) for each in clients):
-                log.warning("%s", ignored.fault(_MISPLACED))
-            if needs_servers and dialect == "unknown" and other is None:
+                warnings.append(str(ignored.fault(_MISPLACED)))
+            if needs_servers and is_guess:
                 _warn_of_guess(application, index, found)
-            return found
+            return Reading(found, warnings)
     # `client_settings` refuses what looks like a login in the wrong place.
-    choose(candidates[0], needs_servers=False)
+    choose(candidates[0], warnings.append, needs_servers=False)
     _refuse_protocol(unknown)
     if ignored := unknown.settings.get(PROTOCOL):
-        log.warning("%s", ignored.fault(_MISPLACED))
-    return {key: each for key, each in plain.items() if not re.match(r"%|spring\.", key) and key != SERVERS}
+        warnings.append(str(ignored.fault(_MISPLACED)))
+    found = {key: each for key, each in plain.items() if not re.match(r"%|spring\.", key) and key != SERVERS}
+    return Reading(found, warnings)
 
 
 def _warn_of_guess(application: Application, reading: int, found: Settings) -> None:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
@@ -13,8 +12,6 @@ from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.frameworks.sources import place, split, with_doubt
 from tidegate.config.values import parse_servers
-
-log = logging.getLogger("tidegate.config")
 
 Settings: TypeAlias = dict[str, Property]
 
@@ -42,7 +39,14 @@ class Client(NamedTuple):
     is_main: bool
 
 
-def choose(clients: Sequence[Client], *, needs_servers: bool) -> Settings:
+class Reading(NamedTuple):
+    """The brokers and the login by one way to read the files, and the warnings to log if that reading is used."""
+
+    settings: Settings
+    warnings: list[str]
+
+
+def choose(clients: Sequence[Client], warn: Callable[[str], None], *, needs_servers: bool) -> Settings:
     """Return the brokers and the login that the clients have in common.
 
     A client that lacks brokers or a login, while another has them, is taken to be unused.
@@ -60,7 +64,7 @@ def choose(clients: Sequence[Client], *, needs_servers: bool) -> Settings:
     login = logins[chosen]
     _refuse_doubts(login)
     servers, are_several = _servers(
-        clients, [each for each, own in zip(clients, logins, strict=True) if _values(own) == _values(login)]
+        clients, [each for each, own in zip(clients, logins, strict=True) if values_of(own) == values_of(login)]
     )
     for index, other in enumerate(logins):
         if (differing := _difference(other, login) or _difference(login, other)) is None:
@@ -71,10 +75,10 @@ def choose(clients: Sequence[Client], *, needs_servers: bool) -> Settings:
             raise ConfigError([differing.fault(reason)])
         if index in users:
             reason = "is that of one client, and is not used; to log in as that client, give the sidecar its own file"
-            log.warning("%s", differing.fault(reason))
+            warn(str(differing.fault(reason)))
             break
     if not login and (unused := next((each for each in clients[0].settings.values() if _is_unused(each)), None)):
-        log.warning("%s", unused.fault("has no effect, and nothing is secured; set security.protocol"))
+        warn(str(unused.fault("has no effect, and nothing is secured; set security.protocol")))
     found = {name: _followed(setting) for name, setting in login.items()}
     for client in clients:
         # Canonical names are tried only after the written name has failed, so the clients need not agree on them.
@@ -85,7 +89,7 @@ def choose(clients: Sequence[Client], *, needs_servers: bool) -> Settings:
         fault = _with_remedy(servers.doubt, "name the brokers with --bootstrap, or " + PLAIN_FILE)
         if needs_servers:
             raise ConfigError([fault])
-        log.warning("%s", servers.doubt)
+        warn(str(servers.doubt))
     elif servers:
         found[SERVERS] = servers
     return found
@@ -125,13 +129,14 @@ def _is_complete(login: Settings) -> bool:
     return JAAS_CONFIG in login or not protocol.startswith("SASL_")
 
 
-def _values(login: Settings) -> dict[str, str]:
+def values_of(login: Settings) -> dict[str, str]:
+    """Return the values in a form in which two logins can be compared."""
     values = {name: each.value.upper() if name == PROTOCOL else each.value for name, each in login.items()}
     return {PROTOCOL: "PLAINTEXT"} | values
 
 
 def _difference(one: Settings, other: Settings) -> Property | None:
-    ours, theirs = _values(one), _values(other)
+    ours, theirs = values_of(one), values_of(other)
     return next((each for name, each in one.items() if each.doubt or ours[name] != theirs.get(name)), None)
 
 

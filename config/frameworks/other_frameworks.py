@@ -9,6 +9,9 @@ from typing import Final, NamedTuple
 from tidegate.config.clients.properties import java_options
 from tidegate.config.frameworks.command_line import assignments
 
+MICRONAUT: Final = "Micronaut"
+HELIDON: Final = "Helidon"
+
 _NAMES: Final = "micronaut|helidon|ktor|grails"
 _KEY: Final = re.compile(
     rf"""^["']?({_NAMES})["']?[ \t]*[.:]|^[ \t]+({_NAMES})\.[^\s:=]*[ \t]*=|connector[.:= \t]+(helidon)-kafka""",
@@ -21,6 +24,7 @@ _VARIABLE: Final = re.compile(
 )
 """Not every name with such a prefix: SDKMAN sets `MICRONAUT_HOME` for all projects of a developer."""
 _SELECTS_PROFILES: Final = re.compile(r".*[._](environments|profile|env)", re.IGNORECASE)
+_GENERIC_OF_HELIDON: Final = re.compile(r"(?i:mp[._]config[._]profile)|config\.profile")
 _GOAL: Final = re.compile(r"(?<!\S)mn:run(?!\S)")
 
 
@@ -29,12 +33,14 @@ class OtherFramework(NamedTuple):
 
     Attributes:
         selections: the value of each variable and option that selects its profiles, with commas between the names.
-        files: the further files that its variables and options name.
+        generic_selections: the same for names that do not show the framework, such as `mp.config.profile`.
+        file_lists: the further files that each of its variables and options names, the strongest last.
     """
 
     name: str
     selections: tuple[str, ...]
-    files: tuple[str, ...] = ()
+    generic_selections: tuple[str, ...]
+    file_lists: tuple[tuple[str, ...], ...]
 
 
 def find_other_framework(
@@ -54,13 +60,18 @@ def find_other_framework(
     names = [_name(found) for found in map(_KEY.search, texts) if found]
     if not needs_key:
         names += [_name(found) for found, _ in variables]
-        names += ["Micronaut"] if _GOAL.search(" ".join(command)) else []
+        names += [MICRONAUT] if _GOAL.search(" ".join(command)) else []
     if not names:
         return None
     own = [(found[0], value) for found, value in variables if _name(found) == names[0]]
     selections = tuple(value for key, value in own if _SELECTS_PROFILES.fullmatch(key))
-    files = (name.strip() for key, value in own if key.lower().endswith("files") for name in value.split(","))
-    return OtherFramework(names[0], selections, tuple(files))
+    generic = tuple(value for key, value in settings if names[0] == HELIDON and _GENERIC_OF_HELIDON.fullmatch(key))
+    file_lists = tuple(_files(value) for key, value in own if key.lower().endswith("files"))
+    return OtherFramework(names[0], selections, generic, file_lists)
+
+
+def _files(value: str) -> tuple[str, ...]:
+    return tuple(re.sub("^file:(//)?", "", name.strip()) for name in value.split(",") if name.strip())
 
 
 def _name(found: re.Match[str]) -> str:

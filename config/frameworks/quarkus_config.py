@@ -10,14 +10,14 @@ import os
 import re
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from tidegate.config.clients.properties import Property
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import read_bytes
-from tidegate.config.frameworks.other_frameworks import OtherFramework
+from tidegate.config.frameworks.other_frameworks import HELIDON, OtherFramework
 from tidegate.config.frameworks.placeholders import Placeholders
 from tidegate.config.frameworks.sources import (
     ELSEWHERE,
@@ -58,10 +58,14 @@ def _mentions_brokers(file: Path) -> bool:
     return b"kafka" in content and b"bootstrap" in content
 
 
+def _in_any_format(folder: Path, stem: str) -> list[Path]:
+    return [file for suffix in SUFFIXES if os.path.isfile(file := folder / f"{stem}{suffix}")]
+
+
 class _Source:
     """A file, or variables; of two values, that with the higher ordinal counts."""
 
-    def __init__(self, ordinal: int, documents: list[Document], *, of_variables: bool = False) -> None:
+    def __init__(self, ordinal: float, documents: list[Document], *, of_variables: bool = False) -> None:
         self.ordinal = ordinal
         self.of_variables = of_variables
         self.document = {key: each for document in documents for key, each in document.items()}
@@ -84,7 +88,7 @@ class _Source:
 
 
 class _Found(NamedTuple):
-    ordinal: int
+    ordinal: float
     setting: Property
 
 
@@ -98,7 +102,11 @@ class Config:
         self._sources = self._load()
         self._profiles = self._selected()
         self._sources = self._load()
-        if application.other_framework and not self._is_confirmed(application.other_framework):
+        if application.other_framework and application.selected is not None:
+            # Only MicroProfile has keys with `%profile.`.
+            self._profiles = list(application.selected) if application.other_framework.name == HELIDON else []
+            self._sources = [*self._load(), *self._of_selection(application.other_framework, application.selected)]
+        elif application.other_framework and not self._is_confirmed(application.other_framework):
             self._profiles = []
             self._sources = sorted([*self._load(), *self._of_any_profile()], key=lambda source: -source.ordinal)
         if application.other_framework:
@@ -155,6 +163,30 @@ class Config:
         known = set(map(as_variable, of_files))
         ends = (name.removeprefix(start) for name in self.variables() if name.startswith(start))
         return [*of_files, *dict.fromkeys(end.lower().replace("_", ".") for end in ends if end not in known)]
+
+    def profile_sources(self) -> dict[str, str]:
+        """Map each profile that has files or keys to one of their places."""
+        main = self._application.file
+        found = {
+            key[1:].partition(".")[0]: place(setting)
+            for source in self._sources
+            for key, setting in source.document.items()
+            if key.startswith("%")
+        }
+        for profile in profiles_in(main.parent, self._stem):
+            if files := _in_any_format(main.parent, f"{self._stem}-{profile}"):
+                found[profile] = str(files[0])
+        return dict(islice(found.items(), FILES_MAX))
+
+    @property
+    def _stem(self) -> str:
+        """How the names of the profiles' files begin."""
+        application = self._application
+        return "application" if application.has_usual_name or self._is_listed else application.file.stem
+
+    @property
+    def _is_listed(self) -> bool:
+        return any(is_same(file, self._application.file) for file in self._application.listed_files())
 
     def _found(self, name: str) -> list[_Found]:
         found = [_Found(source.ordinal, setting) for source in self._sources if (setting := source.get(name))]
@@ -241,12 +273,40 @@ class Config:
                 if key.startswith("%"):
                     yield _Source(_OF_PROFILE, [doubted({key.partition(".")[2]: setting}, doubt)])
 
+    def _of_selection(self, framework: OtherFramework, profiles: tuple[str, ...]) -> Iterator[_Source]:
+        """Return the files of these profiles, and above them the files that the framework is told to read."""
+        application = self._application
+        own = application.file.parent
+        ranks: list[list[list[Document]]] = []
+        stems = [f"{self._stem}-{profile}" for profile in profiles if self._stem in ("application", "bootstrap")]
+        if self._is_listed and not application.has_usual_name:
+            stems.insert(0, "application")
+        for stem in stems:
+            ranks.append([application.read(file) for file in _in_any_format(own, stem)])
+            elsewhere = [] if is_same(own, Path("config")) else _in_any_format(Path("config"), stem)
+            ranks.append([application.read_unfollowed(file, None, ELSEWHERE) for file in elsewhere])
+        if framework.name == HELIDON:
+            # Unlike Quarkus, Helidon 3 prefers a key with `%profile.` to the profile's own file.
+            prefixes = tuple(f"%{profile}." for profile in profiles)
+            settings = (each for source in reversed(self._load()) for each in source.document.values())
+            keys = {each.key.partition(".")[2]: each for each in settings if each.key.startswith(prefixes)}
+            ranks.append([[doubted(keys, ELSEWHERE)]])
+        for file in application.listed_files():
+            if os.path.isfile(file) and file.suffix in SUFFIXES:
+                ranks.append([application.read(file)])
+            else:
+                application.warn(f"{file}: is not read; if it has brokers or a login, the sidecar lacks them")
+        for rank, files in enumerate(ranks):
+            yield from (_Source(_OF_PROFILE + rank / len(ranks), documents) for documents in files)
+
     def _further_files(self, framework: OtherFramework) -> Iterator[_Source]:
         """Return the files that a framework is told to read, and the neighbours in its own formats, with doubts."""
         application = self._application
         main = application.file
         reason = f"is in a file that {framework.name} may read too, which is not followed; to use that file, name it"
-        named = [Path(re.sub("^file:(//)?", "", name)) for name in framework.files]
+        named = [Path(name) for names in framework.file_lists for name in names]
+        if application.selected is not None:
+            named = [file for file in named if file.suffix not in SUFFIXES]
         beside = [
             file
             for file in (listed(main.parent) if application.has_usual_name else ())

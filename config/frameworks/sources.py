@@ -57,6 +57,7 @@ class Application:
         command: the arguments of the program that is run, if any.
         passed_on: those of the `profile_options` that are assumed to reach the application; None if that is open.
         other_framework: the project is evidently neither Spring Boot's nor Quarkus's, whatever the `dialect`.
+        selected: the profiles that the other framework is assumed to use, the strongest last; None if that is open.
         default_profiles: those of Quarkus if nothing selects any.
         warnings: those that have been logged.
     """
@@ -68,6 +69,7 @@ class Application:
     command: Sequence[str] = ()
     passed_on: Sequence[Property] | None = None
     other_framework: OtherFramework | None = None
+    selected: tuple[str, ...] | None = None
     default_profiles: tuple[str, ...] = ("prod",)
     warnings: set[str] = field(default_factory=set)
 
@@ -95,6 +97,15 @@ class Application:
         folder = folder.parent.parent / "test" / "resources"
         files = [file for file in (*listed(folder), *listed(folder / "config")) if has_usual_name(file)]
         return [document for file in files[:FILES_MAX] for document in self.read_unfollowed(file, None, ELSEWHERE)]
+
+    def listed_files(self) -> list[Path]:
+        """Return the files that another framework is told to read; the file's folder stands for the class path."""
+        lists = self.other_framework.file_lists if self.other_framework else ()
+        return [
+            self.file.parent / found[1] if (found := re.fullmatch("classpath:/*(.*)", name)) else Path(name)
+            for names in lists
+            for name in names[:FILES_MAX]
+        ]
 
     def read(self, file: Path, suffix: str | None = None) -> list[Document]:
         """Return the documents of a file, the first one first; none if it does not exist."""

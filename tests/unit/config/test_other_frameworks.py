@@ -11,6 +11,10 @@ from tidegate.config.load import from_arguments
 MAIN = "application.yml"
 PROD = "application-prod.yml"
 DEV = "application-dev.yml"
+TEST = "application-test.yml"
+K8S = "application-k8s.yml"
+ENVIRONMENTS = "MICRONAUT_ENVIRONMENTS"
+FILES = "MICRONAUT_CONFIG_FILES"
 PROPERTIES = "application.properties"
 MICRONAUT = "micronaut:\n  application:\n    name: orders\n"
 TLS = "kafka:\n  security:\n    protocol: SSL\n"
@@ -22,6 +26,10 @@ def kafka(host):
 
 UNKNOWN = {MAIN: kafka("local"), PROD: kafka("prod")}
 OF_MICRONAUT = UNKNOWN | {MAIN: MICRONAUT + kafka("local")}
+LOCAL = {MAIN: MICRONAUT + kafka("local")}
+NO_KAFKA = "logger:\n  level: debug\n"
+HELIDON = "mp.messaging.incoming.a.connector=helidon-kafka\n"
+PROFILED = "kafka.bootstrap.servers=local\n%prod.kafka.bootstrap.servers=prod\n"
 
 
 @pytest.fixture
@@ -29,7 +37,7 @@ def run(tmp_path, monkeypatch):
     """Saves files, sets the variables among them, and returns the cluster for the first file."""
     monkeypatch.chdir(tmp_path)
     for name in os.environ:
-        if name.startswith(("SPRING_", "QUARKUS_", "MICRONAUT_", "KAFKA_", "JAVA_OPTS")):
+        if name.startswith(("SPRING_", "QUARKUS_", "MICRONAUT_", "MP_", "KUBERNETES_", "KAFKA_", "JAVA_OPTS")):
             monkeypatch.delenv(name)
 
     def cluster(files, command="", bootstrap=None):
@@ -66,7 +74,7 @@ def host(cluster):
         (UNKNOWN | {DEV: MICRONAUT}, "", f"{PROD}:3", "Micronaut"),
         ({MAIN: MICRONAUT, DEV: kafka("dev")}, "", f"{DEV}:3", "Micronaut"),
         ({MAIN: MICRONAUT + kafka("${host}") + "host: a", PROD: "host: b"}, "", f"{PROD}:1", "Micronaut"),
-        ({PROPERTIES: "micronaut.server.port=1\nkafka.bootstrap.servers=a", DEV: kafka("b")}, "", DEV, "Micronaut"),
+        ({PROPERTIES: "kafka.bootstrap.servers=a", DEV: kafka("b"), ENVIRONMENTS: "dev"}, "", DEV, "Micronaut"),
         (UNKNOWN | {MAIN: "ktor:\n  development: true\n" + kafka("local")}, "", f"{PROD}:3", "Ktor"),
         (
             {
@@ -129,6 +137,93 @@ def test_neighbour_with_other_login_is_refused(run):
 def test_settled_brokers_need_no_warning(run, files, expected, caplog):
     assert host(run(files)) == expected
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    ("files", "command", "expected"),
+    [
+        (OF_MICRONAUT | {K8S: NO_KAFKA, ENVIRONMENTS: "k8s,prod"}, "", "prod"),
+        (OF_MICRONAUT | {K8S: NO_KAFKA}, "java -Dmicronaut.environments=prod,k8s", "prod"),
+        (OF_MICRONAUT | {DEV: kafka("dev"), ENVIRONMENTS: "dev,prod"}, "", "prod"),
+        (LOCAL | {"application-staging.yml": NO_KAFKA, DEV: kafka("dev"), ENVIRONMENTS: "staging"}, "", "local"),
+        ({"b.yml": kafka("b"), "a.yml": kafka("a"), FILES: "a.yml,file:b.yml"}, "", "b"),
+        ({PROD: ""} | OF_MICRONAUT | {FILES: f"{MAIN},classpath:{PROD}"}, "", "prod"),
+        ({PROPERTIES: HELIDON + PROFILED + "mp.config.profile=prod"}, "", "prod"),
+        ({PROPERTIES: HELIDON + PROFILED + "mp.config.profile=dev", "MP_CONFIG_PROFILE": "prod"}, "", "prod"),
+        ({PROPERTIES: HELIDON + PROFILED}, "java -Dmp.config.profile=prod", "prod"),
+        (
+            {
+                "microprofile-config.properties": HELIDON + "mp.config.profile=prod",
+                "microprofile-config-prod.properties": "kafka.bootstrap.servers=prod",
+            },
+            "",
+            "prod",
+        ),
+    ],
+)
+def test_own_selection_settles_the_brokers(run, files, command, expected, caplog):
+    assert host(run(files, command)) == expected
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize("bootstrap", [None, "named"])
+def test_own_selection_settles_the_login(run, bootstrap):
+    files = LOCAL | {PROD: TLS, K8S: NO_KAFKA, ENVIRONMENTS: "k8s,prod"}
+    assert run(files, bootstrap=bootstrap).security.protocol == "SSL"
+
+
+def test_named_brokers_need_no_agreement(run):
+    cluster = run(OF_MICRONAUT | {TEST: TLS}, bootstrap="named")
+    assert (host(cluster), cluster.security.protocol) == ("named", "PLAINTEXT")
+
+
+@pytest.mark.parametrize(
+    ("files", "command"),
+    [
+        (OF_MICRONAUT | {K8S: TLS, ENVIRONMENTS: "k8s,prod"}, ""),
+        (OF_MICRONAUT | {K8S: "a: [", ENVIRONMENTS: "k8s,prod"}, ""),
+        (OF_MICRONAUT | {DEV: kafka("dev"), ENVIRONMENTS: "prod,dev,prod"}, ""),
+        (OF_MICRONAUT | {"MP_CONFIG_PROFILE": "prod"}, ""),
+        (LOCAL | {TEST: kafka("test"), "application.toml": "kafka.bootstrap.servers = 'a'"}, ""),
+        (LOCAL | {"application-test.properties": "kafka.bootstrap.servers=test"}, "./gradlew test"),
+        ({PROPERTIES: PROFILED + "micronaut.a=b", K8S: NO_KAFKA, ENVIRONMENTS: "k8s,prod"}, ""),
+        ({"b.yml": kafka("b"), "a.yml": kafka("a"), FILES: "b.yml,a.yml"}, ""),
+        ({"b.yml": kafka("b"), "a.yml": kafka("a"), MAIN: TLS, FILES: "a.yml,b.yml"}, ""),
+        (
+            {
+                PROPERTIES: HELIDON + PROFILED + "mp.config.profile=prod",
+                "application-prod.properties": "kafka.bootstrap.servers=a",
+            },
+            "",
+        ),
+        ({"b.yml": kafka("b"), "a.yml": TLS, FILES: "a.yml,b.yml"}, ""),
+        ({"b.yml": kafka("b"), "a.yml": kafka("a"), FILES: "a.yml,b.yml"}, "java -Dmicronaut.config.files=a.yml"),
+        ({PROPERTIES: HELIDON + PROFILED + "mp.config.profile=prod", "MP_CONFIG_PROFILE": "dev"}, ""),
+        ({PROPERTIES: HELIDON + PROFILED, "MP_CONFIG_PROFILE": "prod"}, "java -Dmp.config.profile=dev"),
+        ({PROPERTIES: HELIDON + PROFILED, "MP_CONFIG_PROFILE": "k8s,prod"}, ""),
+        ({PROPERTIES: HELIDON + PROFILED.replace("prod", "dev")}, "java -Dmp.config.profile=$STAGE"),
+    ],
+)
+def test_selection_that_may_lead_elsewhere_is_refused(run, files, command):
+    with pytest.raises(ConfigError, match=r"Micronaut|Helidon"):
+        run(files, command)
+
+
+@pytest.mark.parametrize(
+    ("files", "place"),
+    [
+        (LOCAL | {TEST: kafka("test"), DEV: NO_KAFKA}, TEST),
+        (LOCAL | {TEST: TLS}, TEST),
+        ({PROPERTIES: "micronaut.server.port=1\nkafka.bootstrap.servers=local", DEV: kafka("dev")}, DEV),
+        ({PROPERTIES: HELIDON + PROFILED.replace("prod", "dev")}, f"{PROPERTIES}:3"),
+        (LOCAL | {DEV: NO_KAFKA, K8S: kafka("k8s"), ENVIRONMENTS: "dev", "KUBERNETES_SERVICE_HOST": "a"}, K8S),
+    ],
+)
+def test_unselected_neighbour_is_a_warning(run, files, place, caplog):
+    cluster = run(files)
+    assert (host(cluster), cluster.security.protocol) == ("local", "PLAINTEXT")
+    (warning,) = caplog.messages
+    assert warning.startswith(f"{place}: would change the brokers or the login")
 
 
 def test_broken_neighbour_is_a_warning(run, caplog):

@@ -1,0 +1,91 @@
+"""Settles the doubts about another framework's files, if its own selection leads where the rules of Quarkus do.
+
+The selection is only approximated, so it never decides alone. Nor do the rules of Quarkus, which assume `prod`.
+Knows nothing of how a file is read, except that `Application.selected` makes the reader follow a selection.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Final, TypeAlias
+
+from tidegate.config.faults import ConfigError
+from tidegate.config.frameworks.clients import SERVERS, Reading, values_of
+from tidegate.config.frameworks.other_frameworks import HELIDON, MICRONAUT, OtherFramework
+from tidegate.config.frameworks.quarkus_config import Config
+from tidegate.config.frameworks.sources import Application
+
+Reader: TypeAlias = Callable[[Application], Reading]
+
+_NAMES: Final = re.compile(r"[\w\s,.-]*")
+_DEDUCED_IN_KUBERNETES: Final = ("k8s", "cloud")
+"""Micronaut may add these environments by itself, depending on its version and the application's code."""
+
+
+def read_as_selected(application: Application, read: Reader, *, needs_servers: bool) -> Reading | None:
+    """Return the brokers and the login on which Quarkus's rules and each selection agree; None if they do not."""
+    framework = application.other_framework
+    if framework is None or len(set(framework.file_lists)) > 1:
+        return None
+    try:
+        selections = _selections(application, framework)
+        if not selections:
+            return None
+        found = read(replace(application, other_framework=None))
+        readings = [read(replace(application, selected=names)) for names in selections]
+    except ConfigError:
+        return None
+    differing = {name for reading in readings for name in _differences(found, reading)}
+    if differing - {SERVERS} or (needs_servers and (differing or SERVERS not in found.settings)):
+        return None
+    warnings = [*found.warnings, *_warnings_of_others(application, framework, selections[0], read, readings[0])]
+    if differing:
+        warnings.append(f"{application.file}: its brokers depend on {framework.name}'s environment, and are not used")
+    return Reading({name: each for name, each in found.settings.items() if name not in differing}, warnings)
+
+
+def _selections(application: Application, framework: OtherFramework) -> list[tuple[str, ...]]:
+    """Return each list of profiles that may be active, its strongest last; none if a name is not known."""
+    texts = [*framework.selections, *framework.generic_selections]
+    if framework.name == HELIDON and not texts:
+        in_file = Config(replace(application, selected=())).get("mp.config.profile")
+        if in_file and in_file.doubt:
+            return []
+        texts = [in_file.value] if in_file else []
+    if not all(map(_NAMES.fullmatch, texts)):
+        return []
+    selections = []
+    for text in texts or [""]:
+        # Helidon has only one profile, so a comma is a part of its name.
+        names = [text] if framework.name == HELIDON else [name.strip() for name in text.split(",")]
+        selections.append(tuple(dict.fromkeys(filter(None, (*names, application.named_profile)))))
+    if application.runs_tests:
+        selections += [("test", *names) for names in selections if "test" not in names]
+    return selections
+
+
+def _warnings_of_others(
+    application: Application, framework: OtherFramework, selected: tuple[str, ...], read: Reader, found: Reading
+) -> Iterator[str]:
+    """Name the profiles that would change the result, and that the application may select unseen."""
+    is_in_kubernetes = framework.name == MICRONAUT and "KUBERNETES_SERVICE_HOST" in application.environment
+    for profile, source in Config(replace(application, selected=())).profile_sources().items():
+        if profile in selected or (selected and not (is_in_kubernetes and profile in _DEDUCED_IN_KUBERNETES)):
+            continue
+        try:
+            if not _differences(found, read(replace(application, selected=(profile, *selected)))):
+                continue
+        except ConfigError:
+            verb = "may"
+        else:
+            verb = "would"
+        yield (
+            f"{source}: {verb} change the brokers or the login, but nothing that the sidecar sees selects {profile}; "
+            f"if {framework.name} uses that profile, name its file, or a plain properties file"
+        )
+
+
+def _differences(one: Reading, other: Reading) -> set[str]:
+    return {name for name, _ in values_of(one.settings).items() ^ values_of(other.settings).items()}
