@@ -28,7 +28,7 @@ NET = "tidegate.sidecar.net"
 def impatient(monkeypatch):
     """No timeout of a close is long enough."""
     monkeypatch.setattr(f"{NET}.tls.SHUTDOWN_TIMEOUT_S", 0.001)
-    monkeypatch.setattr(f"{NET}.brokers.upstream.CLOSE_TIMEOUT_S", 0.001)
+    monkeypatch.setattr(f"{NET}.brokers.forwarding.upstream.CLOSE_TIMEOUT_S", 0.001)
     monkeypatch.setattr(f"{NET}.clients.ending.LINGER_S", 0.05)
     monkeypatch.setattr(f"{NET}.clients.connection.STUCK_S", 0.05)
     monkeypatch.setattr(f"{NET}.clients.drain.RESPONSES_TIMEOUT_S", 0.01)
