@@ -39,7 +39,13 @@ _DISTRUST: Final = frozenset({"UNKNOWN_CA", "BAD_CERTIFICATE", "CERTIFICATE_UNKN
 
 
 class ClientProtocol(asyncio.Protocol):
-    """The protocol of an accepted connection."""
+    """The protocol of an accepted connection.
+
+    Attributes:
+        transport: None until ``connection_made``.
+    """
+
+    transport: asyncio.Transport | None = None
 
     def awaits_first_response(self) -> bool:
         """Whether it is open and has had no response."""
@@ -81,6 +87,7 @@ class Acceptor:
         self._on_tls_failed = on_tls_failed
         self._lack_of_files = lack_of_files
         self._handshakes: dict[asyncio.Task[Any], str] = {}
+        self._protocols: dict[asyncio.Task[Any] | None, ClientProtocol] = {}
         self._ports: dict[socket.socket, asyncio.TimerHandle | None] = {}
         self._must_wait: dict[socket.socket, Callable[[], bool]] = {}
         self._new: dict[socket.socket, deque[tuple[ClientProtocol, float]]] = {}
@@ -118,7 +125,10 @@ class Acceptor:
         for bound in list(self._ports):
             self.stop(bound)
         for task in self._handshakes:
-            task.cancel()
+            protocol = self._protocols.get(task)
+            # A task outlives `connection_made` briefly. Cancelled then, uvloop would never call `connection_lost`.
+            if protocol is None or protocol.transport is None:
+                task.cancel()
 
     def _accept(self, bound: socket.socket, factory: Factory) -> None:
         room = self._room(bound, asyncio.get_running_loop().time())
@@ -162,6 +172,7 @@ class Acceptor:
 
     def _make_protocol(self, bound: socket.socket, factory: Factory) -> ClientProtocol:
         arrival = factory()
+        self._protocols[asyncio.current_task()] = arrival
         new = self._new.setdefault(bound, deque(maxlen=FIRST_RESPONSES_MAX))
         new.append((arrival, asyncio.get_running_loop().time()))
         return arrival
@@ -187,6 +198,7 @@ class Acceptor:
 
     def _handshake_ended(self, connection: socket.socket, task: asyncio.Task[Any]) -> None:
         del self._handshakes[task]
+        self._protocols.pop(task, None)
         if task.cancelled():
             # A task cancelled before its first step cannot do this itself.
             connection.close()
