@@ -85,7 +85,7 @@ def obstacle_of(cluster: Cluster, node_id: NodeId) -> str | None:
     if broker is None or not broker.up:
         return None
     if node_id in obstacles.refused_logins:
-        return f"the sidecar cannot log in: {obstacles.refused_logins[node_id]}; correct cluster.security"
+        return f"the sidecar cannot log in: {obstacles.refused_logins[node_id]}"
     if node_id in obstacles.misdirected:
         return MISDIRECTED
     if not broker.positions:
