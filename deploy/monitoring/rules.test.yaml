@@ -39,6 +39,19 @@ tests:
           - labels: 'ALERTS{alertname="TidegateGuaranteeReduced", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464"}'
             value: 1
 
+  - name: TidegateNewConnectionsFail
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_brokers_failing_new_connections{job="kafka-sidecar", instance="app-1:9464"}', values: "0 1 3x5 0"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 6m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateNewConnectionsFail", alertstate="firing", severity="critical", job="kafka-sidecar", instance="app-1:9464"}'
+            value: 1
+      - {eval_time: 8m, expr: 'ALERTS{alertstate="firing"}'}
+
   - name: TidegateBrokerDown
     interval: 1m
     input_series:
@@ -249,6 +262,19 @@ tests:
         expr: ALERTS{alertstate="firing"}
         exp_samples:
           - labels: 'ALERTS{alertname="TidegateCertificateEnds", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", file="own.pem"}'
+            value: 1
+
+  - name: TidegateBrokerCertificateEnds
+    interval: 1m
+    input_series:
+      - {series: 'tidegate_broker_certificate_expiration_timestamp_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "3600x9"}
+      - {series: 'tidegate_broker_certificate_ending{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "0 0 1x7"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'ALERTS{alertstate="firing"}'}
+      - eval_time: 3m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBrokerCertificateEnds", alertstate="firing", severity="warning", job="kafka-sidecar", instance="app-1:9464", node_id="1"}'
             value: 1
 
   - name: TidegateReloadRefused

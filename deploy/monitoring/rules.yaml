@@ -93,6 +93,16 @@ groups:
             Clients are served, but a read may miss a recent change. /readyz gives the reason. Often the sidecar's login
             lacks Describe on the cluster, or no controller is active.
 
+      - alert: TidegateNewConnectionsFail
+        expr: tidegate_brokers_failing_new_connections > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "New connections from {{ $labels.instance }} fail at {{ $value }} of the brokers."
+          description: >-
+            Open connections still work, so do not restart the sidecar or its application. /readyz and the log give the
+            cause, such as a CA that does not fit, a rejected certificate or password, or a connection limit.
+
       - alert: TidegateBrokerDown
         # The range also catches a broker that keeps crashing soon after its start.
         expr: max_over_time(instance_node:tidegate_broker_down:bool[2m]) > 0
@@ -272,6 +282,19 @@ groups:
           description: >-
             Replace the file; the sidecar reloads it by itself. If your certificates are valid for only hours or days,
             lower the limit of this alert.
+
+      - alert: TidegateBrokerCertificateEnds
+        # The sidecar applies the limit: seven days or a tenth of the certificate's lifetime, whichever is less.
+        expr: tidegate_broker_certificate_expiration_timestamp_seconds - time() and tidegate_broker_certificate_ending > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The certificate of broker {{ $labels.node_id }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
+          description: >-
+            From its expiry on, no new connection to this broker succeeds. Renew the certificate, and have the broker load
+            it; the sidecar notices that within ten minutes.
 
       - alert: TidegateReloadRefused
         # Sidecars up to 0.6.0 lack the gauge, so their alert lasts for 15 minutes after each refusal. A sidecar that

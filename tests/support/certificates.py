@@ -68,7 +68,7 @@ class Authority:
         ips: Sequence[str] = (LOOPBACK,),
         names: Sequence[str] = (),
         uris: Sequence[str] = (),
-        age_days: int = 0,
+        age_days: float = 0,
     ) -> Identity:
         """Signs a certificate with the subject ``CN=name`` for these addresses, host names and URIs."""
         self._serial += 1
@@ -101,7 +101,7 @@ class Authority:
         return crl_file
 
     def _builder(
-        self, subject: x509.Name, key: ec.EllipticCurvePrivateKey, serial: int, age_days: int = 0
+        self, subject: x509.Name, key: ec.EllipticCurvePrivateKey, serial: int, age_days: float = 0
     ) -> x509.CertificateBuilder:
         now = datetime.now(UTC) - timedelta(days=age_days)
         return (

@@ -172,6 +172,7 @@ def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
     return Group(
         *_warnings(brokers),
         Text(_readiness(readiness)),
+        *_down(brokers, readiness.get("reasons", [])),
         Text(f"{_head(head)}; {len(sessions)} session{'s' * (len(sessions) != 1)}"),
         _table("Brokers", list(map(_broker_cells, brokers)), _BROKER_COLUMNS, "none known yet", rows_max),
         *([Text(_RELATIVE)] if any(row.get("lag_relative") for row in brokers) else []),
@@ -212,7 +213,8 @@ def _readiness(readiness: Row) -> str:
 
 
 def _warnings(brokers: Sequence[Row]) -> list[Text]:
-    """Returns lines about the brokers whose clients may miss changes, whatever the guarantee is."""
+    """Returns lines about the brokers whose clients fail or may miss changes, whatever the guarantee is."""
+    failing = [row.get("node_id") for row in brokers if row.get("new_connections_fail")]
     given_up = [row.get("node_id") for row in brokers if row.get("given_up")]
     responding = [row for row in brokers if row.get("visible_offset") is not None]
     fenced = [row.get("node_id") for row in responding if row.get("state") == "fenced"]
@@ -223,11 +225,26 @@ def _warnings(brokers: Sequence[Row]) -> list[Text]:
     return [
         Text(f"broker{'s' * (len(node_ids) > 1)} {_cell(node_ids)} {condition}", style="bold yellow")
         for node_ids, condition in (
+            (failing, "up, but new connections fail"),
             (given_up, "given up: acknowledged changes may be missing there"),
             (fenced, "fenced by the controllers, but still responding"),
             ([row.get("node_id") for row in late], behind),
         )
         if node_ids
+    ]
+
+
+def _down(brokers: Sequence[Row], reasons: Sequence[str]) -> list[Text]:
+    """Returns a line for each cause for which brokers are down, unless the reasons have that cause already."""
+    by_cause: dict[str, list[Any]] = {}
+    for row in brokers:
+        cause = row.get("reason")
+        is_down = row.get("state") != "up" and not row.get("new_connections_fail")
+        if cause and is_down and not any(cause in reason for reason in reasons):
+            by_cause.setdefault(cause, []).append(row.get("node_id"))
+    return [
+        Text(f"broker{'s' * (len(node_ids) > 1)} {_cell(node_ids)} down: {cause}")
+        for cause, node_ids in list(by_cause.items())[:NAMED_MAX]
     ]
 
 

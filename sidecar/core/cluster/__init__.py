@@ -12,6 +12,7 @@ applies the rules below, and publishes a new view.
     how late a broker is       lateness
     whether it has a write     checks
     what users are told        support, guarantee, error_names
+    what a new client meets    new_connections, certificate_expiry
     for the commands           survey, catching_up
     identifiers                ids
 """

@@ -25,7 +25,7 @@ from prometheus_client.utils import floatToGoString
 from tidegate.builds import running_build
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import Guarantee
-from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, is_bootstrap
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, UNLISTED, NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.lateness.delays import BUCKETS_MS
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.routing.writes.write_barrier import Cause
@@ -92,6 +92,7 @@ class SidecarCollector(Collector):
         yield self._delays()
         yield from self._head()
         yield from self._connections()
+        yield from self._health()
         yield from self._counts()
         yield from self._consistency_states()
         yield from self._times()
@@ -161,7 +162,11 @@ class SidecarCollector(Collector):
         yield _by_node(
             "broker_probe_age_seconds",
             "Time since the broker's last response to a probe.",
-            {str(node_id): (now_ms - at_ms) / 1000 for node_id, at_ms in sorted(cluster.probed_ms.items())},
+            {
+                str(node_id): (now_ms - at_ms) / 1000
+                for node_id, at_ms in sorted(cluster.probed_ms.items())
+                if not self._is_former_stand_in(node_id)
+            },
         )
 
     def _membership(self) -> Iterator[Metric]:
@@ -220,7 +225,9 @@ class SidecarCollector(Collector):
         yield _gauge("sessions", "Tracked sessions.", [len(self._core.sessions)])
         yield _gauge("client_connections", "Open client connections.", [counters.client_connections])
         known = set(reports.known_brokers(self._core.cluster))
-        connections = sorted(counters.broker_connections.items())
+        connections = sorted(
+            each for each in counters.broker_connections.items() if not self._is_former_stand_in(each[0])
+        )
         yield _by_node(
             "broker_connections",
             "Open connections to the broker, of clients and of the sidecar itself.",
@@ -237,9 +244,39 @@ class SidecarCollector(Collector):
             facts.certificates,
         )
 
+    def _health(self) -> Iterator[Metric]:
+        health = self._facts.health
+        yield _gauge(
+            "brokers_failing_new_connections",
+            "Brokers to which new connections fail although their probe works.",
+            [len(health.trial_faults)],
+        )
+        yield _by_node(
+            "broker_certificate_expiration_timestamp_seconds",
+            "When the certificate of the broker's newest TLS handshake ends.",
+            {str(node_id): ends_s for node_id, ends_s in health.certificate_ends_s.items()},
+        )
+        yield _by_node(
+            "broker_certificate_ending",
+            "Whether that certificate has less than seven days and less than a tenth of its lifetime left.",
+            {str(node_id): int(node_id in health.ending_certificates) for node_id in health.certificate_ends_s},
+        )
+
+    def _is_former_stand_in(self, node_id: int) -> bool:
+        """Returns whether this is the made-up id of a bootstrap server that no longer stands in for the brokers."""
+        if not is_bootstrap(NodeId(node_id)):
+            return False
+        cluster = self._core.cluster
+        # The server stays watched until the next discovery, which an idle sidecar puts off.
+        return node_id not in cluster.members.addresses or not all(map(is_bootstrap, cluster.logged_in))
+
+    def _given_up_label(self, node_id: int) -> str:
+        """A write that left early must stay counted, also if the brokers were not known at that time."""
+        return str(UNLISTED if self._is_former_stand_in(node_id) else node_id)
+
     def _counts(self) -> Iterator[Metric]:
         counters = self._counters
-        nodes = sorted(self._core.cluster.view.brokers)
+        nodes = sorted(node_id for node_id in self._core.cluster.view.brokers if not self._is_former_stand_in(node_id))
         gated = sorted(GATED_READS)
         yield _counter(
             "requests",
@@ -272,7 +309,7 @@ class SidecarCollector(Collector):
         yield _counter(
             "write_barrier_given_up",
             "Responses to metadata writes that did not wait for the broker to catch up.",
-            {"node_id": str, "cause": _one_of(_GIVEN_UP)},
+            {"node_id": self._given_up_label, "cause": _one_of(_GIVEN_UP)},
             counters.given_up,
             zeros=product(nodes, sorted(_GIVEN_UP)),
         )
@@ -280,7 +317,7 @@ class SidecarCollector(Collector):
             "probe_failures",
             "Failed probes and probe connections.",
             {"node_id": str, "cause": _one_of(CAUSES)},
-            counters.probe_failures,
+            {key: count for key, count in counters.probe_failures.items() if not self._is_former_stand_in(key[0])},
         )
         yield _counter(
             "connections_opened", "Opened connections, by side.", {"side": str}, counters.opened, zeros=SIDES

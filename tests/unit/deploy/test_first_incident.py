@@ -13,7 +13,10 @@ from tests.support.monitoring import EVER_FIRED, STARTED, backend_admin, check_q
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar_app import serving
 from tests.support.waiting import until
+from tests.unit.sidecar.security.secured import to_cluster
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.sidecar import Ssl
+from tidegate.config.tls import server_context
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
 
 pytestmark = [pytest.mark.ci, pytest.mark.xdist_group("incidents")]
@@ -27,6 +30,8 @@ INCIDENTS = {
     "Down": ("up", "0x40", 2),
     "NotReady": ("tidegate_ready", "0x40", 2),
     "GuaranteeReduced": ("tidegate_guarantee", "0.5x40", 6),
+    "NewConnectionsFail": ("tidegate_brokers_failing_new_connections", "3x40", 6),
+    "BrokerCertificateEnds": ("tidegate_broker_certificate_ending", ONCE, 2),
     "BrokerDown": ("tidegate_broker_up", "0x40", 7),
     "BrokerFlapping": ("tidegate_broker_up", "0 1 0 1 0 1x35", 5),
     "BrokerFenced": ("tidegate_broker_fenced", ONCE, 6),
@@ -55,11 +60,15 @@ INCIDENTS = {
 
 @pytest.fixture(scope="module")
 def new_sidecar(tmp_path_factory):
-    own = Authority(tmp_path_factory.mktemp("tls")).sign("own")
+    authority = Authority(tmp_path_factory.mktemp("tls"))
+    own = authority.sign("own")
     listener = {"security": {"protocol": "SSL", "ssl": {"cert_file": own.both_file}}}
 
     async def first_scrape():
-        async with FakeCluster(3) as cluster, serving(str(cluster.brokers[1].address), listener=listener) as sidecar:
+        async with (
+            FakeCluster(3, tls=server_context(Ssl(cert_file=own.both_file), "none")) as cluster,
+            serving(str(cluster.brokers[1].address), listener=listener, cluster=to_cluster(authority)) as sidecar,
+        ):
             return await scrape_when_full(sidecar)
 
     return asyncio.run(first_scrape())

@@ -119,14 +119,16 @@ function showReadiness({ ready, guarantee, reasons }, brokers, head) {
   // A fenced broker that does not respond has no clients, as during a restart.
   const fenced = brokers.filter((broker) => broker.state === "fenced" && broker.visible_offset !== null);
   const late = brokers.filter((broker) => broker.state === "up" && !broker.given_up && broker.lag_ms >= FAR_BEHIND_MS);
+  const failing = brokers.filter((broker) => broker.new_connections_fail);
   if (!ready) showState("Not ready", "bad");
+  else if (failing.length) showState("New connections fail", "bad");
   else if (guarantee !== "full") showState(`Guarantee ${guarantee}`, guarantee === "degraded" ? "warn" : "bad");
   else if (givenUp.length) showState(`${named(givenUp)} given up`, "warn");
   else if (fenced.length) showState(`${named(fenced)} fenced`, "warn");
   else if (late.length) showState(`${named(late)} behind`, "warn");
   else if (head.pending) showState("Checking", "quiet");
   else showState("Guarantee full", "good");
-  const lines = reasons.length ? [reasons.join("; ")] : [];
+  const lines = [...reasons, ...downLines(brokers, reasons)];
   if (givenUp.length) {
     lines.push(`${named(givenUp)} did not catch up in time. Writes have stopped waiting, so acknowledged changes may be missing there.`);
   }
@@ -138,6 +140,16 @@ function showReadiness({ ready, guarantee, reasons }, brokers, head) {
     lines.push(`${named(late)} ${late.length === 1 ? "is" : "are"} at least ${lag} behind, so recent changes are missing there.`);
   }
   notice(lines.join("\n"));
+}
+
+// Returns a line for each cause for which brokers are down, unless the reasons have that cause already.
+function downLines(brokers, reasons) {
+  const down = brokers.filter((broker) => broker.state !== "up" && broker.reason && !broker.new_connections_fail);
+  const causes = [...new Set(down.map((broker) => broker.reason))].filter((cause) => !reasons.some((reason) => reason.includes(cause)));
+  return causes.slice(0, NAMED_MAX).map((cause) => {
+    const alike = down.filter((broker) => broker.reason === cause);
+    return `${named(alike)} ${alike.length === 1 ? "is" : "are"} down: ${cause}`;
+  });
 }
 
 function named(brokers) {
@@ -261,7 +273,7 @@ function showBrokers(brokers, head) {
     + (shown.some((broker) => broker.avoided) ? " Reads avoid a broker that is down, or responds much more slowly than the others." : "");
 }
 
-const urgency = (broker) => 2 * broker.given_up + (broker.avoided || broker.state !== "up");
+const urgency = (broker) => 2 * broker.given_up + (broker.avoided || broker.new_connections_fail || broker.state !== "up");
 const lateness = (broker) => Math.max(broker.lag_ms, broker.delay_ms ?? 0);
 
 function showResponse(cell, { response_ms: ms, avoided }) {
@@ -292,6 +304,7 @@ function brokerRow() {
 function lagOf(broker) {
   const lag = broker.lag_records ? [count(broker.lag_records, "record"), ...(broker.lag_ms ? [age(broker.lag_ms)] : [])] : [];
   const faults = [...(broker.state === "up" ? [] : [broker.state]), ...(broker.given_up ? ["given up"] : [])];
+  if (broker.new_connections_fail) faults.push("new connections fail");
   if (faults.length) return [[...faults, ...lag].join(", "), "bad"];
   // A broker that is always a little late is level with the log most of the time.
   if (broker.delay_ms > LATE_MS && broker.lag_ms < 2 * broker.delay_ms) return [`${age(broker.delay_ms)} late`, "warn"];

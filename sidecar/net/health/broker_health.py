@@ -1,0 +1,81 @@
+"""Passes what new connections meet to `trials` and `certificates`, and gathers their results for the reports."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final, final
+
+from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
+from tidegate.sidecar.core.cluster.new_connections import with_faults
+from tidegate.sidecar.net.admin.log_throttle import LogThrottle
+from tidegate.sidecar.net.admin.reports import Health
+from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
+from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
+from tidegate.sidecar.net.health.certificates import Certificates
+from tidegate.sidecar.net.health.trials import Trials
+from tidegate.sidecar.net.health_watcher import HealthWatcher
+
+CONNECTIONS_MAX: Final = 4
+"""So many connections are opened at once: handshakes with all brokers of a large cluster would delay the clients."""
+
+
+@final
+class BrokerHealth(HealthWatcher):
+    """The health of all watched brokers. Each task belongs to a `BrokerProbe`, and ends with that probe."""
+
+    def __init__(self, monitor: BrokerMonitor, throttle: LogThrottle) -> None:
+        slots = asyncio.Semaphore(CONNECTIONS_MAX)
+        self._monitor = monitor
+        self._trials = Trials(monitor, throttle, slots)
+        self._certificates = Certificates(throttle, slots)
+
+    def connection_opened(self, node_id: NodeId, tls: object) -> None:
+        """Notes the broker's certificate."""
+        if tls is not None and (broker := self._broker(node_id)) is not None:
+            self._certificates.handshake_done(broker, tls)
+
+    def connection_failed(self, node_id: NodeId) -> None:
+        """Plans a trial."""
+        if (broker := self._broker(node_id)) is not None:
+            self._trials.connection_failed(broker)
+
+    def probe_opened(self, node_id: NodeId, tls: object) -> None:
+        """Notes the broker's certificate, and that a new connection has worked."""
+        self.connection_opened(node_id, tls)
+        self._trials.probe_opened(node_id)
+
+    def unwatch(self, node_id: NodeId) -> None:
+        """Ends the reports about a broker."""
+        self._trials.forget(node_id)
+        self._certificates.forget(node_id)
+
+    def reloaded(self) -> None:
+        """Tries the TLS files and credentials, if there are any, at every broker."""
+        access = self._monitor.connector.access
+        if access.context is not None or access.login is not None:
+            for broker in self._brokers():
+                self._trials.reloaded(broker)
+
+    def extend(self, reasons: Sequence[str], added_max: int) -> tuple[str, ...]:
+        """Returns the reasons of `/readyz` with at most ``added_max`` more, the most urgent first."""
+        extended = (*with_faults(reasons, self._trials.faults), *self._certificates.warnings)
+        return extended[: len(reasons) + added_max]
+
+    def report(self) -> Health:
+        """Returns the results for `/brokers` and the metrics."""
+        return Health(
+            probe_faults={broker.node_id: str(broker.fault) for broker in self._brokers() if broker.fault},
+            trial_faults={node_id: fault.text for node_id, fault in self._trials.faults.items()},
+            certificate_ends_s=self._certificates.ends_s,
+            ending_certificates=frozenset(self._certificates.ending),
+        )
+
+    def _brokers(self) -> list[BrokerProbe]:
+        return [broker for broker in map(self._broker, self._monitor.cluster.members.addresses) if broker is not None]
+
+    def _broker(self, node_id: NodeId) -> BrokerProbe | None:
+        """Returns None for a broker that has left, and for a bootstrap server, whose made-up id would mislead."""
+        try:
+            return None if is_bootstrap(node_id) else self._monitor.broker(node_id)
+        except BrokerUnavailable:
+            return None
