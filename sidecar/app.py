@@ -41,6 +41,7 @@ from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.sockets import ADMIN, ADMIN_IPV4, NamedSocket, Sockets, named
 from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.driver import Driver
+from tidegate.sidecar.net.health.broker_health import BrokerHealth
 from tidegate.sidecar.readiness_log import ReadinessLog
 from tidegate.sidecar.reloading import (
     CHECK_INTERVAL_S,
@@ -62,7 +63,7 @@ RETRY_S: Final = 1.0
 UPGRADE_CLOSE_S: Final = 0.1
 """How long an upgrade waits for closed connections to be gone: TLS would wait for the replies of its peers."""
 FAULTS_MAX: Final = 5
-"""How many brokers `/readyz` names with their faults while none is reachable."""
+"""How many reasons `/readyz` adds for the faults of brokers."""
 EXCEPTIONS_MAX: Final = 1000
 """The maximum number of distinct unexpected exceptions that are logged."""
 
@@ -122,6 +123,9 @@ class App:
         driver.broker_pool = self._pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
         self._reachability = Reachability(pool, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
         driver.reachability = self._reachability
+        self._health = BrokerHealth(pool, driver.log_throttle)
+        driver.health = self._health
+        pool.health = self._health
         self._file_budget = FileBudget(driver, inherited=len(self._sockets.unused))
         self._listeners: list[Listener] = [
             Listener(
@@ -222,6 +226,7 @@ class App:
         )
         self._connector.security = config.cluster.security
         self._connector.frame_bytes_max = limits.frame_bytes
+        self._health.reloaded()
         for listener, context, section in zip(self._listeners, security.contexts, config.listeners, strict=True):
             listener.reconfigure(context, section.security.allowed_clients)
         self._admin.token = security.admin_token
@@ -275,7 +280,7 @@ class App:
         if (warning := self._bootstrap_watch.warning) is not None:
             found = replace(found, reasons=(*found.reasons, warning))
         if self.driver.core.cluster.live:
-            return found
+            return replace(found, reasons=self._health.extend(found.reasons, FAULTS_MAX))
         return replace(found, reasons=(*found.reasons, *self._pool.faults()[:FAULTS_MAX]))
 
     def rejected_login(self) -> str | None:
@@ -297,7 +302,9 @@ class App:
             metrics=self._metrics,
             readiness=self.readiness,
             documents={
-                "/brokers": lambda: reports.broker_rows(core, self._state.ports, driver.now_ms()),
+                "/brokers": lambda: reports.broker_rows(
+                    core, self._state.ports, driver.now_ms(), self._health.report()
+                ),
                 "/head": lambda: reports.head_row(core.cluster, driver.now_ms()),
                 "/sessions": lambda: reports.session_rows(core, driver.now_ms()),
                 "/held": lambda: reports.held_rows(core, driver.now_ms()),
@@ -325,6 +332,7 @@ class App:
             without_port=len({node_id for listener in self._listeners for node_id in listener.without_port}),
             identities=len(self.driver.identities),
             certificates={str(file): ends_s for file, ends_s in presented},
+            health=self._health.report(),
         )
 
     def _open_listeners(self) -> None:

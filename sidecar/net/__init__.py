@@ -13,5 +13,5 @@ gated read to `clients`, which reports the read to the `driver`. The core answer
     sharing the event loop   piecewise_tasks, iteration_limit
     bounding memory          response_budget
     logins                   credentials
-    for operators            admin (health, metrics and the log), audit
+    for operators            admin (reports, metrics and the log), health, health_watcher, audit
 """

@@ -214,6 +214,11 @@ class BrokerConnection(asyncio.Protocol):
         return resolved_address_of(self._transport)
 
     @property
+    def ssl_object(self) -> object:
+        """That of the transport; None without TLS."""
+        return None if self._transport is None else self._transport.get_extra_info("ssl_object")
+
+    @property
     def in_flight(self) -> int:
         """The number of requests without a response."""
         return len(self._waiting)

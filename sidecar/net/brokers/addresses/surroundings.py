@@ -2,10 +2,13 @@
 
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers.addresses.lookup_history import LookupHistory
+from tidegate.sidecar.net.health_watcher import HealthWatcher
 
 
 class Surroundings:
     """Surroundings without clients or other brokers; `BrokerMonitor` adds the brokers, and `BrokerPool` the clients."""
+
+    health = HealthWatcher()
 
     def history_of(self, node_id: NodeId) -> LookupHistory:
         """Returns the history of a broker's name, which outlasts the time in which a restarting broker is unlisted."""

@@ -22,7 +22,6 @@ from tidegate.sidecar.net import closing
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.forwarding.reauthentication import Reauthentication
-from tidegate.sidecar.net.brokers.probes.early_closes import EARLY_S, warn_of_early_close
 from tidegate.sidecar.net.credentials.access import Endpoint, explain_tls, open_transport, resolved_address_of
 from tidegate.sidecar.net.credentials.sasl import Login
 from tidegate.sidecar.net.driver import Driver
@@ -54,6 +53,8 @@ SETUP_TIMEOUT_MS: Final = 120_000
 """The timeout of TLS and the login once the broker has accepted the connection; clients give up earlier."""
 CLOSE_TIMEOUT_S: Final = 5.0
 """How long closing a connection waits for requests that its client sends again anyway."""
+UNANSWERED_S: Final = 3.0
+"""When a first response is overdue. At ``max.connections``, Kafka neither reads a new connection nor closes it."""
 
 _REMEDIES: Final = {
     "tls_alert": "this port requires TLS: set cluster.security.protocol to SSL or SASL_SSL",
@@ -116,13 +117,13 @@ class Upstream(asyncio.Protocol):
         self.was_reset = False
         self._undelivered_at_eof = 0
         self._is_settled = False
-        # Until then, a close without any response is a sign of a connection limit.
-        self._early_until_s = 0.0
+        # Reports a first response that is overdue.
+        self._unanswered: asyncio.TimerHandle | None = None
 
     def open(self, node_id: NodeId) -> None:
         """Starts to connect to a broker."""
         self.node_id = node_id
-        self._early_until_s = asyncio.get_running_loop().time() + EARLY_S
+        self._unanswered = asyncio.get_running_loop().call_later(UNANSWERED_S, self._check_first_response)
         self._opening = asyncio.get_running_loop().create_task(self._open())
 
     def is_full(self, unsent_bytes_max: int) -> bool:
@@ -226,6 +227,8 @@ class Upstream(asyncio.Protocol):
     def _end(self) -> None:
         if not self._side.ended:
             self._side.end()
+            if self._unanswered is not None:
+                self._unanswered.cancel()
             # TLS may still pass on data that it has decrypted, which the relay must not get any more.
             del self.data_received
 
@@ -270,9 +273,7 @@ class Upstream(asyncio.Protocol):
                 self._check_later(limit)
                 await self._dial(await driver.endpoint(self.node_id), limit)
         except (OSError, TimeoutError, BrokerUnavailable) as error:
-            self._log_unreachable(error)
-            if isinstance(error, ConnectionResetError | BrokenPipeError) or getattr(error, "is_early_close", False):
-                self._report_early_close()
+            self._report_unreachable(error)
             is_needed = not (self._side.ended or self._finishing)
             if self in driver.deliveries or (is_needed and self._client.sent_acks_zero):
                 driver.deliveries.discard(self)
@@ -379,12 +380,13 @@ class Upstream(asyncio.Protocol):
             attempt.reschedule(asyncio.get_running_loop().time())
         return is_replaced
 
-    def _report_early_close(self) -> None:
-        is_early = asyncio.get_running_loop().time() < self._early_until_s
-        if is_early and self.node_id in self._driver.core.cluster.live:
-            warn_of_early_close(self._driver.log_throttle, self.node_id)
+    def _check_first_response(self) -> None:
+        self._unanswered = None
+        if self._relay.received_bytes and not self._relay.has_responded:
+            self._driver.health.connection_failed(self.node_id)
 
-    def _log_unreachable(self, error: Exception) -> None:
+    def _report_unreachable(self, error: Exception) -> None:
+        self._driver.health.connection_failed(self.node_id)
         if isinstance(error, ssl.SSLError):
             reason = explain_tls(error, "the broker")
         elif isinstance(error, TimeoutError) and self._setup_limit is not None:
@@ -411,8 +413,6 @@ class Upstream(asyncio.Protocol):
             connected=connected,
             frame_bytes_max=self._driver.limits.frame_bytes,
         )
-        # The broker has responded to the login.
-        self._early_until_s = 0.0
         connection.hand_over(self)
         if connection.reauthenticate_after_s is not None and not self._side.ended:
             self._session = Reauthentication(self._relay, connection)
@@ -474,6 +474,7 @@ class Upstream(asyncio.Protocol):
         driver = self._driver
         driver.counters.broker_connections[self.node_id] += 1
         driver.counters.opened["broker"] += 1
+        driver.health.connection_opened(self.node_id, transport.get_extra_info("ssl_object"))
         self._side.open(transport)  # type: ignore[arg-type]  # the same
         if self._finishing:
             self.close()
@@ -510,10 +511,7 @@ class Upstream(asyncio.Protocol):
         if not self._side.ended:
             if not self._relay.has_responded:
                 # With TLS 1.3, a broker rejects the sidecar's certificate only after the handshake.
-                if isinstance(exc, ssl.SSLError):
-                    self._log_unreachable(exc)
-                else:
-                    self._report_early_close()
+                self._report_unreachable(exc or ConnectionError("it closed the connection before its first response"))
             if self._client.sent_acks_zero and not self._finishing:
                 watched_bytes = 0 if self._watch is None else self._watch.unsent_bytes
                 size = max(watched_bytes, self._undelivered_at_eof, self.undelivered_bytes)
@@ -561,5 +559,6 @@ class Upstream(asyncio.Protocol):
         self._cause = cause or "protocol"
         why = f"malformed response from {broker_name(self.node_id)}: {_REMEDIES.get(cause or '', reason)}"
         self._driver.log_throttle.log(log, logging.WARNING, f"client {self._client.peer}: {why}", why)
+        self._driver.health.connection_failed(self.node_id)
         self._client.close("broker_malformed")
         self.close()

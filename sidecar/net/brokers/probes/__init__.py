@@ -4,5 +4,4 @@ whether a client may connect     admission
 an overdue probe                 probe_trial
 clients at a former address      other_addresses, common_position
 which ports refuse               reachability
-at a connection limit            early_closes
 """

@@ -53,7 +53,6 @@ from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.brokers.discovery.description import cluster_id_in, describe, ids_differ
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.probes.admission import Admission, Event, State
-from tidegate.sidecar.net.brokers.probes.early_closes import warn_of_early_close
 from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
 from tidegate.sidecar.net.brokers.probes.probe_trial import ProbeTrial
 from tidegate.sidecar.net.credentials.access import Endpoint
@@ -234,12 +233,12 @@ class BrokerProbe:
         host, port, _, _ = await self.endpoint()
         try:
             connection = await self._connector.open(self.address.server, [HostPort(host, port)], priority)
-        except BrokerUnavailable as error:
+        except BrokerUnavailable:
             if (other := await self.address.alternative(HostPort(host, port))) is None:
-                if error.is_early_close and self._probe_connection is not None:
-                    warn_of_early_close(self._owner.log_throttle, self.node_id)
+                self._surroundings.health.connection_failed(self.node_id)
                 raise
             connection = await self._connector.open(self.address.server, [other], priority)
+        self._surroundings.health.connection_opened(self.node_id, connection.ssl_object)
         await connection.log_in(login, self._connector.timeout_ms)
         # Before a login that its listener requires, a broker takes no second ApiVersions request.
         if login is not None or (self._connector.access.login is None and self._probe_connection is not None):
@@ -517,6 +516,7 @@ class BrokerProbe:
         self._owner.handle(ProbeOpened(self.node_id, address, connection.round_trip_s * 1000, others))
         connection.report_delays(self._probe_delayed)
         self._surroundings.probe_opened(self.node_id, address)
+        self._surroundings.health.probe_opened(self.node_id, connection.ssl_object)
 
     async def _open_probe_connection(
         self, spare: BrokerConnection | None, priority: Priority, *, again: bool = False

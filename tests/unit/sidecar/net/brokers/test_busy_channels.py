@@ -98,10 +98,12 @@ async def test_extra_channels_close_when_idle(network):
 
 
 @pytest.mark.parametrize(
-    "fault", [OSError(errno.ECONNREFUSED, "Connection refused"), SILENCE], ids=["refused", "hangs"]
+    ("fault", "trials"),
+    [(OSError(errno.ECONNREFUSED, "Connection refused"), 4), (SILENCE, 1)],
+    ids=["refused", "hangs"],
 )
 @in_simulated_time
-async def test_broker_accepts_no_more_connections(network, fault):
+async def test_broker_accepts_no_more_connections(network, fault, trials):
     async with with_large_reads(network) as (sidecar, connect):
         monitor, application = await connect(), await connect()
         address = tuple(sidecar.brokers[1].address)
@@ -110,6 +112,6 @@ async def test_broker_accepts_no_more_connections(network, fault):
         for _ in range(15):
             await monitor.send(LARGE)
             assert await seconds_of(application) == about(LARGE_S - 0.01, 0.03)
-        assert [to for _, to in network.dialled].count(address) == 1
+        assert [to for _, to in network.dialled].count(address) == 1 + trials
         assert not sidecar.counters.probe_failures
         assert not sidecar.close_causes

@@ -14,7 +14,7 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.net.brokers.commands.waiter import wait_caught_up
 from tidegate.sidecar.survey import surveying
 
-WARNING = "broker 1 closed a new connection before its first response"
+WARNING = "new connections to broker 1 fail, although its probe works: the broker closed a new connection before"
 LIMIT = "max.connections.per.ip"
 
 
