@@ -13,5 +13,5 @@ The relay passes a gated read to the dispatcher, which reports the read to the d
 
     ports                   extra_ports, state_file, sockets
     admission               connection_limit
-    ending all clients      drain (a shutdown), hand_over and quiet_closer (an upgrade)
+    ending all clients      drain (a shutdown), hand_over, slow_changes and quiet_closer (an upgrade)
 """

@@ -11,18 +11,19 @@ that wait ends when the client gives up its request.
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
+from tidegate.sidecar.core.cluster.ids import broker_name
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.net.clients.drain import has_pending_writes, until
 from tidegate.sidecar.net.clients.listener import Listener
 from tidegate.sidecar.net.clients.postponement import POSTPONE_S, unacknowledged_change
 from tidegate.sidecar.net.clients.quiet_closer import QuietCloser, oldest_request_ms
+from tidegate.sidecar.net.clients.slow_changes import SlowChanges
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle, Delivery
 
@@ -34,10 +35,8 @@ SLOW_REQUESTS_S: Final = 4.0
 """How long an upgrade waits for a moment without slow requests."""
 SLOW_REQUEST_MS: Final = 100.0
 """A request that has been in flight for longer is slow, such as a JoinGroup."""
-STUCK_CHANGE_MS: Final = 3000.0
-"""A broker is slow if a change has been in flight for longer: the next one would get no response in the pause."""
-SLOW_BROKER_S: Final = 10.0
-"""How long such a broker still counts as slow. Meanwhile a pause begins only while the broker has no change."""
+HOLD_JOBS_S: Final = 15.0
+"""How long jobs of long changes are held, so that all are between two requests: half of a client's usual timeout."""
 PAUSE_S: Final = 4.5
 """The limit of the pause in this process; the next one needs a second or two more."""
 NEW_CLIENTS_S: Final = 0.25
@@ -74,8 +73,11 @@ class HandOver:
         self._check = check
         self._now_s = asyncio.get_running_loop().time
         self._began_s = self._now_s()
-        # When each broker was last seen with a stuck change.
-        self._stuck_s: dict[NodeId, float] = {}
+        self._slow = SlowChanges(driver)
+        self._closer = QuietCloser(driver)
+        # The end of the latest hold of long jobs.
+        self._releasing: asyncio.TimerHandle | None = None
+        self._next_hold_s = 0.0
 
     async def run(self) -> None:
         """Returns when the ports are paused, all clients are closed, and their records are delivered.
@@ -83,14 +85,18 @@ class HandOver:
         Raises:
             UpgradeRefused: clients are served as before, and so they are if it is cancelled.
         """
-        while True:
-            is_calm = await until(partial(self._is_calm, self._driver.now_ms()), SLOW_REQUESTS_S)
-            if why := await self._obstacle():
-                await self._postpone(why, self._obstacle)
-            elif why := await self._pause(RESPONSES_S if is_calm else LATE_RESPONSES_S):
-                await self._postpone(why, self._unfinished_write, RETRY_S)
-            else:
-                return
+        try:
+            while True:
+                is_calm = await until(partial(self._is_calm, self._driver.now_ms()), SLOW_REQUESTS_S)
+                if why := await self._obstacle():
+                    await self._postpone(why, self._obstacle)
+                elif why := await self._pause(RESPONSES_S if is_calm else LATE_RESPONSES_S):
+                    await self._postpone(why, self._unfinished_write, RETRY_S)
+                else:
+                    return
+        finally:
+            self._cancel_release()
+            self._closer.resume()
 
     # While clients are served
 
@@ -99,7 +105,7 @@ class HandOver:
 
         Only its response shows that a recent change is quick. Finding that out in the pause would stop all clients.
         """
-        if self._slow_acknowledgement():
+        if self._slow.review():
             return False
         since_ms = self._driver.now_ms() - SLOW_REQUEST_MS
         clients = self._driver.clients
@@ -116,27 +122,21 @@ class HandOver:
 
         if not await until(lambda: not slow(), DELIVERY_S):
             return _slow_to_read(slow()[0])
-        return self._slow_acknowledgement()
+        changes = self._slow.review()
+        self._hold_long_jobs(changes)
+        return _slow_to_answer(changes)
 
-    def _slow_acknowledgement(self, stuck_ms: float | None = None) -> str:
-        """Notes the brokers with a stuck change, and names a slow broker that has any change; empty if none has.
+    def _hold_long_jobs(self, clients: Collection[ClientHandle]) -> None:
+        """Holds the next requests of these clients if all are long jobs, which may never be idle by themselves."""
+        are_jobs = all(self._slow.is_long_job(client) and not client.sent_acks_zero for client in clients)
+        if clients and are_jobs and self._now_s() >= self._next_hold_s:
+            self._closer.stop(clients)
+            self._releasing = asyncio.get_running_loop().call_later(HOLD_JOBS_S, self._closer.resume)
+            self._next_hold_s = self._now_s() + HOLD_JOBS_S + RETRY_S
 
-        Args:
-            stuck_ms: the age from which a change is stuck, instead of `STUCK_CHANGE_MS`.
-        """
-        since_ms = self._driver.now_ms() - (STUCK_CHANGE_MS if stuck_ms is None else stuck_ms)
-        slow: list[Exchange] = []
-        for client in self._driver.clients:
-            if (change := unacknowledged_change(client)) is None:
-                continue
-            if change.sent_ms <= since_ms:
-                self._stuck_s[client.upstream.node_id] = self._now_s()
-            if self._has_slow_broker(client):
-                slow.append(change)
-        return _slow_to_answer(min(slow, key=lambda change: change.sent_ms)) if slow else ""
-
-    def _has_slow_broker(self, client: ClientHandle) -> bool:
-        return self._now_s() < self._stuck_s.get(client.upstream.node_id, -math.inf) + SLOW_BROKER_S
+    def _cancel_release(self) -> None:
+        if self._releasing is not None:
+            self._releasing.cancel()
 
     def _undelivered(self) -> dict[Delivery, int]:
         """Returns how many bytes of producers with `acks=0` wait for each upstream connection, if any do."""
@@ -168,7 +168,8 @@ class HandOver:
     async def _pause(self, responses_s: float) -> str:
         """Ends all connections; returns what that has left unfinished, and then the ports accept again."""
         why = "it was interrupted"
-        closer = QuietCloser(self._driver)
+        closer = self._closer
+        self._cancel_release()
         for listener in self._listeners:
             listener.pause()
         try:
@@ -213,22 +214,26 @@ class HandOver:
 
         # A broker that is slow or silent must not get another change, whose response would come too late.
         is_silent = driver.core.cluster.is_silent
-        closer.stop(each for each in driver.clients if self._has_slow_broker(each) or is_silent(each.upstream.node_id))
+        closer.stop(each for each in driver.clients if self._slow.is_slow(each) or is_silent(each.upstream.node_id))
         await until(all_are_set_up, NEW_CLIENTS_S)
         await until(close_quiet_clients, paused_s + QUIET_CLIENTS_S - self._now_s())
         await until(stop_clients, paused_s + responses_s - self._now_s())
         await until(close_writers, paused_s + ACKNOWLEDGEMENTS_S - self._now_s())
-        if why := self._slow_acknowledgement(stuck_ms=0):
+        if why := _slow_to_answer(self._slow.review(all_are_stuck=True)):
             return why
         await until(close_clients, paused_s + PAUSE_S - self._now_s())
         # A broker need not have closed its side, if its kernel has everything.
         writing = [each.upstream for each in driver.clients if each.sent_acks_zero and not each.closing()]
         for upstream in (*self._undelivered(), *writing):
             return _slow_to_read(upstream)
-        return self._slow_acknowledgement(stuck_ms=0) or await self._unfinished_write()
+        return _slow_to_answer(self._slow.review(all_are_stuck=True)) or await self._unfinished_write()
 
 
-def _slow_to_answer(change: Exchange) -> str:
+def _slow_to_answer(changes: Mapping[ClientHandle, Exchange]) -> str:
+    """Names the oldest change and its broker; empty if there is no change."""
+    if not changes:
+        return ""
+    change = min(changes.values(), key=lambda each: each.sent_ms)
     api_key = change.request.api_key
     task = "acknowledge records" if api_key == ApiKey.PRODUCE else f"answer {api_name(api_key)}"
     return f"{broker_name(change.connection.node_id)} is slow to {task}"

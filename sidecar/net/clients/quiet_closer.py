@@ -33,7 +33,7 @@ class _Silence(NamedTuple):
 
 
 class QuietCloser:
-    """The client connections during one pause. Call `resume` at its end, whatever the outcome."""
+    """The client connections during one upgrade. Call `resume` after each pause, whatever the outcome."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
@@ -95,6 +95,8 @@ class QuietCloser:
 
     def resume(self) -> None:
         """Forwards the requests of the held clients again."""
+        self._silences.clear()
+        self._writers.clear()
         for client in list(self._held):
             self._restore_limit(client)
             client.update_reading()

@@ -119,7 +119,7 @@ async def test_a_postponed_upgrade_may_come_to_nothing(at, caplog, monkeypatch, 
 
 async def test_a_produce_at_a_broker_that_hangs_is_not_made_to_be_sent_twice(at, caplog, monkeypatch):
     monkeypatch.setattr(f"{HAND_OVER}.SLOW_REQUESTS_S", 0)
-    monkeypatch.setattr(f"{HAND_OVER}.STUCK_CHANGE_MS", 0)
+    monkeypatch.setattr("tidegate.sidecar.net.clients.slow_changes.STUCK_CHANGE_MS", 0)
     resumed = hang(at.broker)
     async with connected(at.slow, ACKNOWLEDGED) as (reader, _):
         await until(lambda: any(client.connection.in_flight for client in at.app.driver.clients))

@@ -291,3 +291,51 @@ async def test_full_purgatory_waits(network):
         assert len(client.responses) == 2
         assert len(sidecar.brokers[1].asked_for(ApiKey.OFFSET_COMMIT)) == 1
         assert sidecar.close_causes["too_many_held"] == 1
+
+
+@in_simulated_time
+async def test_postponed_close_keeps_barrier(network):
+    async with simulated(network) as sidecar:
+        client = await sidecar.waiting_client(CREATE, 10)
+        await readdress(sidecar)
+        at(12, sidecar.catch_up)
+        await sleep_until(11.9)
+        assert len(client.responses) == 1
+        await closed(client)
+        assert len(client.responses) == 2
+
+
+async def job(client, data):
+    """Sends each request as soon as the last has its response."""
+    while await client.ask(data) is not None:
+        pass
+
+
+@pytest.mark.parametrize("response_s", [3.5, 10])
+@in_simulated_time
+async def test_long_jobs_prevent_no_upgrade(network, response_s):
+    async with simulated(network, consistency=NO_BARRIER) as sidecar, asyncio.TaskGroup() as jobs:
+        answer(sidecar, DELETE, response_s)
+        answer(sidecar, ACKS_ONE, 0.05)
+        clients = [await sidecar.connect() for _ in range(3)]
+        for client in clients:
+            jobs.create_task(job(client, DELETE))
+            await asyncio.sleep(1)
+        jobs.create_task(job(await sidecar.connect(), ACKS_ONE))
+        await sidecar.app.hand_over()
+        assert elapsed_s() < 3 * response_s + 5
+        await sidecar.running
+        responses = sum(len(client.responses) - 1 for client in clients)
+        assert responses == len(sidecar.brokers[1].asked_for(ApiKey.DELETE_TOPICS))
+
+
+@in_simulated_time
+async def test_job_is_not_held_beside_a_stall(network):
+    async with simulated(network, consistency=NO_BARRIER) as sidecar:
+        answered = answer(sidecar, DELETE, 7)
+        await waiting(sidecar, COMMIT, 999)
+        working = asyncio.create_task(job(await sidecar.connect(), DELETE))
+        with pytest.raises(UpgradeRefused, match="OffsetCommit"):
+            await sidecar.app.hand_over()
+        assert len(answered) == 120 // 7
+        working.cancel()
