@@ -6,8 +6,10 @@
     the session ends   and so does the identity, unless the client has logged in again (KIP-368)
 
 Clients with the same mechanism and message share an identity, and its channels. The messages are secrets: they are kept
-in memory while such a client is connected, and are never logged. Other logins (SCRAM, GSSAPI, raw tokens) cannot be
-replayed: the reads of those clients stay with their own broker. The core refers to identities by number.
+in memory while such a client is connected, and are never logged. The core refers to identities by number.
+
+Other logins (SCRAM, GSSAPI, raw tokens) cannot be replayed, so the reads of those clients stay with their own broker.
+The exception is SCRAM as the sidecar's own user (`shared_login`), once the broker has accepted the client's proof.
 
 Until its broker has accepted the login, a client has `awaits_login`, and all its requests are forwarded unread.
 """
@@ -30,7 +32,8 @@ from tidegate.sidecar.core.exchanges.events import Event, IdentityChanged, Ident
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.messages.raw_tokens import is_challenge
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle, Timer
-from tidegate.sidecar.net.credentials.sasl import ReplayableLogin
+from tidegate.sidecar.net.credentials.sasl import Login, ReplayableLogin
+from tidegate.sidecar.net.credentials.shared_login import SharedLogin
 
 log = logging.getLogger("tidegate.identities")
 
@@ -45,7 +48,11 @@ PENDING_STEPS_MAX: Final = 8
 RETRY_REFUSED_AFTER_MS: Final = 30_000.0
 """How long rejected credentials are not tried again: some brokers count failures."""
 
+ClientLogin = ReplayableLogin | SharedLogin
+"""How a channel logs in as a client's principal."""
+
 _NEW_HANDSHAKE: Final = 1
+_SCRAM_SUCCESS: Final = b"v="
 _BOUND_TO_HOST: Final = {
     "AWS_MSK_IAM": "set sasl.mechanism=OAUTHBEARER with IAMOAuthBearerLoginCallbackHandler in the client",
     "GSSAPI": "use SCRAM, PLAIN or OAUTHBEARER in the client",
@@ -75,11 +82,13 @@ class _Authentication:
     Attributes:
         steps: the requests in flight: a mechanism or a message; None for one that cannot be replayed.
         mechanism: accepted by the broker, before the response to its first message.
+        claimed: the login that SCRAM's first message has named, before the response to the client's proof.
         tracked: False once the client's identity can no longer be known.
     """
 
     steps: deque[str | bytes | None] = field(default_factory=deque, repr=False)
     mechanism: str | None = None
+    claimed: SharedLogin | None = None
     tracked: bool = True
 
 
@@ -88,7 +97,7 @@ class _SharedIdentity:
     """An identity and the connections that share it, each with the timer of its session if that expires."""
 
     identity: Identity
-    login: ReplayableLogin
+    login: ClientLogin
     connections: dict[ClientConnection, Timer | None] = field(default_factory=dict)
 
 
@@ -97,13 +106,17 @@ class Identities:
 
     Args:
         call_later: the event loop's method.
+
+    Attributes:
+        own_login: the sidecar's login, set by the app; None without SASL.
     """
 
     def __init__(self, driver: IdentityDriver, call_later: Callable[[float, Callable[[], None]], Timer]) -> None:
+        self.own_login: Login | None = None
         self._driver = driver
         self._call_later = call_later
         self._authentications: dict[ClientConnection, _Authentication] = {}
-        self._by_login: dict[ReplayableLogin, _SharedIdentity] = {}
+        self._by_login: dict[ClientLogin, _SharedIdentity] = {}
         self._by_identity: dict[Identity, _SharedIdentity] = {}
         self._by_connection: dict[ClientConnection, _SharedIdentity] = {}
         self._refused_ms: dict[bytes, float] = {}
@@ -112,7 +125,7 @@ class Identities:
     def __len__(self) -> int:
         return len(self._by_identity)
 
-    def login(self, identity: Identity) -> ReplayableLogin | None:
+    def login(self, identity: Identity) -> ClientLogin | None:
         """Returns the login of an identity; None if no client has it any more."""
         known = self._by_identity.get(identity)
         return None if known is None else known.login
@@ -136,6 +149,8 @@ class Identities:
             return
         step = authentication.steps.popleft()
         mechanism, authentication.mechanism = authentication.mechanism, None
+        claimed = authentication.claimed
+        authentication.claimed = None
         if authentication.steps:
             return
         if isinstance(step, str):
@@ -146,6 +161,11 @@ class Identities:
                 self._accepted(connection, login, accepted.get("session_lifetime_ms", 0))
             elif (known := self._by_login.get(login)) is not None:
                 self.login_refused(known.identity, "a client's own broker has rejected it")
+        elif isinstance(step, bytes) and accepted is not None:
+            if mechanism is not None:
+                authentication.claimed = SharedLogin.of(self.own_login, mechanism, step)
+            elif claimed is not None and bytes(accepted["auth_bytes"]).startswith(_SCRAM_SUCCESS):
+                self._accepted(connection, claimed, accepted.get("session_lifetime_ms", 0))
 
     def client_closed(self, connection: ClientConnection) -> None:
         """Removes a client."""
@@ -188,7 +208,7 @@ class Identities:
         message = bytes(body["auth_bytes"])
         return message if len(message) <= MESSAGE_BYTES_MAX else None
 
-    def _accepted(self, connection: ClientConnection, login: ReplayableLogin, lifetime_ms: int) -> None:
+    def _accepted(self, connection: ClientConnection, login: ClientLogin, lifetime_ms: int) -> None:
         known = self._by_login.get(login)
         if known is None:
             if len(self) >= IDENTITIES_MAX or self._refused_ms.get(_fingerprint(login), 0.0) > self._driver.now_ms():
@@ -231,6 +251,8 @@ def _accepted_body(request: Request, payload: bytes) -> dict[str, Any] | None:
     return body if body["error_code"] == ErrorCode.NONE else None
 
 
-def _fingerprint(login: ReplayableLogin) -> bytes:
+def _fingerprint(login: ClientLogin) -> bytes:
     """Returns a hash that identifies rejected credentials without storing them."""
+    if isinstance(login, SharedLogin):
+        return hashlib.sha256(repr(login.user).encode()).digest()
     return hashlib.sha256(login.mechanism.encode() + b"\0" + login.message).digest()

@@ -263,7 +263,7 @@ async def known_credential(connection: SaslConnection, mechanism: str, username:
         LoginFailed: the broker does not offer this mechanism; the caller closes the connection in any case.
     """
     await _handshake(connection, mechanism)
-    message = b"n,," + _client_first_bare(username, secrets.token_hex(16))
+    message = b"n,," + client_first_bare(username, secrets.token_hex(16))
     version = connection.version(ApiKey.SASL_AUTHENTICATE) or 0
     response = await connection.call(ApiKey.SASL_AUTHENTICATE, version, {"auth_bytes": message})
     found = _SERVER_FIRST.fullmatch(bytes(response["auth_bytes"]))
@@ -325,7 +325,7 @@ async def _scram(credentials: Credentials, exchange: Exchange) -> None:
     mechanism, nonce = credentials.mechanism, secrets.token_hex(16)
     digest = mechanism.replace("SCRAM-SHA-", "sha")
     unverified = LoginFailed(f"SASL {mechanism}: the broker's response does not verify")
-    client_first = _client_first_bare(credentials.username, nonce, *credentials.extensions)
+    client_first = client_first_bare(credentials.username, nonce, *credentials.extensions)
     server_first = await exchange(b"n,," + client_first)
     found = _SERVER_FIRST.fullmatch(server_first)
     if found is None or not found["nonce"].startswith(nonce.encode()) or int(found["iterations"]) < ITERATIONS_MIN:
@@ -346,7 +346,8 @@ async def _scram(credentials: Credentials, exchange: Exchange) -> None:
         raise unverified
 
 
-def _client_first_bare(username: str, nonce: str, *extensions: str) -> bytes:
+def client_first_bare(username: str, nonce: str, *extensions: str) -> bytes:
+    """Returns the first message of SCRAM without its header, with the user name escaped."""
     name = username.replace("=", "=3D").replace(",", "=2C")
     return ",".join((f"n={name}", f"r={nonce}", *extensions)).encode()
 

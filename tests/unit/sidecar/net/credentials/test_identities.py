@@ -18,10 +18,12 @@ from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.credentials import identities
 from tidegate.sidecar.net.credentials.identities import Identities
+from tidegate.sidecar.net.credentials.sasl import Credentials
 
 pytestmark = pytest.mark.row("5.4")
 
 ALICE = b"\0alice\0alice-secret"
+SCRAM = "SCRAM-SHA-256"
 
 
 class FakeDriver:
@@ -334,3 +336,90 @@ def test_the_number_of_remembered_refusals_is_bounded_and_old_ones_make_room(mon
 def test_a_thousand_logins_are_kept_at_most():
     driver = FakeDriver()
     assert [driver.login(driver.client(), b"%d" % number) for number in range(1001)][-2:] == [1000, None]
+
+
+def driver_of_alice():
+    driver = FakeDriver()
+    driver.identities.own_login = Credentials(mechanism=SCRAM, username="alice", password="alice-secret")
+    return driver
+
+
+def begin_scram(driver, first=b"n,,n=alice,r=1", mechanism=SCRAM):
+    driver.handshakes(client := driver.client(), mechanism)
+    driver.authenticates(client, first, response=b"r=12,s=QQ==,i=4096")
+    assert client.identity is None
+    return client
+
+
+def finish_scram(driver, client, response=b"v=proof", error=0):
+    driver.authenticates(client, b"c=biws,r=12,p=dHM=", response=response, error=error)
+    return client.identity
+
+
+def test_clients_of_the_sidecars_user_share_an_identity():
+    driver = driver_of_alice()
+    messages = (b"n,,n=alice,r=1", b"n,a=alice,n=alice,r=other=")
+    assert [finish_scram(driver, begin_scram(driver, first)) for first in messages] == [1, 1]
+    assert driver.identities.login(1).current() is driver.identities.own_login
+    assert "secret" not in repr(driver.identities.login(1))
+
+
+@pytest.mark.parametrize(
+    "first",
+    [
+        b"n,,n=bob,r=1",
+        b"n,,n=Alice,r=1",
+        b"n,,n=alice2,r=1",
+        b"n,,n=alice\0,r=1",
+        b"n,a=bob,n=alice,r=1",
+        b"n,a=alice,n=bob,r=1",
+        b"n,,n=bob,r=1,n=alice,r=1",
+        b"n,,n=alice,r=1,tokenauth=true",
+        b"n,,n=alice,r=1,tokenauth=TRUE",
+        b"n,,n=alice,r=1\n,tokenauth=true",
+        b"n,,n=alice,r=1,tenant=other",
+        b"n,,m=other,n=alice,r=1",
+        b"n,,n=alice,r=\xff",
+        b"y,,n=alice,r=1",
+        b"",
+    ],
+)
+def test_other_first_message_gives_no_identity(first):
+    driver = driver_of_alice()
+    assert finish_scram(driver, begin_scram(driver, first)) is None
+
+
+@pytest.mark.parametrize(("own", "clients"), [(SCRAM, "SCRAM-SHA-512"), ("PLAIN", SCRAM), ("GSSAPI", "GSSAPI")])
+def test_only_the_same_scram_mechanism_is_shared(own, clients):
+    driver = FakeDriver()
+    driver.identities.own_login = Credentials(mechanism=own, username="alice")
+    assert finish_scram(driver, begin_scram(driver, mechanism=clients)) is None
+
+
+@pytest.mark.parametrize(
+    ("response", "error"), [(b"v=proof", ErrorCode.SASL_AUTHENTICATION_FAILED), (b"e=invalid-proof", 0), (b"", 0)]
+)
+def test_refused_proof_ends_the_login(response, error):
+    driver = driver_of_alice()
+    client = begin_scram(driver)
+    assert finish_scram(driver, client, response, error) is None
+    assert finish_scram(driver, client) is None
+
+
+def test_abandoned_login_does_not_count_for_the_next():
+    driver = driver_of_alice()
+    client = begin_scram(driver)
+    handshake = driver.sends(client, ApiKey.SASL_HANDSHAKE, 1, {"mechanism": SCRAM})
+    messages = [driver.sends(client, ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": m}) for m in (b"n,,n=bob,r=1", b"c=")]
+    driver.responses(client, handshake, {})
+    for request, response in zip(messages, (b"r=12,s=QQ==,i=4096", b"v=proof"), strict=True):
+        driver.responses(client, request, {"auth_bytes": response})
+    assert driver.events == []
+
+
+def test_refused_shared_login_is_left_alone_for_a_while():
+    driver = driver_of_alice()
+    driver.identities.login_refused(finish_scram(driver, begin_scram(driver)), "no")
+    assert finish_scram(driver, begin_scram(driver)) is None
+    driver.clock_ms = identities.RETRY_REFUSED_AFTER_MS
+    assert finish_scram(driver, begin_scram(driver)) is not None
