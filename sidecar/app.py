@@ -120,6 +120,7 @@ class App:
         self._access = connector.access
         driver = self.driver = Driver(core_of(config, start=random.randrange(1 << 16)), config)
         driver.responses = Responses(driver)
+        driver.identities.own_login = connector.access.login
         driver.broker_pool = self._pool = pool = BrokerPool(driver, connector, config.cluster.bootstrap_servers)
         self._reachability = Reachability(pool, lambda: self.config.cluster.bootstrap_servers, self._follow_brokers)
         driver.reachability = self._reachability
