@@ -14,6 +14,7 @@ have names, hosts and DNS fail too, and producers start at the bootstrap port al
     clients.py     clients that know the brokers; starts.py has those that bootstrap, logins.py their SASL
     oracles.py     the verdict; excuses.py says how much longer than its twin a start may take
     start_bugs.py  patches that the oracle for starts has to notice
+    scene.py       the same cluster and sidecar for tests with a script
 
 Only clocks, random numbers, sockets and DNS are replaced. No oracle looks at what the sidecar believes.
 """

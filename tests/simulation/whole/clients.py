@@ -158,7 +158,7 @@ class Client:
         async with asyncio.timeout(connect_timeout_s):
             self._reader, self._writer = await asyncio.open_connection(*address)
         await self.ask(_VERSIONS)
-        if self._world.cluster.has_logins:
+        if self._world.cluster.has_logins and self._mechanism is not None:
             await log_in(self.ask, self._mechanism)
 
     def _is_connected(self):

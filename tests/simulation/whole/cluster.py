@@ -72,12 +72,13 @@ class Cluster:
         log_number: how often the cluster has been formatted again.
         write_answered: set whenever a broker responds to a write.
         last_read_at: the broker that has answered the latest read, by the client id up to its first dot.
+        reads: by client id, the brokers that have answered reads, each with the principal that the broker saw.
         routed_reads: their number by channel; 1 is the oldest of the sidecar's open channels to a broker.
     """
 
-    def __init__(self, note, *, is_patched, addresses=BROKERS, controllers=3, has_logins=False):
+    def __init__(self, note, *, is_patched, addresses=BROKERS, controllers=3, has_logins=False, **sasl):
         brokers = tuple(_broker_node(node_id, *address) for node_id, address in addresses.items())
-        security = Security(protocol="SASL_PLAINTEXT", passwords=PASSWORDS) if has_logins else None
+        security = Security(protocol="SASL_PLAINTEXT", passwords=PASSWORDS, **sasl) if has_logins else None
         self.backend = _with_empty_disks(replace(embedded(controllers=controllers, security=security), brokers=brokers))
         self.has_logins = has_logins
         self.log_number = 0
@@ -85,6 +86,7 @@ class Cluster:
         self.periods = []
         self.write_answered = asyncio.Event()
         self.last_read_at = {}
+        self.reads = defaultdict(set)
         self.routed_reads = Counter()
         for port in self.ports.values():
             port.on_input = partial(self._count_routed_reads, [])
@@ -120,6 +122,7 @@ class Cluster:
                 self.write_answered.set()
             elif api_key in (ApiKey.METADATA, ApiKey.DESCRIBE_CONFIGS, ApiKey.DESCRIBE_ACLS):
                 self.last_read_at[client_id_of(payload).partition(".")[0]] = apis._node_info.node_id
+                self.reads[client_id_of(payload)].add((apis._node_info.node_id, str(client.principal)))
             return response if self._is_patched else strip_response(response, api_key, version)
 
         return patch.object(BrokerApis, "handle", respond)

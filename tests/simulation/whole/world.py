@@ -14,7 +14,7 @@ from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS, OLD_TOPICS, Cluster
 from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.hosts import NAMED_BROKERS, Hosts
-from tests.simulation.whole.logins import CREATE_SCRAM_USER, SCRAM
+from tests.simulation.whole.logins import SCRAM, create_scram_user
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.oracles import ORACLES
 from tests.support.simulated_time import STARTS_S
@@ -171,7 +171,7 @@ class World(logging.Handler):
             with contextlib.closing(Client(self, THROUGH, "bootstrap", None)) as client:
                 await client.open(self.bootstrap_servers[THROUGH][0])
                 if self.has_names:
-                    await client.ask(CREATE_SCRAM_USER, _create_old_topics())
+                    await client.ask(create_scram_user(), _create_old_topics())
                 await client.call("write", self.registers[0], self.registers[0].write(1, 5000), value=1)
                 brokers = (await client.ask(self.registers[0].read()))["brokers"]
             self.addresses[THROUGH] = {each["node_id"]: (each["host"], each["port"]) for each in brokers}
