@@ -145,14 +145,21 @@ class Client:
         return call
 
     async def ask(self, *requests):
-        numbered = [(next(self._correlation_ids), *each) for each in requests]
-        for correlation_id, api_key, version, body in numbered:
-            self._writer.write(request(api_key, version, correlation_id, body, about=self._client_id))
-        for correlation_id, api_key, version, _ in numbered:
-            payload = await self._reader.readexactly(int.from_bytes(await self._reader.readexactly(4)))
-            assert peek_correlation_id(payload) == correlation_id
-            response = decode_response(api_key, version, payload, response_body_offset(payload, api_key, version))
+        for sent in [self.send(each) for each in requests]:
+            response = await self.receive(*sent)
         return response
+
+    def send(self, asked):
+        """Returns the arguments for `receive`."""
+        api_key, version, body = asked
+        correlation_id = next(self._correlation_ids)
+        self._writer.write(request(api_key, version, correlation_id, body, about=self._client_id))
+        return correlation_id, api_key, version
+
+    async def receive(self, correlation_id, api_key, version):
+        payload = await self._reader.readexactly(int.from_bytes(await self._reader.readexactly(4)))
+        assert peek_correlation_id(payload) == correlation_id
+        return decode_response(api_key, version, payload, response_body_offset(payload, api_key, version))
 
     async def open(self, address, connect_timeout_s=None):
         async with asyncio.timeout(connect_timeout_s):

@@ -48,7 +48,7 @@ class Scene(logging.Handler):
     async def start_sidecar(self, security=None, *, late_s=5, **consistency):
         """Starts the sidecar, by default as alice, and a client that keeps reading at a prompt broker."""
         await asyncio.sleep(1)
-        self.cluster.backend.broker(LATE).replay_delay_ms = 1000 * late_s
+        self.cluster.backend.broker(LATE).replay_delay_ms = round(1000 * late_s)
         ready = asyncio.Event()
         self.app = App(_config(security or scram_security("alice"), consistency), lambda _line: ready.set())
         self.stack.push_async_callback(asyncio.wait, [asyncio.create_task(self.app.run())])

@@ -4,6 +4,7 @@ Read `sender` first, which owns a read until the read is sent or given up. Most 
 `fast_path`. Any other read takes these steps:
 
 1. `requirements` copies the session's bound. While the controllers are down, `unresolved_writes` may relax the copy.
+   Pipelined reads that cannot be routed get their copies ahead of their turn (`shared_bounds`).
 2. `decide` chooses among the `channels` to brokers that satisfy the bound. `slow_brokers` and `busy_channels` may find
    a quicker choice worth a short wait.
 3. Without such a broker, the read waits in the purgatory (`held_reads`), and each wake-up repeats step 2.

@@ -1,8 +1,8 @@
 """What sessions require: each response adds to the bound of its session, each read captures that bound.
 
 A response is recorded before any client of its session can read again; a read captures its bound once, when it becomes
-eligible (ARCHITECTURE.md, "Promises"). The response to a write is recorded only when the barrier lets it leave: until
-then no client knows of it, so only reads behind it on its own connection have to show it.
+eligible (ARCHITECTURE.md, "Promises") or earlier (`shared_bounds`). The response to a write is recorded only when the
+barrier lets it leave: until then no client knows of it, so only reads behind it on its own connection have to show it.
 """
 
 from copy import copy
@@ -17,6 +17,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange, Request
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
 from tidegate.sidecar.core.routing.purgatory import Purgatory
+from tidegate.sidecar.core.routing.reads.shared_bounds import SharedBounds
 from tidegate.sidecar.core.routing.reads.unresolved_writes import UnresolvedWrites
 from tidegate.sidecar.core.routing.writes.pending_writes import PendingWrites
 from tidegate.sidecar.core.sessions.apis import Kind, SessionEffect
@@ -33,6 +34,7 @@ class Requirements:
     ) -> None:
         self.pending = pending
         self.unresolved = unresolved
+        self.shared = SharedBounds(purgatory)
         self._purgatory = purgatory
         self._cluster = purgatory.cluster
         self._turn = purgatory.turn
@@ -57,12 +59,17 @@ class Requirements:
             self.acknowledge_all(exchange.connection)
             session = self.join(exchange.connection)
             level = self._purgatory.settings.level
-            exchange.bound = (
-                Bound() if self._cluster.has_no_offsets else required(level, session.bound, exchange.arrived)
-            )
+            if self._cluster.has_no_offsets:
+                exchange.bound = Bound()
+            else:
+                exchange.bound = self.shared.copy_for(exchange) or required(level, session.bound, exchange.arrived)
             self._add_client_token(exchange, exchange.bound)
             self._add_writes(exchange, exchange.bound)
         exchange.bound.resolve(self._cluster.view)
+        if exchange.is_pinned and len(exchange.connection.exchanges) > 1 and not self._cluster.has_no_offsets:
+            self.shared.update(exchange, self.join(exchange.connection).bound)
+        else:
+            self.shared.end(exchange.connection)
         if self._cluster.head_tracker.unavailable:
             exchange.bound.fall_back_to_highest_offset(self._cluster.highest_position)
             if self._purgatory.is_outage:
@@ -142,6 +149,7 @@ class Requirements:
         if write not in writes:
             return
         received, outcome = writes.pop(write)
+        self.shared.end(write.connection)
         if not writes:
             del self.unacknowledged[write.connection]
         if head is not None and outcome is WriteOutcome.ALREADY_SO and write.request.api_key == ApiKey.CREATE_TOPICS:
@@ -184,6 +192,9 @@ class Requirements:
         if effect is SessionEffect.NONE or channel is None:
             return
         session = self.join(exchange.connection)
+        is_upstream_read = exchange.kind is Kind.READ and channel is exchange.connection.upstream
+        if not (is_upstream_read and effect is SessionEffect.BROKER):
+            self.shared.end(exchange.connection)
         from_effective = exchange.kind is Kind.READ and request.shows_shared_effects
         if effect is SessionEffect.BROKER:
             if exchange.kind is Kind.READ and exchange.token != UNKNOWN_OFFSET and not from_effective:
