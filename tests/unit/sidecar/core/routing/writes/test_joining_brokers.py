@@ -4,9 +4,11 @@ import pytest
 
 from tests.unit.sidecar.core.conversation import CLUSTER, Conversation, address, quorum
 from tests.unit.sidecar.core.routing.starts import CREATE, at_rest
+from tests.unit.sidecar.core.routing.writes.steps import recorded
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.events import BrokersListed, BrokersSeen, ClusterDescribed
 from tidegate.sidecar.core.cluster.head import HEDGE_MS
+from tidegate.sidecar.core.exchanges.actions import GaveUp
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
 from tidegate.sidecar.core.routing.settings import Barrier, GateSettings
 from tidegate.sidecar.core.routing.writes.final_wait import FinalWait
@@ -180,3 +182,21 @@ def test_final_wait_names_a_missing_list(caplog):
     talk.wait(10_000)
     assert not talk.core.gate.purgatory.of_kind(FinalWait)
     assert caplog.messages[-1].endswith("not known to be in effect on brokers that may have just joined")
+
+
+@pytest.mark.parametrize(("is_recent", "counted"), [(False, (1, 2, 3)), (True, (2,))])
+def test_writers_broker_is_counted_unless_a_recent_list_omits_it(is_recent, counted):
+    talk = Conversation(brokers=3, settings=GateSettings(write_barrier=Barrier.VISIBLE))
+    at_rest(talk, 1, 2, 3)
+    talk.lists_at_once = False
+    gave_up = recorded(talk, GaveUp)
+    talk.request(talk.client(3), CREATE)
+    talk.respond(talk.last[-1])
+    talk.head(quorum(11))
+    talk.down(3)
+    if is_recent:
+        talk.shows(1, 11)
+        talk.listed(1, 2)
+    else:
+        talk.described(1, 2)
+    assert [action.node_ids for action in gave_up] == [counted]

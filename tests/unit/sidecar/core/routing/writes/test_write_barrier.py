@@ -264,7 +264,7 @@ def test_response_leaves_when_its_broker_does() -> None:
     talk.down(1)
     assert talk.described(2) == [
         "unwatch 1",
-        "CreateTopics gives up 2: stalled",
+        "CreateTopics gives up 1, 2: stalled",
         *GIVEN_UP,
         "deliver",
         "close client: broker_closed",
