@@ -4,7 +4,7 @@ The clauses have no semicolon, because the status page splits a sentence there.
 """
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, broker_name
-from tidegate.sidecar.core.exchanges.recent_reads import RecentRead
+from tidegate.sidecar.core.exchanges.recent_reads import Pin, RecentRead
 from tidegate.sidecar.core.sessions.bounds import WaitReason
 
 
@@ -15,6 +15,16 @@ def unproven_cause(read: RecentRead | None) -> str:
     if read is not None and read.lacks_head:
         return "the head of the metadata log could not be confirmed in time"
     return late_broker(read, "in time") or "no broker had caught up in time"
+
+
+def ways_out(read: RecentRead | None) -> str:
+    """Returns a sentence to append to the warning about a read, if only the client's login kept it at a late broker."""
+    if read is None or read.pin is not Pin.LOGIN or read.lacks_head or read.caught_up is None:
+        return ""
+    return (
+        ". To have such reads routed, give the sidecar the client's SCRAM user and mechanism, or use PLAIN, "
+        "OAUTHBEARER or --identity sidecar. Otherwise mend the broker, or set consistency.wait_timeout_ms above its lag"
+    )
 
 
 def token_refusal(read: RecentRead) -> str:

@@ -39,6 +39,8 @@ async def test_other_user(scene):
     await start(scene)
     assert await scene.read(await scene.connect("alice")) == "User:alice"
     assert await scene.read(await scene.connect("bob")) is None
+    (warning,) = (line for line in scene.log if "request failed" in line)
+    assert "give the sidecar the client's SCRAM user" in warning
 
 
 @pytest.mark.ci
