@@ -1,6 +1,7 @@
 """Producers start beside a running application while a broker of real Kafka is sick, but responds.
 
-They log in with SCRAM over TLS, so the sidecar cannot route their reads, and only its choice of their broker helps.
+They log in with SCRAM over TLS as another user than the sidecar's. So the sidecar cannot route their reads, and only
+its choice of their broker helps.
 """
 
 import pytest
@@ -34,8 +35,9 @@ def cluster():
     with KafkaCluster(controllers=1, node_overrides=dict.fromkeys((1, 2, 3), scram)) as kafka:
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
         info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096)
-        user = UserScramCredentialUpsertion("alice", info, b"alice-secret")
-        admin.alter_user_scram_credentials([user])["alice"].result(PATIENCE_S)
+        for name in ("alice", "bob"):
+            user = UserScramCredentialUpsertion(name, info, f"{name}-secret".encode())
+            admin.alter_user_scram_credentials([user])[name].result(PATIENCE_S)
         del admin
         for topic, replicas in TOPICS.items():
             raw_topics.create(kafka.brokers[1], topic, replicas)
@@ -59,8 +61,8 @@ def test_new_clients_get_through(cluster, tmp_path, fault):
     settings = {"cluster": {"security": {"protocol": "SASL_SSL", "sasl": sasl, "ssl": {"ca_file": ca_file}}}}
     login = {
         "sasl.mechanism": "SCRAM-SHA-512",
-        "sasl.username": "alice",
-        "sasl.password": "alice-secret",
+        "sasl.username": "bob",
+        "sasl.password": "bob-secret",
         "message.timeout.ms": DELIVERY_MS,
         "log_level": 0,
     }
