@@ -6,6 +6,7 @@
 
 Seeds from 1300 on also have logins, saturated brokers, and clusters that are formatted again. From 2200 on, brokers
 have names, hosts and DNS fail too, and producers start at the bootstrap port all the time, each beside a direct twin.
+From 1 200 000 000 on, most producers leave that port and pipeline, as librdkafka does, and brokers are steadily late.
 
     world.py       draws a seed's weather, and runs the rest
     network.py     sockets and lookups in memory; environment.py replaces clocks and random numbers

@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from functools import partial
 
-from tests.simulation.whole.world import World
+from tests.simulation.whole.world import LIBRDKAFKA_FROM, World
 
 show = partial(print, flush=True)
 
@@ -24,28 +24,33 @@ def run_one(seed):
 
 
 def run_many(seeds):
-    counts = Counter()
+    """Seeds without busy writers hardly test freshness and usability, so they are counted separately."""
+    busy = Counter(seeds=0, failed=0)
+    quiet = Counter(seeds=0, failed=0)
     for seed in seeds:
         world = World(seed)
+        counts = busy if world.has_busy_writers else quiet
         try:
             world.run()
         except Exception as error:  # noqa: BLE001 - the other seeds count too
             world.violations = [("the run", 0, repr(error))]
-        counts.update(seeds=1, failed=bool(world.violations), calls=len(world.calls))
+        counts.update(seeds=1, failed=bool(world.violations), calls=len(world.calls), starts=len(world.starts))
         counts.update({f"reads on channel {rank}": count for rank, count in world.cluster.routed_reads.items()})
         for oracle, found in itertools.groupby(world.violations, key=lambda violation: violation[0]):
             texts = [text for _, _, text in found]
             counts[oracle] += 1
             show(f"seed {seed} {vars(world.weather).get('faults')}: {len(texts)} of {oracle}: {texts[0]}")
-    show(dict(counts), f"in {time.process_time():.0f} s of processor time")
-    return bool(counts["failed"])
+    show("with busy writers:", dict(busy))
+    show("without busy writers:", dict(quiet))
+    show(f"in {time.process_time():.0f} s of processor time")
+    return bool(busy["failed"] or quiet["failed"])
 
 
 parser = argparse.ArgumentParser(prog="python -m tests.simulation.whole", description=__doc__)
 parser.add_argument("seeds", nargs="?", help="SEED or FIRST-LAST; with --minutes the first, by default a random one")
 parser.add_argument("--minutes", type=float, help="run seeds for so much processor time")
 arguments = parser.parse_args()
-first, _, last = (arguments.seeds or str(random.randrange(10**9))).partition("-")
+first, _, last = (arguments.seeds or str(random.randrange(LIBRDKAFKA_FROM, 2 * LIBRDKAFKA_FROM))).partition("-")
 if arguments.minutes:
     show(f"from seed {first}")
     in_time = itertools.takewhile(lambda _: time.process_time() < 60 * arguments.minutes, itertools.count(int(first)))

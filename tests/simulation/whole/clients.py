@@ -73,6 +73,7 @@ class Call:
         is_running: an earlier call has worked on its connection.
         twin: the same call of a direct client, at the same time.
         counted: the brokers that the sidecar's metrics have counted as given up during the call.
+        live: the brokers that were live throughout a write.
         lacking: the live brokers that lacked a write when it returned.
         fenced: the brokers that some broker still showed as fenced when a write was sent.
         log_number: the cluster's `log_number` when the request was sent.
@@ -90,6 +91,7 @@ class Call:
     is_running: bool = False
     twin: "Call | None" = None
     counted: frozenset = frozenset()
+    live: frozenset = frozenset()
     lacking: tuple = ()
     fenced: frozenset = frozenset()
     log_number: int = 0

@@ -51,11 +51,11 @@ class Period:
     """A time in which a broker or the cluster was in some state.
 
     A broker is in one of the states `SICK`, or `slow`, `dropping` its connections, `silencing` the sidecar's own,
-    `cut off` from the controllers, `moving` while DNS gives its former address, or `misnamed` while that address is
-    another broker's. The cluster is `leaderless`, `busy`, or `without DNS`.
+    `late`, `cut off` from the controllers, `moving` while DNS gives its former address, or `misnamed` while that
+    address is another broker's. The cluster is `leaderless`, `busy`, or `without DNS`.
 
     Attributes:
-        delay_s: of each response of a slow broker.
+        delay_s: of each response of a slow broker, or of each record at a late broker.
     """
 
     state: str
@@ -263,6 +263,15 @@ class Cluster:
             await asyncio.sleep(duration_s)
             broker.paused = False
             self.ports[node_id].resume()
+
+    async def replay_late(self, node_id, delay_s, duration_s):
+        broker = self.backend.broker(node_id)
+        usual_ms = broker.replay_delay_ms
+        with self.period("late", node_id, delay_s):
+            broker.replay_delay_ms = round(1000 * delay_s)
+            await asyncio.sleep(duration_s)
+            broker.replay_delay_ms = usual_ms
+            await asyncio.sleep(delay_s)
 
     @contextlib.contextmanager
     def stuck(self, node_id):

@@ -6,7 +6,6 @@ and a test checks that.
 
 from tests.simulation.whole.clients import THROUGH
 from tests.simulation.whole.cluster import BROKERS
-from tests.simulation.whole.logins import SCRAM
 from tests.simulation.whole.starts import REQUEST_TIMEOUT_S
 
 EXTRA_S = 2
@@ -32,13 +31,23 @@ def _any_start(world, _start, _until_s):
     return EXTRA_S + world.noise_s
 
 
-def _own_broker_is_stuck(world, start, until_s):
-    """Reads about a particular broker, and those of clients with SCRAM, always wait for the client's own broker.
+def _own_broker_is_behind(world, start, until_s):
+    """Its reads wait for that broker, and fail after 3 s
 
-    That excuses one read. By then the sidecar knows that the broker is behind.
+    That excuses one wait at the bootstrap port, because by then the sidecar knows that the broker is behind, and one
+    wait at a broker that the client has chosen itself, however many reads the client pipelines.
     """
-    is_stuck = _of_any_broker(world, start.started_s, until_s, "stuck")
-    return WAIT_TIMEOUT_S if is_stuck and start.mechanism == SCRAM else 0
+    if world.is_routable(start.mechanism):
+        return 0
+    behind = _of_any_broker(world, start.started_s, until_s, "stuck", "late")
+    chosen = [period for period in behind if period.node_id == start.moves_to]
+    # A slightly late broker gets no excuse: both waits fit into the time that any start may take longer.
+    return sum(WAIT_TIMEOUT_S for periods in (behind, chosen) if any(map(outlasts_a_read, periods)))
+
+
+def outlasts_a_read(period):
+    """Returns whether a broker that is stuck or late in this period makes a read time out."""
+    return period.state == "stuck" or period.delay_s >= WAIT_TIMEOUT_S
 
 
 def _controllers_fail(world, start, until_s):
@@ -83,7 +92,7 @@ def _name_has_moved(world, start, until_s):
 
 EXCUSES = (
     _any_start,
-    _own_broker_is_stuck,
+    _own_broker_is_behind,
     _controllers_fail,
     _broker_hangs_meanwhile,
     _brokers_are_slow,

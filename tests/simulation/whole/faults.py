@@ -136,6 +136,21 @@ async def stuck_broker(world, dice):
         await asyncio.sleep(dice.choice((8, 15)))
 
 
+async def _late_broker(world, dice, delay_s):
+    """The crowd's reads keep the session ahead of the late broker, also if nobody writes."""
+    world.crowd(dice, "read", 50, 0, 10)
+    world.start_producers(dice, 12, 8)
+    await world.cluster.replay_late(world.weather.unused_broker, delay_s, 12)
+
+
+async def slightly_late_broker(world, dice):
+    await _late_broker(world, dice, 0.8)
+
+
+async def very_late_broker(world, dice):
+    await _late_broker(world, dice, 5)
+
+
 async def fenced_broker(world, dice):
     """The broker responds. Either it has lost the controllers, or only its heartbeats are lost."""
     cluster = world.cluster
@@ -225,3 +240,8 @@ OF_ADDRESSES = (pods_swap_addresses, pod_gets_new_address, address_drains, answe
 NAMED_OF_BROKERS = (*EXTENDED_OF_BROKERS, *OF_SICK_BROKERS, *OF_ADDRESSES)
 NAMED_FAULTS = (*OF_SICK_BROKERS, *OF_ADDRESSES, *EXTENDED_FAULTS)
 """The same for the seeds from `world.NAMED_FROM` on."""
+OF_LATE_BROKERS = (slightly_late_broker, very_late_broker)
+LIBRDKAFKA_OF_BROKERS = (*NAMED_OF_BROKERS, *OF_LATE_BROKERS)
+LIBRDKAFKA_FAULTS = (*OF_LATE_BROKERS, *NAMED_FAULTS)
+"""The same for the seeds from `world.LIBRDKAFKA_FROM` on."""
+LOSE_SCRAM_USERS = (formatted_with_same_id, formatted_with_new_id)

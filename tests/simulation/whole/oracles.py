@@ -6,8 +6,8 @@ Each oracle yields the time and the description of its violations. Each excuse i
 import math
 
 from tests.simulation.whole.clients import THROUGH
-from tests.simulation.whole.excuses import MOVE_S, allowed_s, unproven_since_s, unproven_writes
-from tests.simulation.whole.logins import SCRAM
+from tests.simulation.whole.cluster import CLIENT_ID
+from tests.simulation.whole.excuses import MOVE_S, allowed_s, outlasts_a_read, unproven_since_s, unproven_writes
 from tests.support.histories.judge import Guarantee, Operation, stale_reads
 
 UNLISTED = -1
@@ -40,16 +40,11 @@ def freshness(world):
 
 
 def usability(world):
-    """When a write returns, each live broker acts on it, or is counted as given up.
-
-    A write that returns early is counted only for the brokers that the sidecar knows. The sidecar cannot know of a
-    broker that has returned while late brokers still list that broker as fenced.
-    """
+    """When a write returns, each live broker acts on it, or is counted as given up."""
     for write in _through(world, "write"):
         uncounted = [node_id for node_id in write.lacking if not write.counted & {node_id, UNLISTED}]
-        if write.counted:
-            uncounted = [node_id for node_id in uncounted if node_id not in write.fenced]
-        if missed := [node_id for node_id in uncounted if not _was_misnamed(world, write, node_id)]:
+        known = [node_id for node_id in uncounted if not _has_returned_unseen(write, node_id)]
+        if missed := [node_id for node_id in known if not _was_misnamed(world, write, node_id)]:
             yield write.returned_s, f"{write}, but brokers {missed} lack it and were not counted"
 
 
@@ -86,6 +81,14 @@ def getting_through(world):
             yield due_s, f"{start}; {start.twin}"
 
 
+def own_view(world):
+    """Each broker handles a client's read as the client's principal."""
+    for client_id, handled in world.cluster.reads.items():
+        others = {principal for _, principal in handled} - {"User:client"}
+        if others and world.cluster.has_logins and client_id.startswith(CLIENT_ID):
+            yield 0, f"{client_id} has read as {sorted(others)}"
+
+
 def no_internal_error(world):
     """Nothing raises an unexpected exception."""
     yield from world.errors
@@ -97,7 +100,7 @@ def recovery(world):
         yield world.calls[-1].returned_s, str(world.readiness)
 
 
-ORACLES = (freshness, usability, availability, produce_first, getting_through, no_internal_error, recovery)
+ORACLES = (freshness, usability, availability, produce_first, getting_through, own_view, no_internal_error, recovery)
 
 
 def _through(world, *kinds):
@@ -105,8 +108,18 @@ def _through(world, *kinds):
 
 
 def _awaits_its_stuck_broker(world, call):
-    """The reads of a client with SCRAM wait for its own broker, and fail if that broker does not catch up."""
-    return call.mechanism == SCRAM and world.cluster.during(call.called_s, call.returned_s, call.node_id, "stuck")
+    """Reads that cannot be routed wait for the client's own broker, and fail if that broker does not catch up."""
+    behind = world.cluster.during(call.called_s, call.returned_s, call.node_id, "stuck", "late")
+    return not world.is_routable(call.mechanism) and any(map(outlasts_a_read, behind))
+
+
+def _has_returned_unseen(write, node_id):
+    """The sidecar cannot know of a broker that has returned while late brokers still list that broker as fenced.
+
+    It does know the broker that has answered the write, and any broker at which the write is proven lists the others.
+    """
+    is_proven_nowhere = write.counted >= write.live - write.fenced
+    return write.counted and is_proven_nowhere and node_id in write.fenced and node_id != write.node_id
 
 
 def _was_misnamed(world, call, node_id):
@@ -121,9 +134,12 @@ def _has_lost_its_broker(world, call):
 
 
 def _never_connected(world, call):
-    """DNS gave an address that drops packets. These clients have no connect timeout, so a direct one would wait too."""
+    """DNS gave an address that drops packets. These clients have no connect timeout, so a direct one would wait too.
+
+    That is assumed only of a writer, which has no twin to show it.
+    """
     is_moving = world.cluster.during(call.called_s, call.returned_s, call.node_id, "moving")
-    return call.failure == "timed out" and not call.is_running and is_moving
+    return call.twin is None and call.failure == "timed out" and not call.is_running and is_moving
 
 
 def _was_at_another_broker(world, call):

@@ -5,8 +5,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from tidegate.sidecar.core.routing.bootstrap_port import BootstrapPort, Condition
+from tidegate.sidecar.core.routing.reads.shared_bounds import SharedBounds
 from tidegate.sidecar.net.brokers.addresses.broker_address import BrokerAddress
 from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
+from tidegate.sidecar.net.credentials.shared_login import SharedLogin
 
 
 class Bug(NamedTuple):
@@ -42,7 +44,17 @@ def client_stays_at_another_broker(monkeypatch):
     monkeypatch.setattr(OtherAddresses, "_close_misled_clients", lambda _others, _address: None)
 
 
+def own_user_is_not_routed(monkeypatch):
+    monkeypatch.setattr(SharedLogin, "of", lambda _own, _mechanism, _first: None)
+
+
+def pipelined_reads_wait_in_turn(monkeypatch):
+    monkeypatch.setattr(SharedBounds, "copy_for", lambda _bounds, _read: None)
+
+
 BUGS = (
+    Bug(own_user_is_not_routed, 1200000433),
+    Bug(pipelined_reads_wait_in_turn, 1200000144),
     Bug(sick_broker_keeps_its_turn, 2200),
     Bug(old_response_earns_a_client, 2203),
     Bug(refused_client_gets_no_other_address, 2206),

@@ -20,6 +20,7 @@ CONNECT_TIMEOUTS_S = (10, 1)
 REQUEST_TIMEOUT_S = 30
 BACKOFF_S = 0.05
 BACKOFF_S_MAX = 1
+PIPELINED = 8
 
 
 @dataclass
@@ -29,6 +30,7 @@ class Start:
     Attributes:
         leader_id: the only replica of its topic.
         mechanism: of its login; None if the cluster has no logins.
+        moves_to: the broker for which it leaves the bootstrap server, as librdkafka does; None if it stays, like Java.
         arrived_s: when the record was acknowledged; infinite if the producer has given up.
         setbacks: the time and the description of each failed attempt.
         twin: the same producer without the sidecar, started at the same time.
@@ -38,6 +40,7 @@ class Start:
     leader_id: int
     mechanism: str | None
     connect_timeout_s: float
+    moves_to: int | None = None
     started_s: float = field(default_factory=elapsed_s)
     arrived_s: float = math.inf
     setbacks: list = field(default_factory=list)
@@ -52,7 +55,8 @@ class Start:
         setbacks = "".join(f", {text} at {time_s:.3f}" for time_s, text in self.setbacks[:3])
         more = f", and {len(self.setbacks) - 3} more setbacks" if self.setbacks[3:] else ""
         who = f"{self.route} start at {self.started_s:.3f} with login {self.mechanism} for broker {self.leader_id}"
-        return f"{who} {outcome}{setbacks}{more}"
+        via = "" if self.moves_to is None else f" via broker {self.moves_to}"
+        return f"{who}{via} {outcome}{setbacks}{more}"
 
 
 class Setback(Exception):
@@ -64,6 +68,9 @@ class Producer:
 
     It tries the servers in turn with a growing backoff, and looks a name up for each new connection. After a Metadata
     response it tries the listed brokers before the bootstrap servers. An error in a response closes no connection.
+
+    With `Start.moves_to`, it leaves the first server that responds for that broker, and pipelines its Metadata requests
+    from then on. librdkafka chooses that broker at random; here both twins take the same, so that neither is luckier.
     """
 
     def __init__(self, world, name, start, dice):
@@ -76,6 +83,7 @@ class Producer:
         self._servers = itertools.cycle(self._bootstrap)
         self._server = next(self._servers)
         self._connections = {}
+        self._has_moved = False
 
     async def run(self):
         try:
@@ -99,17 +107,28 @@ class Producer:
             backoff_s = min(2 * backoff_s, BACKOFF_S_MAX)
 
     async def _find_leader(self):
+        reads = [Register("topic", self._topic).read()] * (PIPELINED if self._has_moved else 1)
         try:
-            response = await self._ask(self._server, Register("topic", self._topic).read())
+            response = await self._ask(self._server, *reads)
         except Setback:
             self._server = next(self._servers)
             raise
         brokers = {each["node_id"]: (each["host"], each["port"]) for each in response["brokers"]}
         self._servers = itertools.cycle([*self._shuffled(brokers.values()), *self._bootstrap])
+        if not self._has_moved and self._start.moves_to in brokers:
+            self._move(brokers)
+            return await self._find_leader()
         leaders = [partition["leader_id"] for partition in response["topics"][0]["partitions"]]
         if not leaders or leaders[0] not in brokers:
             raise Setback("no leader")
         return brokers[leaders[0]]
+
+    def _move(self, brokers):
+        self._connections.pop(self._server).close()
+        self._has_moved = True
+        in_turn = sorted(brokers, key=lambda node_id: (node_id < self._start.moves_to, node_id))
+        self._servers = itertools.cycle([*(brokers[node_id] for node_id in in_turn), *self._bootstrap])
+        self._server = next(self._servers)
 
     async def _produce(self, leader):
         records = {"name": self._topic, "partition_data": [{"index": 0, "records": b"record"}]}
@@ -117,7 +136,7 @@ class Producer:
         if code := response["responses"][0]["partition_responses"][0]["error_code"]:
             raise Setback(ErrorCode(code).name)
 
-    async def _ask(self, address, request):
+    async def _ask(self, address, *requests):
         start = self._start
         is_new = address not in self._connections
         if is_new:
@@ -127,7 +146,7 @@ class Producer:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 if is_new:
                     await connection.open(address, start.connect_timeout_s)
-                return await connection.ask(request)
+                return await connection.ask(*requests)
         except (OSError, EOFError, LoginFailed) as error:
             self._connections.pop(address).close()
             raise Setback(f"{type(error).__name__} from {address[0]}:{address[1]}") from error
@@ -142,7 +161,8 @@ async def in_pairs(world, dice, name):
     if not leaders:
         return
     mechanism = dice.choice((PLAIN, SCRAM, SCRAM)) if world.cluster.has_logins else None
-    settings = dice.choice(leaders), mechanism, dice.choice(CONNECT_TIMEOUTS_S)
+    moves_to = dice.choice((None, None, *OLD_TOPICS)) if world.has_librdkafka else None
+    settings = dice.choice(leaders), mechanism, dice.choice(CONNECT_TIMEOUTS_S), moves_to
     start = Start(THROUGH, *settings, twin=Start(DIRECT, *settings))
     producers = [Producer(world, name, each, random.Random(dice.random())) for each in (start, start.twin)]
     await asyncio.gather(*(producer.run() for producer in producers))

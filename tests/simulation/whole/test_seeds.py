@@ -8,12 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.whole.excuses import EXCUSES
-from tests.simulation.whole.faults import EXTENDED_FAULTS, NAMED_FAULTS
+from tests.simulation.whole.faults import EXTENDED_FAULTS, LIBRDKAFKA_FAULTS, NAMED_FAULTS
 from tests.simulation.whole.logins import PLAIN, SCRAM
-from tests.simulation.whole.world import EXTENDED_FROM, NAMED_FROM, World
+from tests.simulation.whole.world import EXTENDED_FROM, LIBRDKAFKA_FROM, NAMED_FROM, World
 from tidegate.sidecar.core.routing.cluster_updates import ClusterUpdates
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.net.admin import reports
+from tidegate.sidecar.net.credentials.shared_login import SharedLogin
 
 pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(900)]
 
@@ -28,6 +29,8 @@ ONCE_FAILED |= {"swap of several addresses": 833000241, "all former addresses dr
 ONCE_FAILED |= {"new address of a host that drops packets": 843000126, "probe dials a former address": 844000068}
 ONCE_FAILED |= {"ACL written as a long outage ends": 846000298}
 """Seeds that fail with release 0.7.0."""
+ONCE_FAILED |= {"pipelined reads at a late broker": 1200000144, "SCRAM at a late broker": 1200000433}
+"""Seeds that fail with release 0.8.0."""
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""
 CHUNKS = 20 if os.environ.get("TIDEGATE_NIGHTLY") else 1
@@ -40,10 +43,8 @@ def test_seed_that_once_failed(seed):
     assert World(seed).run().violations == []
 
 
-def test_returned_broker_is_not_named():
-    world = World(833000009).run()
-    assert world.violations == []
-    assert any(call.counted and call.fenced & set(call.lacking) - call.counted for call in world.calls)
+def test_returned_broker_is_counted_for_its_own_write():
+    assert World(833000009).run().violations == []
 
 
 @pytest.mark.parametrize("chunk", range(CHUNKS))
@@ -58,9 +59,12 @@ def test_no_seed_breaks_the_guarantee(chunk):
 
 
 @pytest.mark.parametrize("chunk", range(CHUNKS))
-def test_no_seed_with_names_breaks_the_guarantee(chunk):
+@pytest.mark.parametrize(
+    ("first", "count"), [(NAMED_FROM, len(NAMED_FAULTS)), (LIBRDKAFKA_FROM, len(LIBRDKAFKA_FAULTS))]
+)
+def test_no_seed_with_names_breaks_the_guarantee(first, count, chunk):
     starts = Counter()
-    for seed in range(NAMED_FROM + chunk * len(NAMED_FAULTS), NAMED_FROM + (chunk + 1) * len(NAMED_FAULTS)):
+    for seed in range(first + chunk * count, first + (chunk + 1) * count):
         world = World(seed).run()
         assert world.violations == [], f"python -m tests.simulation.whole {seed}"
         starts.update(start.mechanism for start in world.starts if start.twin.arrived_s < start.gives_up_s)
@@ -103,6 +107,12 @@ def test_oracle_notices_sessions_of_a_former_log(monkeypatch):
     assert tripped(1311) == set()
     monkeypatch.setattr(ClusterUpdates, "reset_bounds", lambda _updates: None)
     assert "availability" in tripped(1311)
+
+
+def test_oracle_notices_the_sidecars_view(monkeypatch):
+    of = SharedLogin.of
+    monkeypatch.setattr(SharedLogin, "of", lambda own, mechanism, _first: of(own, mechanism, b"n,,n=sidecar,r=1"))
+    assert tripped(1200000144) == {"own_view"}
 
 
 def test_oracle_notices_an_exception(monkeypatch):

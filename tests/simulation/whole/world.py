@@ -14,7 +14,7 @@ from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS, OLD_TOPICS, Cluster
 from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.hosts import NAMED_BROKERS, Hosts
-from tests.simulation.whole.logins import SCRAM, create_scram_user
+from tests.simulation.whole.logins import SCRAM, create_scram_user, keys_without_threads, scram_security
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.oracles import ORACLES
 from tests.support.simulated_time import STARTS_S
@@ -29,6 +29,8 @@ EXTENDED_FROM = 1300
 """Seeds from here on may have logins, and have more kinds of faults. Lower seeds keep the faults that tests need."""
 NAMED_FROM = 2200
 """Seeds from here on also have brokers with names, faults of hosts and of DNS, and producers that start."""
+LIBRDKAFKA_FROM = 1_200_000_000
+"""Seeds from here on also have producers like librdkafka's, steadily late brokers, and a sidecar with SCRAM."""
 START_PAUSE_S = 1.5
 
 
@@ -65,6 +67,13 @@ class World(logging.Handler):
             self.weather.unused_broker = dice.choice(list(BROKERS))
             # Busy clients have the brokers probed all the time, so the sidecar notices a fault at once.
             self.weather.is_quiet = dice.random() < 0.6
+        self.has_busy_writers = not (self.has_names and self.weather.is_quiet)
+        self.has_librdkafka = seed >= LIBRDKAFKA_FROM
+        first_faults, _ = kinds_of_faults(seed)
+        self._first_fault = first_faults[seed % len(first_faults)]
+        self.weather.sidecar_scram_user = None
+        if self.has_librdkafka and self.weather.has_logins and self._first_fault not in faults.LOSE_SCRAM_USERS:
+            self.weather.sidecar_scram_user = dice.choice(("client", "sidecar"))
         self.noise_s = 8 * self.weather.latency_s + 30 * self.weather.lateness_s
         self.addresses = {DIRECT: NAMED_BROKERS if self.has_names else BROKERS}
         self.bootstrap_servers = {DIRECT: list(self.addresses[DIRECT].values())}
@@ -82,6 +91,10 @@ class World(logging.Handler):
         self.violations = [(oracle.__name__, *found) for oracle in ORACLES for found in oracle(self)]
         return self
 
+    def is_routable(self, mechanism):
+        """Returns whether the sidecar can send the reads of a client with this login to any broker."""
+        return mechanism != SCRAM or self.weather.sidecar_scram_user == "client"
+
     def note(self, text):
         self.story.append((self._loop.time() - STARTS_S, text))
 
@@ -98,6 +111,7 @@ class World(logging.Handler):
             register = call.register
             live = self.cluster.live_since(call.called_s)
             found = {node_id: register.value_in(self.cluster.look_up(node_id, *register.read())) for node_id in live}
+            call.live = frozenset(live)
             call.lacking = tuple(node_id for node_id in live if found[node_id] != call.value)
         self.calls.append(call)
         self.note(call)
@@ -139,7 +153,7 @@ class World(logging.Handler):
         )
         if self.has_names:
             self.hosts = Hosts(self.cluster, self.weather.lookup_s)
-        with self.cluster.like_kafka():
+        with self.cluster.like_kafka(), keys_without_threads():
             async with self.cluster, self._sidecar():
                 backend = self.cluster.backend
                 for broker, delay_ms in zip(backend.brokers.values(), self.weather.replay_delays_ms, strict=True):
@@ -159,7 +173,12 @@ class World(logging.Handler):
     @contextlib.asynccontextmanager
     async def _sidecar(self):
         cluster = {"bootstrap_servers": [f"{host}:{port}" for host, port in self.bootstrap_servers[DIRECT]]}
-        if self.weather.has_logins:
+        if user := self.weather.sidecar_scram_user:
+            with contextlib.closing(Client(self, DIRECT, "operator", 1)) as client:
+                await client.connect()
+                await client.ask(create_scram_user(user))
+            cluster["security"] = scram_security(user)
+        elif self.weather.has_logins:
             cluster["security"] = plain_login("sidecar")
         config = SidecarConfig.model_validate({"cluster": cluster, **self._sections})
         self.bootstrap_servers[THROUGH] = [(config.listeners[0].bind.host, config.listeners[0].bind.port)]
@@ -184,7 +203,7 @@ class World(logging.Handler):
         if self.has_names:
             yield self._keep_starting(self._dice("starts"))
             yield from self._application(self._dice("application"))
-        if not (self.has_names and self.weather.is_quiet):
+        if self.has_busy_writers:
             yield from self._busy_clients()
 
     async def _keep_starting(self, dice):
@@ -214,13 +233,8 @@ class World(logging.Handler):
     async def _faults(self):
         """Runs one fault; then, in every other pass over the list, faults of brokers and controllers together."""
         dice = self._dice("faults")
-        if self.has_names:
-            first_faults, of_brokers = faults.NAMED_FAULTS, faults.NAMED_OF_BROKERS
-        elif self.seed >= EXTENDED_FROM:
-            first_faults, of_brokers = faults.EXTENDED_FAULTS, faults.EXTENDED_OF_BROKERS
-        else:
-            first_faults, of_brokers = faults.FAULTS, faults.OF_BROKERS
-        rounds = [[first_faults[self.seed % len(first_faults)]]]
+        first_faults, of_brokers = kinds_of_faults(self.seed)
+        rounds = [[self._first_fault]]
         if self.seed // len(first_faults) % 2:
             rounds.append([dice.choice(of_brokers), dice.choice(faults.OF_CONTROLLERS)])
         self.weather.faults = [[fault.__name__ for fault in together] for together in rounds]
@@ -232,6 +246,17 @@ class World(logging.Handler):
         for together in rounds:
             await asyncio.gather(*(start(fault, dice.uniform(1, 3)) for fault in together))
         await asyncio.sleep(3)
+
+
+def kinds_of_faults(seed):
+    """Returns the faults that may come first, and the faults of brokers that may follow."""
+    if seed >= LIBRDKAFKA_FROM:
+        return faults.LIBRDKAFKA_FAULTS, faults.LIBRDKAFKA_OF_BROKERS
+    if seed >= NAMED_FROM:
+        return faults.NAMED_FAULTS, faults.NAMED_OF_BROKERS
+    if seed >= EXTENDED_FROM:
+        return faults.EXTENDED_FAULTS, faults.EXTENDED_OF_BROKERS
+    return faults.FAULTS, faults.OF_BROKERS
 
 
 def _create_old_topics():
