@@ -56,7 +56,8 @@ def scram_cluster():
     with BackendThread(embedded(controllers=1, security=security)) as cluster:
         client = admin.AdminClient({"bootstrap.servers": cluster.bootstrap, "sasl.mechanism": "PLAIN", **ALICE})
         kind = admin.ScramCredentialInfo(admin.ScramMechanism.SCRAM_SHA_256, 4096)
-        result_of(client.alter_user_scram_credentials([admin.UserScramCredentialUpsertion("alice", kind, b"secret")]))
+        for user in ("bob", "alice"):
+            result_of(client.alter_user_scram_credentials([admin.UserScramCredentialUpsertion(user, kind, b"secret")]))
         del client
         cluster.settle()
         yield cluster
@@ -329,7 +330,8 @@ async def test_a_forgotten_channel_is_replaced(cluster, gateway):
 @pytest.mark.parametrize(("is_still_listed", "guarantee"), [(True, "full"), (False, "degraded")])
 async def test_a_scram_client_outlives_the_probe(scram_cluster, scram, monkeypatch, is_still_listed, guarantee):
     async def log_in(address):
-        login = Credentials(mechanism=SCRAM, username="alice", password="secret")
+        # The reads of the sidecar's own user would be routed.
+        login = Credentials(mechanism=SCRAM, username="bob", password="secret")
         return await connect(*address, credentials=login, timeout_ms=60_000, frame_bytes_max=1 << 20)
 
     async with Gateway(scram_cluster.nodes) as gateway, sidecar_of(gateway, scram) as sidecar:
