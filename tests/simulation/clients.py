@@ -148,6 +148,16 @@ class Client:
         else:
             driver.handle(RequestReceived(connection, request))
 
+    def see(self, exchange: Exchange, seen: Seen) -> None:
+        """Records what a response has shown: for the session, and for the requests behind it."""
+        note = note_of(exchange)
+        self.driver.world.see(self.connection.session_name, note, seen)
+        if exchange.kind is Kind.READ and note.is_upstream:
+            return
+        for later in self.expected:
+            if later.seen_on_arrival is not None:
+                later.seen_on_arrival = later.seen_on_arrival.merged(seen)
+
     # Upstream
 
     def send(self, exchange: Exchange, work: Work) -> None:
@@ -199,7 +209,7 @@ class Client:
         if note.response is not None:
             freshness_invariants.reads_of_a_client_never_go_back(self, exchange, note, note.response)
         if note.writes and note.response is not None:
-            self.driver.world.see(exchange.connection.session_name, note, seen_in(exchange, note.response))
+            self.see(exchange, seen_in(exchange, note.response))
         if note.writes and note.is_acknowledged and note.generation == self.driver.world.generation:
             barrier_invariants.live_brokers_have_the_write(self.driver, note)
             use_invariants.no_broker_has_the_former_topic(self.driver, note)

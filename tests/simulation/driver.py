@@ -338,7 +338,7 @@ class Driver:
             use_invariants.reads_show_the_writes_of_all_sessions(self, exchange, response)
             use_invariants.a_repeated_read_shows_its_topics(self, exchange, response)
         if not note.writes:
-            self.world.see(exchange.connection.session_name, note, seen_in(exchange, response))
+            note.client.see(exchange, seen_in(exchange, response))
         payload = RESPONSE
         if note.writes:
             payload = self.checks.written(exchange.request, note.object_name, response)
@@ -361,6 +361,8 @@ class Driver:
                     earlier.session = exchange.connection.session
             self.world.forget_effects()
             note.seen = self.world.seen(exchange.connection.session_name)
+            if exchange.is_pinned and note.seen_on_arrival is not None:
+                note.seen = note.seen.limited_to(note.seen_on_arrival)
             freshness_invariants.a_captured_bound_covers_what_was_seen(self, exchange, note, seq)
 
     def _send(self, exchange: Exchange, channel_id: int, *, read_only: bool) -> None:

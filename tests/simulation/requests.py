@@ -1,6 +1,6 @@
 """Requests of simulated clients and responses of simulated brokers; the kinds are from the core's table of APIs."""
 
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -122,6 +122,10 @@ class Seen:
             max(self.attempted, other.attempted),
         )
 
+    def limited_to(self, other: "Seen") -> "Seen":
+        """Returns the minimum of both."""
+        return Seen(*map(min, astuple(self), astuple(other)))
+
     def started_again(self) -> "Seen":
         """Returns what still holds for a session that starts again, and so no longer knows its own writes."""
         return Seen(self.visible, applied=self.visible)
@@ -140,6 +144,8 @@ class Note:
         state: waiting, sent, or answered.
         decision: the latest decision of the core.
         seen: what its session had seen when the core captured its bound.
+        seen_on_arrival: what its session had seen when it arrived, and what its connection has been shown since, other
+            than by reads at its own broker. A pinned read owes no more. None if it arrived alone.
         captured: the core has captured its bound.
         without_head: the head had been missing for a probe timeout when the core decided; ``in_outage``: for longer
             than an election; ``after_loss``: and a broker had failed before.
@@ -184,6 +190,7 @@ class Note:
         self.skipped: set[int] = set()
         self.sent_again_ms = self.arrived_ms
         self.seen = Seen()
+        self.seen_on_arrival = client.driver.world.seen(client.connection.session_name) if client.expected else None
         self.channel: Channel | None = None
         self.refused_by: tuple[int, int] | None = None
         self.token: ConsistencyState | None = None
