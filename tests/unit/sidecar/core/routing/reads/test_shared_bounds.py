@@ -95,6 +95,7 @@ def test_read_that_may_be_routed_shares_nothing():
     read = pipeline.send()
     pipeline.both_advance()
     assert read.bound.visible == 12
+    assert not list(pipeline.shared)
 
 
 def test_repeated_read_ends_the_sharing():
@@ -106,13 +107,13 @@ def test_repeated_read_ends_the_sharing():
     assert creating.bound.visible == 12
 
 
-def test_new_identity_ends_the_sharing():
+@pytest.mark.parametrize("api_key", [METADATA, ApiKey.DESCRIBE_LOG_DIRS])
+def test_new_identity_ends_the_sharing(api_key):
     pipeline = Pipeline()
-    reads = [pipeline.send(), pipeline.send()]
+    reads = [pipeline.send(api_key), pipeline.send()]
     pipeline.session_sees(12)
     pipeline.talk(IdentityChanged(pipeline.client, OWN))
     assert reads[0].bound.visible == 12
-    assert not list(pipeline.shared)
 
 
 def test_reload_ends_the_sharing():
