@@ -52,6 +52,8 @@ ClientLogin = ReplayableLogin | SharedLogin
 """How a channel logs in as a client's principal."""
 
 _NEW_HANDSHAKE: Final = 1
+_TELLS_LIFETIME: Final = 1
+"""An older SaslAuthenticate hides when the session ends, so the sidecar's login would outlast the client's."""
 _SCRAM_SUCCESS: Final = b"v="
 _BOUND_TO_HOST: Final = {
     "AWS_MSK_IAM": "set sasl.mechanism=OAUTHBEARER with IAMOAuthBearerLoginCallbackHandler in the client",
@@ -161,11 +163,11 @@ class Identities:
                 self._accepted(connection, login, accepted.get("session_lifetime_ms", 0))
             elif (known := self._by_login.get(login)) is not None:
                 self.login_refused(known.identity, "a client's own broker has rejected it")
-        elif isinstance(step, bytes) and accepted is not None:
+        elif isinstance(step, bytes) and accepted is not None and request.api_version >= _TELLS_LIFETIME:
             if mechanism is not None:
                 authentication.claimed = SharedLogin.of(self.own_login, mechanism, step)
             elif claimed is not None and bytes(accepted["auth_bytes"]).startswith(_SCRAM_SUCCESS):
-                self._accepted(connection, claimed, accepted.get("session_lifetime_ms", 0))
+                self._accepted(connection, claimed, accepted["session_lifetime_ms"])
 
     def client_closed(self, connection: ClientConnection) -> None:
         """Removes a client."""
@@ -254,5 +256,5 @@ def _accepted_body(request: Request, payload: bytes) -> dict[str, Any] | None:
 def _fingerprint(login: ClientLogin) -> bytes:
     """Returns a hash that identifies rejected credentials without storing them."""
     if isinstance(login, SharedLogin):
-        return hashlib.sha256(repr(login.user).encode()).digest()
+        return hashlib.sha256(repr((login.user, login.current().password)).encode()).digest()
     return hashlib.sha256(login.mechanism.encode() + b"\0" + login.message).digest()

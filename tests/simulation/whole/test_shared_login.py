@@ -161,3 +161,28 @@ async def test_new_password(scene, is_reloaded, principal):
         scene.reload(scram_security("alice", "new secret"))
     assert await scene.read(alice) == principal
     assert not [line for line in scene.log if "secret" in line]
+
+
+@scripted
+async def test_new_client_after_rotation(scene):
+    await start(scene)
+    alice = await scene.connect("alice")
+    await scene.admin.ask(create_scram_user("alice", "new secret"))
+    await asyncio.sleep(6)
+    assert await scene.read(alice) is None
+    scene.reload(scram_security("alice", "new secret"))
+    assert await scene.read(await scene.connect("alice", password="new secret")) == "User:alice"
+
+
+@scripted
+async def test_session_expires_unannounced(scene):
+    await start(scene, session_lifetime_ms=20_000)
+    client = await scene.connect()
+
+    def ask(request):
+        api_key, version, body = request
+        return client.ask((api_key, 0 if api_key == ApiKey.SASL_AUTHENTICATE else version, body))
+
+    await log_in(ask, SCRAM, "alice")
+    await asyncio.sleep(21)
+    assert await scene.read(client) is None
