@@ -13,6 +13,8 @@ PORT = 9092
 NAMED_BROKERS = {node_id: (f"broker-{node_id}.kafka.test", PORT) for node_id in (1, 2, 3)}
 RESOLVER_TIMEOUT_S = 5
 """The default of resolv.conf."""
+SLOW_S = 40
+"""After an outage, the first name server stays dead for so long, and each answer comes after its timeout."""
 
 
 class Hosts:
@@ -31,6 +33,7 @@ class Hosts:
         self._unused = (f"10.0.1.{number}" for number in itertools.count(1))
         self._answers = {}
         self._is_dns_down = False
+        self._slow_until_s = 0
         for node_id in NAMED_BROKERS:
             self.assign(node_id, self.new_addresses())
             self.publish(node_id)
@@ -61,11 +64,15 @@ class Hosts:
             self._is_dns_down = True
             await asyncio.sleep(duration_s)
             self._is_dns_down = False
+        self._slow_until_s = self._loop.time() + SLOW_S
+        self._cluster.note(f"lookups are slow for {SLOW_S} s")
 
     async def _look_up(self, name):
         if self._is_dns_down:
             await asyncio.sleep(RESOLVER_TIMEOUT_S)
             raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+        if self._loop.time() < self._slow_until_s:
+            await asyncio.sleep(RESOLVER_TIMEOUT_S)
         address = next(self._answers[name])
         await asyncio.sleep(self._lookup_s)
         return address
