@@ -1,5 +1,6 @@
 """The sidecar's own connections to all brokers: those of the monitor, and what it needs for clients besides."""
 
+import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
@@ -102,14 +103,10 @@ class BrokerPool(BrokerMonitor):
         other = await broker.address.alternative(HostPort(failed.host, failed.port))
         return None if other is None or broker.is_closed else failed._replace(host=other.host, port=other.port)
 
-    def is_replaced(self, node_id: NodeId, silent: Endpoint) -> bool:
-        """Returns whether the broker has left an endpoint that does not answer; if not, starts to look for another."""
-        if (broker := self._brokers.get(node_id)) is None or broker.address.kept is None:
-            return False
-        if broker.address.kept != HostPort(silent.host, silent.port):
-            return True
-        broker.address._start_search(broker.address.kept)
-        return False
+    async def until_left(self, node_id: NodeId, silent: Endpoint) -> None:
+        """Returns when the broker has left an endpoint that does not answer; never for an unlisted broker."""
+        broker = self._brokers.get(node_id)
+        await (asyncio.Future() if broker is None else broker.address.until_left([HostPort(silent.host, silent.port)]))
 
     def probe_opened(self, node_id: NodeId, address: str) -> None:
         """Also opens the broker's port for clients."""

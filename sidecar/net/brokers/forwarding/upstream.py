@@ -19,6 +19,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
 from tidegate.sidecar.core.sessions.apis import Kind
 from tidegate.sidecar.net import closing
+from tidegate.sidecar.net.brokers.addresses.broker_address import ADDRESS_CHECK_S
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.forwarding.reauthentication import Reauthentication
@@ -44,11 +45,6 @@ UNPROBED_TIMEOUTS: Final = 4
 
 Such a broker is not known to fail. With the default timeout, the time covers both of the kernel's early retries.
 """
-ADDRESS_CHECK_S: Final = 0.5
-"""When an unanswered attempt to connect first asks whether the broker's name has moved. A direct client would have
-dialled the new address at once."""
-ADDRESS_RECHECK_S: Final = 0.15
-"""How often the attempt asks after that. The first question has begun the move, which takes a few round trips."""
 SETUP_TIMEOUT_MS: Final = 120_000
 """The timeout of TLS and the login once the broker has accepted the connection; clients give up earlier."""
 CLOSE_TIMEOUT_S: Final = 5.0
@@ -91,8 +87,8 @@ class Upstream(asyncio.Protocol):
         self._opening: asyncio.Task[None] | None = None
         self._checking: asyncio.TimerHandle
         self._setup_limit: asyncio.Timeout | None = None
-        # The first endpoint while it is dialled, and the timeout that abandons it for another address of the broker.
-        self._attempt: tuple[Endpoint, asyncio.Timeout] | None = None
+        # Until the first endpoint accepts the connection: the wait for the broker to leave, or the timer before that.
+        self._race: asyncio.TimerHandle | asyncio.Task[None] | None = None
 
         # Flow control. Responses are read while `pauses` is empty. Requests are buffered while `is_congested`, because
         # the connection is not open or the broker is slow. `_watch` gives up a broker that reads nothing.
@@ -300,17 +296,35 @@ class Upstream(asyncio.Protocol):
         """Connects to the broker's kept address, and if that accepts no connection, to what its name has now."""
         try:
             async with asyncio.timeout(None) as attempt:
-                self._attempt = endpoint, attempt
+                loop = asyncio.get_running_loop()
+                self._race = loop.call_later(ADDRESS_CHECK_S, self._start_race, endpoint, attempt, limit)
                 await self._connect(endpoint, limit)
                 return
         except OSError:
-            self._attempt = None
+            self._end_race()
             was_accepted = self._transport is not None or self._setup_limit is not None
             if was_accepted or (other := await self._driver.broker_pool.other_endpoint(self.node_id, endpoint)) is None:
                 raise
         finally:
-            self._attempt = None
+            self._end_race()
         await self._connect(other, limit)
+
+    def _start_race(self, endpoint: Endpoint, attempt: asyncio.Timeout, limit: asyncio.Timeout) -> None:
+        """Ends an unanswered attempt once the broker has left the endpoint. The next endpoint gets its own time."""
+
+        async def race() -> None:
+            await self._driver.broker_pool.until_left(self.node_id, endpoint)
+            if self._transport is None:
+                attempt.reschedule(asyncio.get_running_loop().time())
+                self._checking.cancel()
+                self._check_later(limit)
+
+        self._race = asyncio.get_running_loop().create_task(race())
+
+    def _end_race(self) -> None:
+        if self._race is not None:
+            self._race.cancel()
+            self._race = None
 
     async def _connect(self, endpoint: Endpoint, limit: asyncio.Timeout) -> None:
         login = endpoint.login if self._client.listener.lends_identity else None
@@ -331,6 +345,7 @@ class Upstream(asyncio.Protocol):
             connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await loop.sock_connect(connected, (endpoint.host, endpoint.port))
             self._checking.cancel()
+            self._end_race()
             if not limit.expired():
                 limit.reschedule(loop.time() + SETUP_TIMEOUT_MS / 1000)
                 self._setup_limit = limit
@@ -346,39 +361,15 @@ class Upstream(asyncio.Protocol):
 
     def _check_later(self, limit: asyncio.Timeout) -> None:
         timeouts = 1 if self.node_id in self._driver.core.cluster.probed_ms else UNPROBED_TIMEOUTS
-        loop = asyncio.get_running_loop()
-        self._check_at(limit, loop.time() + timeouts * self._driver.connect_timeout_ms / 1000, ADDRESS_CHECK_S)
-
-    def _check_at(self, limit: asyncio.Timeout, due_s: float, pause_s: float) -> None:
-        """Schedules `_check_address` after ``pause_s``, or `_check_broker` at ``due_s`` if that comes first."""
-        loop = asyncio.get_running_loop()
-        address_check_s = loop.time() + pause_s
-        if address_check_s < due_s:
-            self._checking = loop.call_at(address_check_s, self._check_address, limit, due_s)
-        else:
-            self._checking = loop.call_at(due_s, self._check_broker, limit)
-
-    def _check_address(self, limit: asyncio.Timeout, due_s: float) -> None:
-        if self._leaves_address():
-            self._check_later(limit)
-        else:
-            self._check_at(limit, due_s, ADDRESS_RECHECK_S)
+        delay_s = timeouts * self._driver.connect_timeout_ms / 1000
+        self._checking = asyncio.get_running_loop().call_later(delay_s, self._check_broker, limit)
 
     def _check_broker(self, limit: asyncio.Timeout) -> None:
         """Stops connecting to a broker whose probes fail too: a host that drops packets never refuses a connection."""
-        if self._leaves_address() or not self._driver.core.cluster.is_silent(self.node_id):
+        if not self._driver.core.cluster.is_silent(self.node_id):
             self._check_later(limit)
         else:
             limit.reschedule(asyncio.get_running_loop().time())
-
-    def _leaves_address(self) -> bool:
-        """Ends an unanswered attempt at an address that the broker has left; returns whether there was one."""
-        if self._attempt is None or self._transport is not None:
-            return False
-        endpoint, attempt = self._attempt
-        if is_replaced := self._driver.broker_pool.is_replaced(self.node_id, endpoint):
-            attempt.reschedule(asyncio.get_running_loop().time())
-        return is_replaced
 
     def _check_first_response(self) -> None:
         self._unanswered = None

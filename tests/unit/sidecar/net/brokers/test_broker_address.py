@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from tests.support.simulated_time import elapsed_s, in_simulated_time
+from tests.support.simulated_time import elapsed_s, in_simulated_time, sleep_until
 from tests.unit.sidecar.net.brokers.named_brokers import PORT, STRICT, host_of, named_brokers
 from tests.unit.sidecar.net.brokers.network import SILENCE, wait
 from tests.unit.sidecar.net.simulated_sidecar import VERSIONS, about, with_logins
@@ -169,7 +169,7 @@ async def test_names_that_move_together(network):
         began_s = elapsed_s()
         assert await kafka.reached_by(await kafka.connect(1)) == 1
         assert elapsed_s() < began_s + 0.7
-        await wait(0.7)
+        await sleep_until(began_s + 1.35)
         began_s = elapsed_s()
         assert await kafka.reached_by(await kafka.connect(2)) == 2
         assert elapsed_s() == about(began_s, late_s=0.05)

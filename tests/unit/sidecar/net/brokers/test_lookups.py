@@ -107,6 +107,19 @@ async def test_restart_does_not_wait_for_slow_dns(network, caplog, monkeypatch):
 
 
 @in_simulated_time
+async def test_client_leaves_a_silent_address_while_none_is_kept(network):
+    async with named_brokers(network) as kafka:
+        kafka.restart(at_2=2)
+        kafka.refuse(OLD)
+        await wait(3)
+        network.faults[OLD, PORT] = SILENCE
+        client = await kafka.connect(2, first=None)
+        kafka.move(2, NEW)
+        await wait(0.51)
+        assert await kafka.reached_by(client) == await kafka.reached_by(await kafka.direct(2)) == 2
+
+
+@in_simulated_time
 async def test_probes_retry_a_new_address_while_the_old_is_silent(network):
     async with named_brokers(network) as kafka:
         network.faults[OLD, PORT] = SILENCE
