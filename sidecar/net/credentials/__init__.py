@@ -7,6 +7,5 @@ SCRAM client of the same user (`shared_login`).
     passwords                secret_file
     OAuth tokens             token_renewal, token_sources, token_endpoint, aws_tokens, jwt
     Kerberos                 kerberos, gss
-    brokers' names           canonical_names
     clients' certificates    client_certificates
 """
