@@ -328,14 +328,14 @@ def test_without_a_head_the_lag_is_that_behind_the_highest_position():
 def returns_with(script, node_id, offset):
     """A broker restarts; returns whether its first position is one of another log."""
     script(ProbeClosed(node_id, "closed"))
-    return script.cluster.detect_another_log(PositionReceived(node_id, 0, offset))
+    return script.shows(node_id, offset).voids_offsets
 
 
 def test_without_a_head_a_broker_that_returns_with_less_than_it_ever_had_has_another_log():
     script = without_head(1, 2)
-    assert not returns_with(script, 9, 10)
+    assert not script(PositionReceived(9, 0, 10)).voids_offsets
     for node_id in (1, 2):
-        assert not script.cluster.detect_another_log(PositionReceived(node_id, 0, 10))
+        assert not script.shows(node_id, 10).voids_offsets
     assert [returns_with(script, 1, offset) for offset in (10, None, 9)] == [False, False, True]
     assert script.cluster.view.head is None
     assert not returns_with(script, 2, 9), "that log is the present one now"
@@ -344,11 +344,24 @@ def test_without_a_head_a_broker_that_returns_with_less_than_it_ever_had_has_ano
 def test_late_position_below_newer_token_is_same_log():
     script = without_head(1)
     late = script.turn.next_seq()
+    script.cluster.position_probes.opened(1)
+    script.cluster.position_probes.due(script.now_ms, late)
     read = script.turn.next_seq()
     script.cluster.position_reported(1, process=script.broker(1).incarnation, sent=read, sent_ms=0, offset=15)
     script(ProbeTimedOut(1))
-    assert not script.cluster.detect_another_log(PositionReceived(1, late, 12))
-    assert script.cluster.detect_another_log(PositionReceived(1, script.turn.next_seq(), 12))
+    assert not script(PositionReceived(1, late, 12)).voids_offsets
+    assert returns_with(script, 1, 12)
+
+
+def test_without_a_head_ignores_probe_of_former_log():
+    script = without_head(1, 2)
+    late = script.turn.next_seq()
+    script.cluster.position_probes.opened(2)
+    script.cluster.position_probes.due(script.now_ms, late)
+    assert returns_with(script, 1, 3)
+    script(PositionReceived(2, late, 11))
+    script.shows(1, 3)
+    assert script.cluster.highest_position == 3
 
 
 def test_where_there_is_a_head_no_position_proves_another_log():
