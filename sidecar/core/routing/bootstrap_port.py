@@ -31,15 +31,22 @@ PATIENCE_MS: Final = 100
 SLOW_BROKER_MS: Final = 5000
 """How long the response of a broker counts that always takes longer than that. No client waits for such a broker, so
 the response has to last until a client that has failed elsewhere tries again."""
+FAR_MS: Final = 50
+"""A broker is far if it always takes this much longer than twice the quickest broker's response time. A client pays
+that for each round trip of its login and first requests, although its own bootstrap servers might all be near."""
+NEAR_MIN: Final = 2
+"""Far brokers lose their turns only beside this many near brokers, so that a client's retry gets another broker."""
 
 
 class Condition(IntEnum):
     """How likely a live broker is to serve a new client, the best first."""
 
     HEALTHY = 0
-    BEHIND = 1
-    FENCED = 2
-    UNIDENTIFIED = 3
+    FAR = 1
+    """Healthy, but so are `NEAR_MIN` much quicker brokers."""
+    BEHIND = 2
+    FENCED = 3
+    UNIDENTIFIED = 4
     """A bootstrap server that stands in for the brokers until they are known."""
 
 
@@ -82,8 +89,9 @@ class BootstrapPort:
             for node_id, asked_ms in self._asked_ms.items()
             if node_id in live and cluster.probed_ms.get(node_id, -inf) < asked_ms
         }
-        in_turn = sorted(live, key=lambda node_id: (self._condition(node_id), self._place(node_id)))
-        for _, group in groupby(in_turn if len(live) > 1 else (), self._condition):
+        conditions = self._conditions(now_ms)
+        in_turn = sorted(live, key=lambda node_id: (conditions[node_id], self._place(node_id)))
+        for _, group in groupby(in_turn if len(live) > 1 else (), conditions.__getitem__):
             equals = list(group)
             if self._awaits_one_of(equals, now_ms):
                 self._told_to_wait_ms = now_ms
@@ -96,10 +104,11 @@ class BootstrapPort:
 
     def next_broker(self) -> NodeId | None:
         """Returns the broker for a client that was admitted, and ends that broker's turn; None if no broker is live."""
+        conditions = self._conditions(self._admitted_ms)
 
         def rank(node_id: NodeId) -> tuple[bool, Condition, bool, tuple[int, NodeId]]:
             has_responded = self._has_just_responded(node_id)
-            return self._is_silent(node_id), self._condition(node_id), not has_responded, self._place(node_id)
+            return self._is_silent(node_id), conditions[node_id], not has_responded, self._place(node_id)
 
         node_id = min(self._cluster.roster.live, key=rank, default=None)
         if node_id is not None:
@@ -128,7 +137,7 @@ class BootstrapPort:
             if awaited > 2 * late:
                 continue
             self._ask(node_id, now_ms)
-            if self._is_slow(node_id) or now_ms >= self._asked_ms[node_id] + self._patience_ms:
+            if self._is_slow(node_id) or self._is_late(node_id, now_ms):
                 late += 1
             else:
                 awaited += 1
@@ -141,6 +150,17 @@ class BootstrapPort:
             self._asked_ms[node_id] = now_ms
             self._cluster.position_probes.measure(node_id, JUST_MS)
             self._turn.wake_by(now_ms)
+
+    def _conditions(self, now_ms: float) -> dict[NodeId, Condition]:
+        """Returns the condition of each live broker."""
+        cluster = self._cluster
+        conditions = {node_id: self._condition(node_id) for node_id in cluster.roster.live}
+        healthy = {node_id for node_id, condition in conditions.items() if condition is Condition.HEALTHY}
+        limit_ms = 2 * cluster.response_times.quickest_ms + FAR_MS
+        far = {node_id for node_id in healthy if cluster.position_probes.usual_ms(node_id) > limit_ms}
+        if far and sum(not self._is_late(node_id, now_ms) for node_id in healthy - far) >= NEAR_MIN:
+            conditions |= dict.fromkeys(far, Condition.FAR)
+        return conditions
 
     def _condition(self, node_id: NodeId) -> Condition:
         cluster = self._cluster
@@ -177,6 +197,9 @@ class BootstrapPort:
 
     def _is_silent(self, node_id: NodeId) -> bool:
         return node_id in self._asked_ms and not self._has_just_responded(node_id)
+
+    def _is_late(self, node_id: NodeId, now_ms: float) -> bool:
+        return now_ms >= self._asked_ms.get(node_id, inf) + self._patience_ms
 
     def _is_slow(self, node_id: NodeId) -> bool:
         return self._cluster.position_probes.usual_ms(node_id) > self._patience_ms

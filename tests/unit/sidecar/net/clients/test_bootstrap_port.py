@@ -219,3 +219,37 @@ async def test_retry_leaves_broker_that_has_just_got_stuck(network):
         for node_id in (2, 2):
             await (await sidecar.connect(node_id)).ask(METADATA)
         assert 2 in await brokers_of(sidecar, 2, pause_s=0)
+
+
+@pytest.mark.parametrize(("response_s", "expected"), [(0.03, {1, 2, 3}), (0.08, {1, 2}), (0.15, {1, 2})])
+@in_simulated_time
+async def test_far_broker_gets_no_clients(network, response_s, expected):
+    async with simulated(network, broker_count=3) as sidecar:
+        delay(sidecar.brokers[3], ApiKey.API_VERSIONS, response_s)
+        await wait(60)
+        assert set(await brokers_of(sidecar, 24)) == expected
+
+
+@pytest.mark.parametrize("fault", ["fenced", "hung"])
+@in_simulated_time
+async def test_far_broker_takes_turns_with_last_near_one(network, fault):
+    async with simulated(network, broker_count=3) as sidecar:
+        delay(sidecar.brokers[3], ApiKey.API_VERSIONS, 0.15)
+        if fault == "fenced":
+            sidecar.cluster.fenced = {1}
+        await wait(400)
+        if fault == "hung":
+            hang(network, sidecar.brokers[1])
+        assert set(await brokers_of(sidecar, 3)) == {2, 3}
+
+
+@in_simulated_time
+async def test_far_broker_serves_when_near_ones_hang(network):
+    async with simulated(network, broker_count=3) as sidecar:
+        delay(sidecar.brokers[3], ApiKey.API_VERSIONS, 0.15)
+        await wait(60)
+        for node_id in (1, 2):
+            hang(network, sidecar.brokers[node_id])
+        node_id, waited_s = await start_client(sidecar)
+        assert node_id == 3
+        assert waited_s < 0.26
