@@ -3,6 +3,8 @@
 `python -m tests.benchmarks.write_barrier` starts Kafka with three controllers and three brokers. Nothing else writes
 meanwhile, because every record of the log ends the waits for earlier ones. The results are in
 docs/reference/measurements.md.
+
+Probes are counted in further writes, through a second sidecar behind relays, because relays would change the times.
 """
 
 import argparse
@@ -10,14 +12,18 @@ import asyncio
 import math
 import sys
 import time
+from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
+from tests.benchmarks.report import print_heading, print_row
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import VERSIONS
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
+from tests.support.slow_brokers import SlowBrokers
 from tests.support.workload import KINDS, percentile
 from tests.support.workload.run import Port
 from tests.support.workload.spread import login_settings
@@ -29,8 +35,27 @@ WRITES = 200
 IDLE_S = 5
 IN_A_ROW = 10
 """Writes of each client before the other route has its turn."""
+COUNTED_ROUNDS = 5
 BY_NAME = {kind.name: kind for kind in KINDS}
 USUAL = ("create_acl", "alter_scram_credential", "create_topic", "alter_topic_config", "alter_client_quota")
+
+
+class Release(NamedTuple):
+    """The two sidecars of one release."""
+
+    timed: SidecarProcess
+    counted: SidecarProcess
+    relays: SlowBrokers
+
+
+def start_release(stack, cluster, settings, python):
+    """Starts the sidecars of the release that this interpreter has."""
+    relays = stack.enter_context(SlowBrokers(cluster.sasl_brokers))
+    sidecars = [
+        stack.enter_context(SidecarProcess(bootstrap, settings=settings, python=python))
+        for bootstrap in (cluster.sasl_bootstrap, relays.bootstrap)
+    ]
+    return Release(*sidecars, relays)
 
 
 async def timed(address, writes):
@@ -57,6 +82,8 @@ async def measure(routes, kind, clients, writes, limit_s):
     end_s = time.monotonic() + limit_s
     for first in range(0, rounds, IN_A_ROW):
         numbers = range(first, min(first + IN_A_ROW, rounds))
+        # Brokers are still busy with the former route's writes, so the sidecars swap places.
+        routes = [routes[0], *reversed(routes[1:])]
         for at in routes:
             for found in await asyncio.gather(*(timed(at, map(job.write, numbers)) for job in jobs[at])):
                 latencies[at] += found
@@ -65,17 +92,35 @@ async def measure(routes, kind, clients, writes, limit_s):
     return latencies.values()
 
 
-async def run(routes, kinds, at_a_time, writes, limit_s):
-    """Prints a Markdown table in ms, row by row."""
-    say("| Write | at a time | writes | direct p50 | sidecar p50 | ratio | direct p99 | sidecar p99 |")
-    say("|---" * 8 + "|")
+async def count_probes(direct, release, kind, clients):
+    """Returns the probes for each write, at the broker that gets the most."""
+    address = release.counted.nodes[1]
+    jobs = [kind(f"{address.port}-{clients}-{n}", COUNTED_ROUNDS, frozenset()) for n in range(clients)]
+    await timed(direct, [write for job in jobs for write in job.setup()])
+    before = release.relays.probes()
+    await asyncio.gather(*(timed(address, map(job.write, range(COUNTED_ROUNDS))) for job in jobs))
+    return max((release.relays.probes() - before).values()) / (clients * COUNTED_ROUNDS)
+
+
+async def run(direct_address, releases, kinds, at_a_time, writes, limit_s):
+    """Prints a Markdown table in ms, row by row. A second release gets further columns."""
+    titles = ["direct p50", "sidecar p50", "ratio", "direct p99", "sidecar p99", "probes for each broker"]
+    if releases[1:]:
+        titles += ["other p50", "sidecar / other", "other's probes"]
+    print_heading("Write", "at a time", "writes", *titles)
+    routes = [direct_address, *(release.timed.nodes[1] for release in releases)]
     # The first rows also warm up the brokers.
     for clients in at_a_time:
         for name in kinds:
-            direct, through = await measure(routes, BY_NAME[name], clients, writes, limit_s)
-            cells = [f"{percentile(each, share):.0f}" for share in (50, 99) for each in (direct, through)]
-            cells.insert(2, f"{percentile(through, 50) / percentile(direct, 50):.1f}")
-            say(f"| {name} | {clients} | {len(through)} | {' | '.join(cells)} |")
+            direct, through, *others = await measure(routes, BY_NAME[name], clients, writes, limit_s)
+            probes = [await count_probes(direct_address, each, BY_NAME[name], clients) for each in releases]
+            median_ms = percentile(through, 50)
+            cells = [percentile(each, share) for share in (50, 99) for each in (direct, through)]
+            cells.insert(2, f"{median_ms / percentile(direct, 50):.1f}")
+            cells.append(probes[0])
+            for other in others:
+                cells += [percentile(other, 50), f"{median_ms / percentile(other, 50):.2f}", probes[1]]
+            print_row(name, clients, len(through), *cells)
 
 
 def say(text):
@@ -93,14 +138,16 @@ def main(arguments=None):
     parser.add_argument("--seconds", type=float, default=math.inf, help="after which a row ends with fewer writes")
     parser.add_argument("--at-a-time", type=int, nargs="+", default=(10, 1), help="writers, with rows for each number")
     parser.add_argument("--idle-ms", type=int, default=500, help="the cluster's metadata.max.idle.interval.ms")
+    parser.add_argument("--against", metavar="PYTHON", help="an interpreter with another release, to take turns with")
     args = parser.parse_args(arguments)
     overrides = {"metadata.max.idle.interval.ms": args.idle_ms}
     with KafkaCluster(version=args.version, overrides=overrides) as cluster, TemporaryDirectory() as folder:
         login = login_settings(ALICE, Path(folder))
-        with SidecarProcess(cluster.sasl_bootstrap, settings=login | EFFECTIVE) as sidecar:
-            routes = cluster.sasl_brokers[1], sidecar.nodes[1]
-            asyncio.run(run(routes, args.kinds, args.at_a_time, args.rounds, args.seconds))
-            given_up = SidecarAdmin(sidecar.admin).metric("tidegate_holds_total", outcome="given_up")
+        with ExitStack() as stack:
+            pythons = filter(None, (sys.executable, args.against))
+            releases = [start_release(stack, cluster, login | EFFECTIVE, python) for python in pythons]
+            asyncio.run(run(cluster.sasl_brokers[1], releases, args.kinds, args.at_a_time, args.rounds, args.seconds))
+            given_up = SidecarAdmin(releases[0].timed.admin).metric("tidegate_holds_total", outcome="given_up")
         before = cluster.image_offset(1)
         time.sleep(IDLE_S)
         growth = (cluster.image_offset(1) - before) / IDLE_S

@@ -59,6 +59,7 @@ class SidecarProcess:
         settings: Mapping[str, Any] | None = None,
         listener: Mapping[str, Any] | None = None,
         wait: bool = True,
+        python: str = sys.executable,
         python_options: Sequence[str] = ("-P",),
     ) -> None:
         """Starts a sidecar, with the product's defaults for all that the arguments do not name.
@@ -69,6 +70,7 @@ class SidecarProcess:
                 `{"consistency": {"level": "eventual"}}` changes one key, a list replaces the whole list.
             listener: keys of its only listener besides name and ports.
             wait: return only when it is ready.
+            python: the interpreter, which may have another release installed.
             python_options: of the interpreter.
 
         Raises:
@@ -93,7 +95,7 @@ class SidecarProcess:
         self._scratch = tempfile.TemporaryDirectory(prefix="tidegate-sidecar-")
         self.file = file = Path(self._scratch.name) / "sidecar.yaml"
         file.write_text(yaml.safe_dump(_laid_over(own, settings or {})))
-        command = [sys.executable, *python_options, *COMMAND, "--config", str(file)]
+        command = [python, *python_options, *COMMAND, "--config", str(file)]
         self._log: list[str] = []
         self._grown = threading.Condition()
         self._ended = False

@@ -18,6 +18,7 @@ from functools import partial
 from tests.support.address import Address
 from tests.support.kafka.ports import HOST
 from tests.support.kafka.relay import Rule
+from tidegate.codec.api_keys import ApiKey
 
 
 class SlowBrokers:
@@ -58,6 +59,11 @@ class SlowBrokers:
     def requests_with(self, text):
         """Returns how many requests that contain `text` each broker has received."""
         return Counter(node_id for node_id, request in list(self._requests) if text.encode() in request)
+
+    def probes(self):
+        """Returns how many ApiVersions requests of a sidecar's own each broker has received."""
+        versions = (each for each in list(self._requests) if int.from_bytes(each[1][4:6]) == ApiKey.API_VERSIONS)
+        return Counter(node_id for node_id, request in versions if request.startswith(b"\0\x08tidegate", 12))
 
     def _run(self, coroutine):
         asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()

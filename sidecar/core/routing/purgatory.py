@@ -49,12 +49,14 @@ class Probes(NamedTuple):
     Attributes:
         head_through: the broker that the head has to be asked through; None: any.
         nearest: the client's own broker, if any broker will do; then those with the highest positions are probed.
+        is_relaxed: ``brokers`` may be probed less often, because only a later record can prove anything.
     """
 
     head: bool = False
     brokers: frozenset[NodeId] = NO_BROKERS
     nearest: NodeId | None = None
     head_through: NodeId | None = None
+    is_relaxed: bool = False
 
 
 class Awaited(NamedTuple):
@@ -89,12 +91,13 @@ NOTHING: Final = Awaited()
 NEXT_HEAD: Final = Awaited(Probes(head=True), next_head=True)
 
 
-def awaited_at(bound: Bound, brokers: Iterable[Broker]) -> Awaited:
+def awaited_at(bound: Bound, brokers: Iterable[Broker], *, is_relaxed: bool = False) -> Awaited:
     """Returns what has to happen next before each of these brokers meets a bound that has no promises on brokers."""
     if bound.head_promised:
         return NEXT_HEAD
     node_ids = frozenset([broker.node_id for broker in brokers])
-    return Awaited(Probes(brokers=node_ids), offsets=(bound.visible, bound.effective), offsets_at=node_ids)
+    probes = Probes(brokers=node_ids, is_relaxed=is_relaxed)
+    return Awaited(probes, offsets=(bound.visible, bound.effective), offsets_at=node_ids)
 
 
 class Progress(NamedTuple):
@@ -406,15 +409,28 @@ class Purgatory:
 
     def wanted_probes(self) -> tuple[set[NodeId], bool]:
         """Returns the brokers whose positions are awaited, and whether the head is."""
+        if not self._probes:
+            return set(), False
+        return self._brokers_of(self._probes), any(probes.head for probes in self._probes)
+
+    def relaxed_probes(self) -> frozenset[NodeId]:
+        """Returns the brokers for which only operations with `Probes.is_relaxed` wait."""
+        relaxed = NO_BROKERS
+        for probes in self._probes:
+            if probes.is_relaxed:
+                relaxed |= probes.brokers
+        if not relaxed:
+            return relaxed
+        return relaxed - self._brokers_of(probes for probes in self._probes if not probes.is_relaxed)
+
+    def _brokers_of(self, wanted: Iterable[Probes]) -> set[NodeId]:
         node_ids: set[NodeId] = set()
         nearest: set[NodeId] = set()
-        head = False
-        for probes in self._probes:
-            head |= probes.head
+        for probes in wanted:
             node_ids |= probes.brokers
             if probes.nearest is not None:
                 nearest.add(probes.nearest)
-        return (node_ids | _most_recent(self.cluster.view, nearest) if nearest else node_ids), head
+        return node_ids | _most_recent(self.cluster.view, nearest) if nearest else node_ids
 
     def wanted_heads_through(self) -> frozenset[NodeId]:
         """Returns the brokers through which the head has to be asked."""

@@ -2,6 +2,7 @@
 
     pace     while                                                   a position             the head
     wanted   a request waits for it                                  min_interval_ms        min_interval_ms
+    relaxed  only writes wait, and for a later record                doubling, up to 60 ms
     active   somebody looks, or a broker that was given up is live   1 s                    1 s
     idle     nothing else                                            20 s, and `bursts`     45 s
 

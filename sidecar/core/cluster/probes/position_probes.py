@@ -22,6 +22,10 @@ WAITED_PART = 0.05
 BEHIND_INTERVAL_MS_MAX = 50
 """A broker that stays behind is probed after another twentieth of the time that requests have waited for it, at most
 after this time: many sidecars that probe it every few milliseconds would keep it from catching up."""
+RELAXED_INTERVAL_MS_MAX = 60
+"""A wait for a later record of the metadata log takes up to a second in an idle cluster, and each probe counts towards
+a quota that the application may share. So the intervals of such a wait double, up to this time. They start short with
+each higher head: the proof takes two positions, and a probe that misses the first has to wait for a third."""
 ADVANCE_MS = 2 * IDLE_POSITION_MS
 """By how much `PositionProbes.advance` may bring the next idle probe forward."""
 
@@ -98,6 +102,8 @@ class PositionProbes:
         self._earliest_ms: float | None = None
         self._none_late_before_ms = float("inf")
         self._wanted: frozenset[NodeId] = frozenset()
+        self._relaxed: frozenset[NodeId] = frozenset()
+        self._head_rose_ms = float("-inf")
         self._wanted_interval_ms: float = settings.min_interval_ms
         self._bursts: Bursts | None = None
         self._is_active = False
@@ -169,6 +175,19 @@ class PositionProbes:
                 due_ms = probe.sent_ms + interval_ms
                 next_ms[node_id] = due_ms if due_ms > probe.not_before_ms else probe.not_before_ms
         self._earliest_ms = None
+
+    def relax(self, node_ids: frozenset[NodeId]) -> None:
+        """Says which of the wanted brokers are awaited only for a later record, until the next call."""
+        changed = node_ids ^ self._relaxed
+        self._relaxed = node_ids
+        for node_id in changed & self._probes.keys():
+            self._plan(node_id)
+
+    def head_rose(self, now_ms: float) -> None:
+        """Starts the relaxed intervals again, because the brokers are about to show new records."""
+        self._head_rose_ms = now_ms
+        for node_id in self._relaxed & self._probes.keys():
+            self._plan(node_id)
 
     def keep_up(self, is_active: bool) -> None:
         """Selects the active or the idle interval for the brokers that no request waits for."""
@@ -330,6 +349,8 @@ class PositionProbes:
         elif node_id in self._wanted:
             waited_ms = 0.0 if probe.awaited_since_ms is None else probe.sent_ms - probe.awaited_since_ms
             pause_ms = min(waited_ms * WAITED_PART, BEHIND_INTERVAL_MS_MAX)
+            if node_id in self._relaxed and probe.sent_ms > self._head_rose_ms and not self.will_measure(node_id):
+                pause_ms = max(pause_ms, min(probe.sent_ms - self._head_rose_ms, RELAXED_INTERVAL_MS_MAX))
             probe.not_before_ms = max(probe.sent_ms + pause_ms, probe.muted_until_ms)
             next_ms = max(probe.sent_ms + self._wanted_interval_ms, probe.not_before_ms)
         else:

@@ -11,7 +11,7 @@ from tidegate.sidecar.core.cluster.ids import NEVER, UNLISTED, Seq, broker_names
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.names import Names, Resource, Use
-from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory, awaited_at
+from tidegate.sidecar.core.routing.purgatory import NOTHING, DelayedOperation, Purgatory
 from tidegate.sidecar.core.routing.writes.given_up_brokers import GivenUpBrokers
 from tidegate.sidecar.core.routing.writes.unapplied_writes import UnappliedWrites
 from tidegate.sidecar.core.routing.writes.write import Write
@@ -155,7 +155,7 @@ class PendingWrites(DelayedOperation):
         self._drop_proven()
         if self.writes:
             behind = lacking(self.writes, self.given_up.still_awaited)
-            awaited = awaited_at(self.writes[0].bound, behind)._replace(key=self.cluster.lists)
+            awaited = self.writes[0].awaited_at(behind)._replace(key=self.cluster.lists)
             self._purgatory.watch(self, awaited, self.writes[0].request_list())
         else:
             self._purgatory.remove(self)

@@ -15,7 +15,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.names import EVERYTHING, Names, Use
 from tidegate.sidecar.core.messages.named import CHANGES_PARTITIONS, deleted_topics
 from tidegate.sidecar.core.messages.write_outcomes import WriteOutcome
-from tidegate.sidecar.core.routing.purgatory import NEVER_MS, DelayedOperation, Probes, awaited_at
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Awaited, DelayedOperation, Probes, awaited_at
 from tidegate.sidecar.core.routing.writes.broker_checks import IN_FLIGHT_MAX, BrokerVerifier, CheckReader, CheckRequests
 from tidegate.sidecar.core.sessions.apis import SessionEffect
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
@@ -125,6 +125,11 @@ class Write(DelayedOperation):
     def still_awaited(self, brokers: Iterable[Broker]) -> list[Broker]:
         """Returns the brokers at which the write is not proven, and for which waiting may bring a proof."""
         return [each for each in self.lacking(brokers) if not self.is_presumed_at(each)]
+
+    def awaited_at(self, behind: Sequence[Broker]) -> Awaited:
+        """Returns what has to happen next at these brokers. Probes hurry only while a position can start a check."""
+        awaits_later_record = self.needs_effect and (self.checks is None or all(map(self.bound.is_shown_by, behind)))
+        return awaited_at(self.bound, behind, is_relaxed=awaits_later_record)
 
     def is_presumed_at(self, broker: Broker) -> bool:
         """Returns whether only a later record could prove the write at a broker, and none comes (`cluster.still_log`).
@@ -333,7 +338,7 @@ class Write(DelayedOperation):
         if len(behind) < len(self._wanted):
             self._wanted = {broker.node_id for broker in behind}
             purgatory.wake_key(self)
-        awaited = awaited_at(self.bound, behind)
+        awaited = self.awaited_at(behind)
         if not (self.bound.head_promised or any(map(self.bound.is_shown_by, brokers.values()))):
             # Leave probing to the requests that wait, or a bulk job would cause probes after every write.
             awaited = awaited._replace(probes=Probes())

@@ -204,7 +204,7 @@ class Conversation:
         if node_id in self.probes:
             known = self.core.cluster.view.brokers[NodeId(node_id)].visible
             lines += self.probed(node_id, offset if known < 0 else known)
-        for pause_ms in (3, 1000):
+        for pause_ms in (3, 60, 940):
             if node_id not in self.probes:
                 lines += self.wait(pause_ms)
         return lines + self.probed(node_id, offset)
