@@ -6,6 +6,7 @@ from tests.simulation.bugs import bug
 from tests.simulation.scenario import Kind
 from tidegate.sidecar.core.cluster import head as heads
 from tidegate.sidecar.core.cluster.leadership import Leadership
+from tidegate.sidecar.core.cluster.state import Cluster
 from tidegate.sidecar.core.exchanges import head_of_line
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -44,6 +45,24 @@ def _overtaken(patch: pytest.MonkeyPatch) -> None:
 )
 def _ended(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leadership, "evaluate", lambda self, known, response, **rest: heads.evaluate(known, response))
+
+
+@bug(
+    "own",
+    "without a head, a vanished broker keeps its position in the former log",
+    Kind.DEGRADED,
+    "the_head_is_correct",
+)
+def _former_position(patch: pytest.MonkeyPatch) -> None:
+    replace_log = Cluster._replace_log
+
+    def keep_positions(self, head):
+        brokers = self.view.brokers
+        for node_id in replace_log(self, head):
+            self._put(brokers[node_id])
+        return []
+
+    patch.setattr(Cluster, "_replace_log", keep_positions)
 
 
 @bug("own", "each read ahead of a response gets the full stall limit", Kind.LAG, "produce_and_fetch_wait_briefly")

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable
+from random import Random
 from typing import TYPE_CHECKING
 
 from tests.simulation.brokers import Node
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
 
 NOTICED_MS = 500
 """After so long, a broker that has crashed is back, and all its former connections are known to be closed."""
+FORMATS_WITHOUT_HEAD = 0.2
+"""The share of this fault while DescribeQuorum is refused."""
 
 
 class Faults:
@@ -24,6 +27,7 @@ class Faults:
         self._world = world
         self._random, self._clock, self._log = world.random, world.clock, world.log
         self._nodes, self._members = world.nodes, world.members
+        self._format_random = Random(f"formats {world.scenario.seed}")
 
     def inject(self) -> None:
         """Injects one of the scenario's faults, unless all faults have ended."""
@@ -46,6 +50,8 @@ class Faults:
             Kind.DEGRADED: [self._kill, self._break, self._pause, self._break],
         }
         fault = self._random.choice(faults[self._world.scenario.kind])
+        if self._world.refused and self._format_random.random() < FORMATS_WITHOUT_HEAD:
+            fault = self._format
         if self._world.scenario.only_fault:
             fault = getattr(self, f"_{self._world.scenario.only_fault}")
         name = fault.__name__.lstrip("_")
@@ -187,6 +193,26 @@ class Faults:
         else:
             cluster_id, epoch = world.cluster_id, max(1, self._log.epoch + self._random.randint(-3, 3))
         world.replace_log(cluster_id, max(1, self._random.randint(0, 8)), epoch)
+        for node_id in self._members:
+            self._start_again(self._nodes[node_id])
+        self._describe_later()
+
+    def _format(self) -> None:
+        """Formats the cluster again under its id, while DescribeQuorum is refused. One of several brokers stays away.
+
+        The sidecar detects that by a position that has fallen, so it must know a position of each broker.
+        """
+        world = self._world
+        cluster = world.driver.core.cluster
+        has_positions = cluster.log.highest_offsets.keys() >= set(self._members)
+        if world.generation or not (has_positions and cluster.head_is_refused):
+            return
+        for node_id in self._members:
+            self._die(self._nodes[node_id])
+        if len(self._members) > 1:
+            self._members.remove(self._any().node_id)
+        world.replace_log(world.cluster_id, 1, self._log.epoch)
+        world.counts["logs replaced without a head"] += 1
         for node_id in self._members:
             self._start_again(self._nodes[node_id])
         self._describe_later()

@@ -183,7 +183,9 @@ class Observer:
         if event.offset > self.positions.get(node_id, inf):
             self.advanced_ms = self._world.clock.now_ms
             self.has_seen_progress = True
-        self.positions[node_id] = event.offset
+        # An earlier probe may have been answered from the former log, so the core has to ask again.
+        if event.sent >= self._world.driver.core.cluster._recreation_seen:
+            self.positions[node_id] = event.offset
         if event.offset > self.listing_nobody.get(node_id, inf):
             del self.listing_nobody[node_id]
         if (sent_ms := self._probe_sent_ms.pop(node_id, None)) is not None:

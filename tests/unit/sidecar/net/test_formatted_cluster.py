@@ -49,6 +49,7 @@ async def test_reads_work_beside_vanished_broker(network, refuses_quorum):
     async with simulated(network) as sidecar:
         cluster = sidecar.cluster
         cluster.refuses_quorum = refuses_quorum
+        sidecar.catch_up()
         await wait(120)
         await (await sidecar.connect(1)).ask(METADATA)
         formatted, vanished = sidecar.brokers.values()
@@ -61,7 +62,7 @@ async def test_reads_work_beside_vanished_broker(network, refuses_quorum):
         cluster.commit()
         await formatted.start()
 
-        for pause_s in (2, 120):
+        for pause_s in (2, 30):
             await wait(pause_s)
             client = await sidecar.connect(1)
             asked_s = elapsed_s()
