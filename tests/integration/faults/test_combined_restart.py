@@ -9,6 +9,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from typing import NamedTuple
 
 import pytest
 from confluent_kafka import KafkaError, KafkaException, TopicCollection
@@ -29,6 +30,10 @@ PACE_S = 0.1
 CALL_TIMEOUT_S = 120
 """librdkafka repeats a cut Metadata request only at the same broker, on either route. So one call may last for a whole
 restart, and for a reconnect backoff of 10 s."""
+RECONNECT_S = 15
+"""That backoff, with its jitter."""
+EXTRA_S = 8
+"""How much longer than the slowest direct call a call may take: 5 s for an election, and 3 s for a stopped broker."""
 RECORDS_BETWEEN_RESTARTS = 300
 RETENTION_MS = "3600000"
 SCRAPE_S = 1
@@ -43,12 +48,33 @@ REPEATED = {("_create", KafkaError.TOPIC_ALREADY_EXISTS), ("_delete", KafkaError
 """A broker sends a write again if the controller stops before it responds. The next controller finds the write done."""
 
 
+class Call(NamedTuple):
+    name: str
+    began_s: float
+    ended_s: float
+
+    @property
+    def took_s(self):
+        return self.ended_s - self.began_s
+
+
+class Restart(NamedTuple):
+    stopping_s: float
+    stopped_s: float
+    back_s: float
+
+    def explains(self, call):
+        """Returns whether the call may have been cut, and has ended once its client could reconnect."""
+        return call.began_s < self.stopped_s and self.stopping_s < call.ended_s < self.back_s + RECONNECT_S
+
+
 class AdminJob:
     """Creates, describes, configures and deletes one topic after another, and counts how its calls end."""
 
     def __init__(self, bootstrap, prefix, node_is_stopping):
         self.outcomes = Counter()
         self.stale_steps = []
+        self.calls = []
         self._node_is_stopping = node_is_stopping
         self._admin = AdminClient({"bootstrap.servers": bootstrap, "client.id": "admin-job"})
         self._prefix = prefix
@@ -59,7 +85,9 @@ class AdminJob:
         while not stop.is_set():
             number += 1
             for step in steps:
+                began_s = time.monotonic()
                 outcome = self._outcome(step, f"{self._prefix}-{number}")
+                self.calls.append(Call(step.__name__, began_s, time.monotonic()))
                 self.outcomes[outcome] += 1
                 if outcome == STALE:
                     self.stale_steps.append((step.__name__, time.strftime("%T", time.gmtime())))
@@ -71,6 +99,10 @@ class AdminJob:
     def failures(self):
         """Without stale reads, which would excuse as many errors through the sidecar."""
         return self.outcomes.total() - self.outcomes["ok"] - self.outcomes[STALE] - self.outcomes[CUT]
+
+    @property
+    def slowest_s(self):
+        return max(call.took_s for call in self.calls)
 
     def _outcome(self, step, topic):
         was_stopping = self._node_is_stopping.is_set()
@@ -108,6 +140,24 @@ class AdminJob:
 
     def _delete(self, topic):
         self._call(self._admin.delete_topics, [topic])
+
+
+def restart(kafka, node_id, node_is_stopping):
+    stopping_s = time.monotonic()
+    node_is_stopping.set()
+    kafka.shut_down(node_id)
+    node_is_stopping.clear()
+    stopped_s = time.monotonic()
+    kafka.heal()
+    return Restart(stopping_s, stopped_s, time.monotonic())
+
+
+def assert_no_slower(through, direct, restarts):
+    """A single call may have waited for its broker's restart, which hits either route by chance."""
+    limit_s = direct.slowest_s + EXTRA_S
+    slow = [call for call in through.calls if call.took_s > limit_s]
+    assert len(slow) <= 1, (slow, limit_s)
+    assert all(any(each.explains(call) for each in restarts) for call in slow), (slow, limit_s, restarts)
 
 
 def has_recovered(admin, node_id):
@@ -151,16 +201,14 @@ def test_job_fails_no_more_than_directly_and_fires_no_alert(tmp_path, record_pro
         direct, through = jobs = [AdminJob(route.bootstrap, route.name, node_is_stopping) for route in routes]
         go_on(*works)
 
+        restarts = []
         stop = threading.Event()
         with ThreadPoolExecutor(len(jobs) + 1) as pool:
             running = [pool.submit(job.run, stop) for job in jobs]
             scrapes = pool.submit(scrape_until, stop, sidecar.admin)
             try:
                 for node_id in kafka.node_ids:
-                    node_is_stopping.set()
-                    kafka.shut_down(node_id)
-                    node_is_stopping.clear()
-                    kafka.heal()
+                    restarts.append(restart(kafka, node_id, node_is_stopping))
                     go_on(*works, records=RECORDS_BETWEEN_RESTARTS)
                 # The last scrape stands for the next half hour, so the last restart has to be over for the sidecar.
                 admin.wait_until(
@@ -176,9 +224,11 @@ def test_job_fails_no_more_than_directly_and_fires_no_alert(tmp_path, record_pro
         log = "\n".join(sidecar.log)
 
     record_property("calls", {"direct": dict(direct.outcomes), "sidecar": dict(through.outcomes)})
+    record_property("slowest_s", {"direct": direct.slowest_s, "sidecar": through.slowest_s})
     assert [(report["errors"], report["lost"]) for report in records] == [([], 0), ([], 0)]
     assert through.outcomes["ok"] > 0
     assert (through.stale_steps, failed_reads) == ([], 0), log
     assert through.outcomes[CUT] <= len(kafka.node_ids), (through.outcomes, log)
     assert through.failures <= direct.failures, (through.outcomes, direct.outcomes, log)
+    assert_no_slower(through, direct, restarts)
     check_query(tmp_path, EVER_FIRED, 30, {}, as_series(scrapes.result()), interval=SLOW_MOTION)
