@@ -133,6 +133,7 @@ class GaveUp:
     exchange: Exchange
     node_ids: tuple[NodeId, ...]
     cause: str
+    is_delayed_by_quota: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,13 +37,20 @@ def token_refusal(read: RecentRead) -> str:
 def late_broker(read: RecentRead | None, waited: str) -> str | None:
     """Returns which broker was late, and why no other one answered; None if any could have, had it caught up.
 
+    A throttled broker is not called late, because its position may just be old.
+
     Args:
         waited: such as "within 3000 ms".
     """
-    if read is None or read.own_node_id is None or (why := why_not_elsewhere(read)) is None:
+    if read is None or read.own_node_id is None:
         return None
+    if (why := why_not_elsewhere(read)) is None:
+        is_throttled = not read.lacks_head and any(broker.up and broker.throttled for broker in read.brokers.values())
+        return f"a quota delayed the sidecar's probes, and no broker gave a proof {waited}" if is_throttled else None
     own = read.brokers.get(read.own_node_id)
-    if read.held_why is WaitReason.NOT_EFFECTIVE:
+    if own is not None and own.up and own.throttled:
+        lack = "delayed the sidecar's probes because of a quota, and gave no proof"
+    elif read.held_why is WaitReason.NOT_EFFECTIVE:
         lack = "had not put the session's last change into effect"
     elif own is not None and UNKNOWN_OFFSET < own.visible < read.offset:
         lack = "had not caught up with the session"

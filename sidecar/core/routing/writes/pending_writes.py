@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from tidegate.sidecar.core.cluster.actions import LogMessage
+from tidegate.sidecar.core.cluster.guarantee import DELAYED_BY_QUOTA
 from tidegate.sidecar.core.cluster.ids import NEVER, UNLISTED, Seq, broker_names
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -171,6 +172,8 @@ class PendingWrites(DelayedOperation):
         if not self.is_silent:
             names = broker_names([broker.node_id for broker in behind] or [UNLISTED])
             text = f"acknowledged writes were not known to be in effect on {names} within consistency.wait_timeout_ms"
+            if behind and all(self.cluster.is_delayed_by_quota(broker.node_id, self.since_ms) for broker in behind):
+                text += f": {DELAYED_BY_QUOTA}"
             self._purgatory.turn.add(LogMessage("warning", text))
 
     def _drop_proven(self) -> None:

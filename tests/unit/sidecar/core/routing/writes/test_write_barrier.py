@@ -80,7 +80,7 @@ def test_leaders_prove_the_effect_of_new_topics() -> None:
     assert talk.shows(1, 11) + talk.shows(2, 11) == ["ask 1: Metadata", "ask 2: Metadata"]
     assert talk.shows(2, 11) == [], "once is enough"
     assert shows_topic(talk, 1) + shows_topic(talk, 2) == ["ask 2: ListOffsets"]
-    assert serves_topic(talk, 6) + talk.wait(10) == ["ask 2: Metadata"]
+    assert serves_topic(talk, 6) + talk.wait(25) == ["ask 2: Metadata"]
     assert shows_topic(talk, 2) + serves_topic(talk) == ["ask 2: ListOffsets", *PROVEN]
 
 
