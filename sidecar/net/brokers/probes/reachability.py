@@ -268,7 +268,9 @@ class Reachability:
         attempts: set[asyncio.Task[None]] = set()
         lookups: dict[HostPort, asyncio.Task[None]] = {}
         listed = None if node_id is None else self._pool.broker(node_id).address
-        known = {} if listed is None else {listed.server: listed.latest}
+        known: dict[HostPort, list[HostPort]] = {}
+        # Tried only until DNS has answered: the address of a deleted name may pass to another broker.
+        earlier = [] if listed is None else listed.latest
 
         async def attempt(address: HostPort) -> None:
             state = await _try(address)
@@ -281,19 +283,23 @@ class Reachability:
 
         async def look_up(server: HostPort) -> None:
             former = known.get(server, [])
-            with suppress(BrokerUnavailable):
+            tried = known.get(server, earlier)
+            try:
                 if listed is not None and former and self._drops(node_id):
                     kept = await listed.until_left(former)
                     known[server] = list(dict.fromkeys([kept, *listed.latest]))
                 else:
                     known[server] = await (listed.look_up() if listed else self._pool.connector.resolve(server))
-                attempts.update(loop.create_task(attempt(at)) for at in known[server] if at not in former)
+                attempts.update(loop.create_task(attempt(at)) for at in known[server] if at not in tried)
+            except BrokerUnavailable as error:
+                if error.cause != "timeout":
+                    known[server] = former
 
         try:
             for number in itertools.count():
                 attempts = {task for task in attempts if not task.done()}
                 for server in servers():
-                    attempts.update(loop.create_task(attempt(address)) for address in known.get(server, ()))
+                    attempts.update(loop.create_task(attempt(address)) for address in known.get(server, earlier))
                     if number % _ATTEMPTS_PER_LOOKUP == 0 and (server not in lookups or lookups[server].done()):
                         lookups[server] = loop.create_task(look_up(server))
                 await asyncio.wait([accepted], timeout=INTERVAL_S)

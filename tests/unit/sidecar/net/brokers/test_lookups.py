@@ -130,3 +130,24 @@ async def test_probes_retry_a_new_address_while_the_old_is_silent(network):
         kafka.serve(NEW, 2)
         await wait(0.6)
         assert kafka.probed_host(2) == NEW
+
+
+@pytest.mark.parametrize("is_silent", [False, True], ids=["refusing", "silent"])
+@in_simulated_time
+async def test_address_of_a_deleted_name_is_not_tried(network, is_silent):
+    async with named_brokers(network) as kafka:
+        await kafka.connect(1)
+        await kafka.connect(2)
+        del network.names["kafka-2"]
+        kafka.restart(at_2=2)
+        kafka.refuse(OLD)
+        if is_silent:
+            network.faults[OLD, PORT] = SILENCE
+        await wait(20)
+        network.faults.pop((OLD, PORT), None)
+        kafka.serve(OLD, 1)
+        await wait(10)
+        assert kafka.wires_to(OLD) == []
+        kafka.move(2, NEW)
+        await wait(2)
+        assert await kafka.reached_by(await kafka.connect(2)) == 2
