@@ -125,10 +125,13 @@ class Gateway:
             request = request[:start] + (-1).to_bytes(4, signed=True) + request[start + 4 :]
         throttle_ms = self.throttle_ms if header.api_key in _REWRITTEN else 0
         if (response := self._refusal(header)) is None:
-            broker[1].write(frame(request))
-            response = self._rewritten(node_id, header, await _read_frame(broker[0]), throttle_ms)
+            response = self._rewritten(node_id, header, await self._forward(header, request, broker), throttle_ms)
         asyncio.get_running_loop().call_later(self.round_trip_s, _write_frame, writer, response)
         await asyncio.sleep(throttle_ms / 1000)
+
+    async def _forward(self, header, request, broker):
+        broker[1].write(frame(request))
+        return await _read_frame(broker[0])
 
     def _refusal(self, header):
         highest = self.versions.get(header.api_key, math.inf)
@@ -144,13 +147,17 @@ class Gateway:
 
     def _rewritten(self, node_id, header, payload, throttle_ms):
         key, version = header.api_key, header.api_version
-        if key not in _REWRITTEN:
+        if key not in (*_REWRITTEN, ApiKey.FIND_COORDINATOR):
             return strip_response(payload, key, version)
         body = decode_response(key, version, payload, response_body_offset(payload, key, version))
         body["throttle_time_ms"] = throttle_ms
         if key == ApiKey.METADATA or self.rewrites_description:
             for broker in body.get("brokers", ()):
                 broker["host"], broker["port"] = self.nodes[broker.get("node_id", broker.get("broker_id"))]
+        if key == ApiKey.FIND_COORDINATOR:
+            for coordinator in body.get("coordinators") or [body]:
+                if coordinator.get("node_id") in self.nodes:
+                    coordinator["host"], coordinator["port"] = self.nodes[coordinator["node_id"]]
         if key == ApiKey.API_VERSIONS:
             for api in body["api_keys"]:
                 api["max_version"] = self.versions.get(api["api_key"], api["max_version"])
