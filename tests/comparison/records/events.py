@@ -36,7 +36,9 @@ from tests.comparison.records.outages import OUTAGES, Outage
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import ask_once
 from tests.support.sidecar import SidecarError, SidecarProcess
+from tests.support.stalls import STALL_S, Stall, StallingGateway
 from tests.support.waiting import PATIENCE_S
+from tidegate.codec.api_keys import ApiKey
 
 PACE_S: Final = 0.5
 RECORD_BYTES: Final = 300
@@ -51,12 +53,14 @@ class Scene:
     """The cluster, sidecars and clients of a running event.
 
     Attributes:
+        gateways: in an event that `stalls`, the gateway between each client, or its sidecar, and the brokers.
         failures: what went wrong besides the counts of the clients.
     """
 
     kafka: KafkaCluster
     sidecars: Collection[SidecarProcess]
     clients: Sequence[DrivenClient]
+    gateways: Mapping[DrivenClient, StallingGateway] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
 
     @contextlib.contextmanager
@@ -85,7 +89,9 @@ class Scene:
                 due[client] += 1
                 # These wait for each call, so an application would collect records meanwhile.
                 waits = client.cell.mode == TRANSACTIONAL or client.cell.library == "kafkajs"
-                if client.settled or not waits:
+                # A transaction of one record could not be torn.
+                has_enough = client.cell.mode != TRANSACTIONAL or due[client] > 1
+                if has_enough and (client.settled or not waits):
                     client.send(due[client], RECORD_BYTES)
                     due[client] = 0
         for client, count in due.items():
@@ -109,6 +115,16 @@ def upgrade(scene: Scene) -> None:
 def ten_upgrades(scene: Scene) -> None:
     """The sidecar is upgraded ten times under classic Java groups; acknowledgements may pause for under 2 s."""
     _upgrades(scene, 10, pace_s=0.05)
+
+
+def upgrade_commit_stalls(scene: Scene) -> None:
+    """The sidecar is told to upgrade while each client's EndTxn stalls for 25 s before the broker."""
+    # This stalls the second transaction's commit. A late copy arrives in the middle of the third, which is aborted.
+    stalls = [
+        gateway.stall(client.name, ApiKey.END_TXN, overtaken_by=ApiKey.PRODUCE)
+        for client, gateway in scene.gateways.items()
+    ]
+    _upgrade_in(scene, _stalled(stalls))
 
 
 def client_starts(scene: Scene) -> None:
@@ -160,20 +176,35 @@ def _start_during(name: str, outage: Outage) -> Callable[[Scene], None]:
 
 def _upgrade_during(name: str, outage: Outage) -> Callable[[Scene], None]:
     def story(scene: Scene) -> None:
-        starts = {sidecar: len(sidecar.log) for sidecar in scene.sidecars}
-        with scene.producing():
-            with outage.of(scene.kafka):
-                time.sleep(1)
-                for sidecar in scene.sidecars:
-                    os.kill(sidecar.pid, signal.SIGUSR2)
-            for sidecar, start in starts.items():
-                try:
-                    sidecar.wait_for_line("^tidegate ready", start=start, timeout_s=PATIENCE_S)
-                except SidecarError as error:
-                    scene.failures.append(f"no upgrade: {str(error).splitlines()[0]}")
+        _upgrade_in(scene, outage.of(scene.kafka))
 
     story.__doc__ = f"The sidecar is told to upgrade during {name}."
     return story
+
+
+def _upgrade_in(scene: Scene, fault: contextlib.AbstractContextManager[None]) -> None:
+    starts = {sidecar: len(sidecar.log) for sidecar in scene.sidecars}
+    with scene.producing():
+        with fault:
+            time.sleep(1)
+            for sidecar in scene.sidecars:
+                os.kill(sidecar.pid, signal.SIGUSR2)
+        for sidecar, start in starts.items():
+            try:
+                sidecar.wait_for_line("^tidegate ready", start=start, timeout_s=PATIENCE_S)
+            except SidecarError as error:
+                scene.failures.append(f"no upgrade: {str(error).splitlines()[0]}")
+
+
+@contextlib.contextmanager
+def _stalled(stalls: Collection[Stall]) -> Iterator[None]:
+    """The block runs when all stalls have begun; returns when they have ended."""
+    ends_s = time.monotonic() + STALL_S
+    assert all(stall.began.wait(PATIENCE_S) for stall in stalls), "a client has not sent the request"
+    yield
+    time.sleep(max(0, ends_s - time.monotonic()))
+    for stall in stalls:
+        stall.end()
 
 
 @contextlib.contextmanager
@@ -249,6 +280,7 @@ class Event:
         libraries: that take part.
         modes: that take part.
         cold: whether the clients have not connected yet when it begins.
+        stalls: whether direct clients and sidecars reach the brokers through gateways that can stall a request.
         rejoin: the libraries whose group member joins again once through the sidecar, because its connection is closed.
         alone: the libraries whose clients have a process each.
         pause_s_max: the limit of the wait for an acknowledgement through the sidecar.
@@ -259,6 +291,7 @@ class Event:
     libraries: Collection[str] = LIBRARIES
     modes: Collection[str] = MODES
     cold: bool = False
+    stalls: bool = False
     rejoin: Collection[str] = ()
     alone: Collection[str] = ()
     pause_s_max: float = float("inf")
@@ -296,6 +329,9 @@ EVENTS: Final[Mapping[str, Event]] = {
         f"upgrade-{name}": Event(story=_upgrade_during(name, outage), by_chance=HARMS, rejoin=["kafka-go"])
         for name, outage in OUTAGES.items()
     },
+    "upgrade-commit-stalls": Event(
+        story=upgrade_commit_stalls, by_chance=["failed"], modes=[TRANSACTIONAL], stalls=True
+    ),
     "client-idles": Event(story=client_idles),
     "client-closes": Event(story=client_closes),
     "client-closes-throttled": Event(story=client_closes_throttled, modes=[ACKS_0]),

@@ -8,10 +8,12 @@ client, which is also its topic, client id, group and transactional id.
 | `open BOOTSTRAP CA_FILE MODE` | a new client; `-` as the file for plaintext. Its first `send` makes its producer |
 | `consume` | it joins its group, and reads its topic from the start |
 | `send FIRST COUNT SIZE` | records whose values are their numbers, padded with spaces; in that mode one transaction |
+| `abort FIRST COUNT SIZE` | the same in a transaction that is aborted once the broker has all its records |
 | `close` | it flushes and closes its producer |
 
 The reports are `acknowledged NUMBER`, `failed NUMBER ERROR`, `consumed NUMBER` and `joined`. After a failed
-transaction, the next one has a new producer.
+transaction, the next one has a new producer. A transaction's records are acknowledged when it has ended as ordered.
+Its first record has a Produce request of its own, because a single batch could not be torn.
 """
 
 import contextlib
@@ -25,12 +27,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
 
-from tests.comparison.records.cells import Cell
+from tests.comparison.records.cells import TRANSACTIONAL, Cell
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.java import end_group
 from tests.support.steady_work import GO, JAVA, JS, LOG_LINES, start_program
 
 NICER: Final = 7
+ABORT_EVERY: Final = 3
+"""Every third transaction of a client is aborted."""
 _PYTHON: Final = (sys.executable, "-m")
 COMMANDS: Final = {
     "librdkafka": (*_PYTHON, "tests.comparison.records.programs.with_librdkafka"),
@@ -125,6 +129,8 @@ class DrivenClient:
         errors: of each failed record.
         consumed: the records that its group got.
         joins: how often it has joined that group.
+        transactions: the records of each transaction.
+        aborted: the records that it was told to abort.
     """
 
     def __init__(self, library: Library, cell: Cell, name: str) -> None:
@@ -133,6 +139,8 @@ class DrivenClient:
         self.errors: dict[int, str] = {}
         self.consumed: set[int] = set()
         self.joins = 0
+        self.transactions: list[range] = []
+        self.aborted: set[int] = set()
         self._sent_s: list[float] = []
         self._closing = self._given_up = False
 
@@ -152,7 +160,11 @@ class DrivenClient:
         if first == 0 and self.cell.consumes:
             self.library.order(self.name, "consume")
         self._sent_s += [time.monotonic()] * count
-        self.library.order(self.name, "send", first, count, size)
+        if self.cell.mode == TRANSACTIONAL:
+            self.transactions.append(range(first, first + count))
+            if len(self.transactions) % ABORT_EVERY == 0:
+                self.aborted.update(self.transactions[-1])
+        self.library.order(self.name, "abort" if first in self.aborted else "send", first, count, size)
 
     def close(self) -> None:
         """Orders the producer to flush and close, unless that was done."""

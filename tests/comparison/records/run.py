@@ -1,5 +1,6 @@
 """Runs an event on a running cluster: all cells side by side, directly and through new sidecars with their defaults."""
 
+import ssl
 import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -14,6 +15,7 @@ from tests.comparison.records.libraries import DrivenClient, Library
 from tests.comparison.records.topics import read_logs, topics_for
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import SidecarProcess
+from tests.support.stalls import StallingGateway, stalling_gateway
 
 START_S_MAX: Final = 120.0
 STARTING_MAX: Final = 30
@@ -111,20 +113,30 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
     """
     every = sorted({*cells, *(each for cell in cells for each in cell.baselines)}) * copies
     with topics_for(kafka, every) as names, ExitStack() as stack:
+        gateways = _gateways(kafka, stack) if event.stalls else {}
+        brokers = {NO_TLS: kafka.bootstrap, TLS_LISTENER: kafka.bootstrap, TLS_TO_BROKERS: kafka.tls_bootstrap}
+        brokers |= {tls: gateway.bootstrap for tls, gateway in gateways.items()}
         together = {cell.library for cell in cells}.difference(event.alone)
         shared = {name: stack.enter_context(Library(kafka, name)) for name in together}
         libraries = [shared.get(cell.library) or stack.enter_context(Library(kafka, cell.library)) for cell in every]
-        sidecars = {tls: stack.enter_context(_sidecar(kafka, tls)) for tls in sorted({cell.tls for cell in cells})}
+        sidecars = {
+            tls: stack.enter_context(_sidecar(kafka, brokers[tls], tls)) for tls in sorted({cell.tls for cell in cells})
+        }
         for sidecar in sidecars.values():
             sidecar.wait_ready()
         clients = [
-            library.open(cell, name, *_route(kafka, sidecars, cell))
+            library.open(cell, name, *_route(kafka, brokers[cell.tls], sidecars, cell))
             for library, cell, name in zip(libraries, every, names, strict=True)
         ]
         if not event.cold:
             _start(clients)
         before = {client: (client.sent, client.joins) for client in clients}
-        scene = Scene(kafka=kafka, sidecars=sidecars.values(), clients=clients)
+        scene = Scene(
+            kafka=kafka,
+            sidecars=sidecars.values(),
+            clients=clients,
+            gateways={client: gateways[client.cell.tls] for client in clients if event.stalls},
+        )
         event.story(scene)
         logs = _finish(kafka, clients, quiet_s=5 if "lost" in event.by_chance else 15)
     counts = defaultdict(list)
@@ -137,6 +149,8 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
                 consumed=client.consumed if client.cell.consumes else None,
                 # A client that starts during the event joins once without having lost anything.
                 joins=max(0, client.joins - max(1, joins)),
+                transactions=client.transactions,
+                aborted=client.aborted,
                 error=next((error for number, error in client.errors.items() if number >= sent), ""),
             )
         )
@@ -144,21 +158,32 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
     return Run(counts=dict(counts), failures=[*scene.failures, *errors])
 
 
-def _sidecar(kafka: KafkaCluster, tls: str) -> SidecarProcess:
-    brokers, settings, listener = kafka.bootstrap, {}, {}
+def _gateways(kafka: KafkaCluster, stack: ExitStack) -> dict[str, StallingGateway]:
+    """Returns a gateway for each of `TLS`. TLS to the brokers ends at the gateway, which has to read the requests."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(kafka.authority.sign("gateway").both_file)
+    plain = stack.enter_context(stalling_gateway(kafka.brokers))
+    secured = stack.enter_context(stalling_gateway(kafka.brokers, context))
+    return {NO_TLS: plain, TLS_LISTENER: plain, TLS_TO_BROKERS: secured}
+
+
+def _sidecar(kafka: KafkaCluster, brokers: str, tls: str) -> SidecarProcess:
+    settings = {}
+    listener = {}
     if tls == TLS_TO_BROKERS:
-        brokers = kafka.tls_bootstrap
         settings = {"cluster": {"security": {"protocol": "SSL", "ssl": {"ca_file": str(kafka.authority.ca_file)}}}}
     if tls == TLS_LISTENER:
         listener = {"security": {"protocol": "SSL", "ssl": {"cert_file": str(kafka.authority.sign("own").both_file)}}}
     return SidecarProcess(brokers, settings=settings, listener=listener, wait=False)
 
 
-def _route(kafka: KafkaCluster, sidecars: Mapping[str, SidecarProcess], cell: Cell) -> tuple[str, str | None]:
+def _route(
+    kafka: KafkaCluster, brokers: str, sidecars: Mapping[str, SidecarProcess], cell: Cell
+) -> tuple[str, str | None]:
     """Returns the bootstrap servers of a client, and its CA file if it uses TLS."""
     ca_file = str(kafka.authority.ca_file)
     if cell.direct:
-        return (kafka.bootstrap, None) if cell.tls == NO_TLS else (kafka.tls_bootstrap, ca_file)
+        return brokers, None if cell.tls == NO_TLS else ca_file
     return str(sidecars[cell.tls].bootstrap), ca_file if cell.tls == TLS_LISTENER else None
 
 
@@ -188,7 +213,7 @@ def _finish(kafka: KafkaCluster, clients: Sequence[DrivenClient], *, quiet_s: fl
     _wait(clients, lambda client: client.settled, SETTLE_S_MAX)
     for client in clients:
         client.give_up()
-    logs = read_logs(kafka, {client.name: set(client.waited_s) for client in clients}, quiet_s=quiet_s)
+    logs = read_logs(kafka, {client.name: set(client.waited_s) - client.aborted for client in clients}, quiet_s=quiet_s)
     consumers = [client for client in clients if client.cell.consumes]
     _wait(consumers, lambda client: client.consumed.issuperset(logs[client.name]), CATCH_UP_S_MAX)
     return logs

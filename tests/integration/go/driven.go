@@ -22,8 +22,8 @@ type driven struct {
 type drivenProducer interface {
 	// send hands a record to the library, which settles it later.
 	send(value []byte)
-	// commit writes the records in one transaction.
-	commit(values [][]byte) error
+	// transact writes one batch after the other in a transaction, and commits or aborts it.
+	transact(batches [][][]byte, commit bool) error
 	// close flushes and closes.
 	close()
 }
@@ -90,13 +90,13 @@ func (d *driven) work(with library, queue <-chan []string) {
 		switch order[0] {
 		case "consume":
 			go with.consume(d)
-		case "send":
+		case "send", "abort":
 			first, count, size := numberOf([]byte(order[1])), numberOf([]byte(order[2])), numberOf([]byte(order[3]))
 			values := make([][]byte, count)
 			for index := range values {
 				values[index] = fmt.Appendf(nil, "%-*d", size, first+index)
 			}
-			producer = d.send(with, producer, values)
+			producer = d.send(with, producer, values, order[0] == "send")
 		case "close":
 			if producer != nil {
 				producer.close()
@@ -106,7 +106,7 @@ func (d *driven) work(with library, queue <-chan []string) {
 }
 
 // send returns the producer for the next records; nil if a new one is needed.
-func (d *driven) send(with library, producer drivenProducer, values [][]byte) drivenProducer {
+func (d *driven) send(with library, producer drivenProducer, values [][]byte, commit bool) drivenProducer {
 	var err error
 	if producer == nil {
 		producer, err = with.open(d)
@@ -118,7 +118,7 @@ func (d *driven) send(with library, producer drivenProducer, values [][]byte) dr
 		return producer
 	}
 	if err == nil {
-		if err = producer.commit(values); err != nil {
+		if err = producer.transact([][][]byte{values[:1], values[1:]}, commit); err != nil {
 			go producer.close()
 		}
 	}

@@ -35,18 +35,20 @@ func (p franzProducer) send(value []byte) {
 	p.client.Produce(context.Background(), kgo.SliceRecord(value), func(_ *kgo.Record, err error) { p.settle(value, err) })
 }
 
-func (p franzProducer) commit(values [][]byte) error {
+func (p franzProducer) transact(batches [][][]byte, commit bool) error {
 	if err := p.client.BeginTransaction(); err != nil {
 		return err
 	}
-	records := make([]*kgo.Record, len(values))
-	for index, value := range values {
-		records[index] = kgo.SliceRecord(value)
+	for _, values := range batches {
+		records := make([]*kgo.Record, len(values))
+		for index, value := range values {
+			records[index] = kgo.SliceRecord(value)
+		}
+		if err := p.client.ProduceSync(context.Background(), records...).FirstErr(); err != nil {
+			return err
+		}
 	}
-	if err := p.client.ProduceSync(context.Background(), records...).FirstErr(); err != nil {
-		return err
-	}
-	return p.client.EndTransaction(context.Background(), kgo.TryCommit)
+	return p.client.EndTransaction(context.Background(), kgo.TransactionEndTry(commit))
 }
 
 func (p franzProducer) close() {

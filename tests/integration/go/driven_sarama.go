@@ -62,18 +62,23 @@ func (p *saramaProducer) send(value []byte) {
 	p.records.Input() <- p.message(value)
 }
 
-func (p *saramaProducer) commit(values [][]byte) error {
+func (p *saramaProducer) transact(batches [][][]byte, commit bool) error {
 	if err := p.transactions.BeginTxn(); err != nil {
 		return err
 	}
-	messages := make([]*sarama.ProducerMessage, len(values))
-	for index, value := range values {
-		messages[index] = p.message(value)
+	for _, values := range batches {
+		messages := make([]*sarama.ProducerMessage, len(values))
+		for index, value := range values {
+			messages[index] = p.message(value)
+		}
+		if err := p.transactions.SendMessages(messages); err != nil {
+			return err
+		}
 	}
-	if err := p.transactions.SendMessages(messages); err != nil {
-		return err
+	if commit {
+		return p.transactions.CommitTxn()
 	}
-	return p.transactions.CommitTxn()
+	return p.transactions.AbortTxn()
 }
 
 func (p *saramaProducer) close() {

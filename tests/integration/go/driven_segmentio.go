@@ -35,7 +35,7 @@ func (p kafkaGoProducer) send(value []byte) {
 	}
 }
 
-func (kafkaGoProducer) commit([][]byte) error {
+func (kafkaGoProducer) transact([][][]byte, bool) error {
 	return errors.New("kafka-go's Writer has no transactions")
 }
 

@@ -43,7 +43,7 @@ public final class DrivenClients {
             switch (words[1]) {
                 case "open" -> clients.put(words[0], new DrivenClients(words[0], words[2], words[3], words[4]));
                 case "consume" -> new Thread(client::consume).start();
-                case "send" -> client.orders.execute(() -> client.send(
+                case "send", "abort" -> client.orders.execute(() -> client.send(words[1].equals("send"),
                     Integer.parseInt(words[2]), Integer.parseInt(words[3]), Integer.parseInt(words[4])));
                 case "close" -> client.orders.execute(client::close);
                 default -> throw new IllegalArgumentException(line);
@@ -77,9 +77,9 @@ public final class DrivenClients {
         return new ProducerRecord<>(name, String.format("%-" + size + "d", number));
     }
 
-    private void send(int first, int count, int size) {
+    private void send(boolean commit, int first, int count, int size) {
         if (mode.equals("transactional")) {
-            Exception error = commit(first, count, size);
+            Exception error = transact(commit, first, count, size);
             for (int number = first; number < first + count; number++) {
                 settle(number, error);
             }
@@ -99,17 +99,24 @@ public final class DrivenClients {
     }
 
     /** Returns why the transaction failed, or null. */
-    private Exception commit(int first, int count, int size) {
+    private Exception transact(boolean commit, int first, int count, int size) {
         try {
             if (producer == null) {
                 openProducer();
                 producer.initTransactions();
             }
             producer.beginTransaction();
-            for (int number = first; number < first + count; number++) {
+            producer.send(record(first, size));
+            producer.flush();
+            for (int number = first + 1; number < first + count; number++) {
                 producer.send(record(number, size));
             }
-            producer.commitTransaction();
+            producer.flush();
+            if (commit) {
+                producer.commitTransaction();
+            } else {
+                producer.abortTransaction();
+            }
             return null;
         } catch (KafkaException | IllegalStateException error) {
             producer.close(Duration.ZERO);

@@ -24,21 +24,27 @@ class Client {
     return producer;
   }
 
-  async send(first, count, size) {
+  abort(first, count, size) {
+    return this.send(first, count, size, "abort");
+  }
+
+  async send(first, count, size, ending = "commit") {
     const numbers = Array.from({ length: Number(count) }, (_, index) => Number(first) + index);
     // kafkajs makes one batch of a call, and a broker takes a megabyte at most.
     const most = this.mode === "transactional" ? numbers.length : Math.ceil(500_000 / Number(size));
-    while (numbers.length) await this.write(numbers.splice(0, most), Number(size));
+    while (numbers.length) await this.write(numbers.splice(0, most), Number(size), ending);
   }
 
-  async write(numbers, size) {
+  async write(numbers, size, ending) {
     const batch = { topic: this.name, messages: numbers.map((number) => ({ value: String(number).padEnd(size) })) };
     try {
       this.producer ??= await this.openProducer();
       if (this.mode === "transactional") {
         const transaction = await this.producer.transaction();
-        await transaction.send(batch);
-        await transaction.commit();
+        const [first, ...rest] = batch.messages;
+        await transaction.send({ ...batch, messages: [first] });
+        if (rest.length) await transaction.send({ ...batch, messages: rest });
+        await transaction[ending]();
       } else {
         await this.producer.send({ ...batch, acks: this.mode === "acks=0" ? 0 : -1 });
       }

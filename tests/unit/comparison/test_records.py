@@ -26,6 +26,31 @@ def test_each_harm_is_counted_among_the_measured_records() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    ("log", "harms"),
+    [
+        ([0, 1], {}),
+        ([0, 1, 4, 5], {}),
+        ([0, 1, 2, 3], {"aborted_read": 2}),
+        ([0, 1, 2], {"aborted_read": 1, "torn": 1}),
+        ([1], {"lost": 1, "torn": 1}),
+        ([0, 1, 4, 4], {"duplicated": 1, "torn": 1}),
+    ],
+)
+def test_atomicity_is_counted(log: list[int], harms: dict[str, int]) -> None:
+    committed = range(2)
+    aborted = range(2, 4)
+    failed = range(4, 6)
+    counts = Counts.of(
+        sent=range(6),
+        waited_s=dict.fromkeys([*committed, *aborted], 0.0),
+        log=log,
+        transactions=[committed, aborted, failed],
+        aborted=aborted,
+    )
+    assert counts == Counts(sent=6, failed=2, **harms)
+
+
 @pytest.mark.parametrize("harm", HARMS)
 def test_one_harm_among_many_clients_counts_where_chance_has_no_part(harm: str) -> None:
     found = excesses([Counts()] * 4, [Counts(**{harm: 1}), Counts(), Counts(), Counts()], by_chance=())
@@ -42,6 +67,8 @@ def test_one_harm_among_many_clients_counts_where_chance_has_no_part(harm: str) 
         ("memberships_lost", [0], [1], True),
         ("memberships_lost", [0, 0, 0, 0], [1, 1, 0, 0], False),
         ("memberships_lost", [0, 1, 0, 0], [2, 2, 2, 3], True),
+        ("aborted_read", [0], [1], True),
+        ("torn", [0], [1], True),
         ("lost", [6, 6, 200], [200, 200, 200], False),
     ],
 )
@@ -97,5 +124,5 @@ def test_a_cell_is_worse_if_it_is_so_again(monkeypatch: pytest.MonkeyPatch) -> N
         "java, acks=all, TLS: none: duplicated 1 → 9; not again",
     ]
     rows = tables({"all-stop": verdict}).splitlines()
-    assert "| all-stop | 2 | 200 | 0 → 0 | 1 → 9 | 0 → 0 | 0 → 32 | 0 → 0 | 0 → 0 | 1 |" in rows
-    assert "| franz-go | 1 | 100 | 0 → 0 | 0 → 0 | 0 → 0 | 0 → 32 | 0 → 0 | 0 → 0 | 1 |" in rows
+    assert "| all-stop | 2 | 200 | 0 → 0 | 1 → 9 | 0 → 0 | 0 → 32 | 0 → 0 | 0 → 0 | 0 → 0 | 0 → 0 | 1 |" in rows
+    assert "| franz-go | 1 | 100 | 0 → 0 | 0 → 0 | 0 → 0 | 0 → 32 | 0 → 0 | 0 → 0 | 0 → 0 | 0 → 0 | 1 |" in rows

@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol, final
 
@@ -38,13 +38,13 @@ class Client:
 
 
 class Producer(Protocol):
-    """A producer of one library. Records map their numbers to their values."""
+    """A producer of one library."""
 
     def send(self, number: int, value: bytes) -> None:
         """Hands a record to the library, which settles it later."""
 
-    def commit(self, records: Mapping[int, bytes]) -> None:
-        """Writes the records in one transaction, or raises."""
+    def transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:
+        """Writes one batch after the other in a transaction, and commits or aborts it; raises if that fails."""
 
     def close(self) -> None:
         """Flushes and closes."""
@@ -90,7 +90,8 @@ def _work(
         try:
             producer = producer or open_producer(client)
             if client.mode == "transactional":
-                producer.commit(records)
+                values = list(records.values())
+                producer.transact([values[:1], values[1:]], commit=order[0] == "send")
             for number in list(records):
                 if client.mode == "transactional":
                     client.settle(number)

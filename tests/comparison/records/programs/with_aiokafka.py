@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import threading
-from collections.abc import Coroutine, Mapping
+from collections.abc import Coroutine, Sequence
 from typing import Any, Final
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener
@@ -38,8 +38,8 @@ class Producer:
     def send(self, number: int, value: bytes) -> None:
         run(self._send(number, value))
 
-    def commit(self, records: Mapping[int, bytes]) -> None:
-        run(self._commit(records))
+    def transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:
+        run(self._transact(batches, commit=commit))
 
     def close(self) -> None:
         run(self._producer.stop())
@@ -59,10 +59,15 @@ class Producer:
         written = await self._producer.send(self._client.name, value)
         written.add_done_callback(lambda done: self._client.settle(number, done.exception()))
 
-    async def _commit(self, records: Mapping[int, bytes]) -> None:
-        async with self._producer.transaction():
+    async def _transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:
+        await self._producer.begin_transaction()
+        for batch in batches:
             # The commit does not fail for a record that has.
-            await asyncio.gather(*[await self._producer.send(self._client.name, value) for value in records.values()])
+            await asyncio.gather(*[await self._producer.send(self._client.name, value) for value in batch])
+        if commit:
+            await self._producer.commit_transaction()
+        else:
+            await self._producer.abort_transaction()
 
 
 async def consume(client: Client) -> None:

@@ -1,7 +1,7 @@
 """The program of kafka-python, see `records/libraries.py`."""
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Sequence
 from typing import Any
 
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer
@@ -35,11 +35,16 @@ class Producer:
         written = self._producer.send(self._client.name, value)
         written.add_callback(lambda _: self._client.settle(number)).add_errback(self._client.settle, number)
 
-    def commit(self, records: Mapping[int, bytes]) -> None:
+    def transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:
         self._producer.begin_transaction()
-        for value in records.values():
-            self._producer.send(self._client.name, value)
-        self._producer.commit_transaction()
+        for batch in batches:
+            for value in batch:
+                self._producer.send(self._client.name, value)
+            self._producer.flush()
+        if commit:
+            self._producer.commit_transaction()
+        else:
+            self._producer.abort_transaction()
 
     def close(self) -> None:
         self._producer.flush()

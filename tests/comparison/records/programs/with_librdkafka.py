@@ -1,7 +1,7 @@
 """The program of librdkafka, see `records/libraries.py`."""
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Sequence
 from typing import Any, Final
 
 import confluent_kafka
@@ -41,11 +41,16 @@ class Producer:
             self._client.name, value, on_delivery=lambda error, _: self._client.settle(number, error)
         )
 
-    def commit(self, records: Mapping[int, bytes]) -> None:
+    def transact(self, batches: Sequence[Sequence[bytes]], *, commit: bool) -> None:
         self._producer.begin_transaction()
-        for value in records.values():
-            self._producer.produce(self._client.name, value)
-        self._producer.commit_transaction()
+        for batch in batches:
+            for value in batch:
+                self._producer.produce(self._client.name, value)
+            self._producer.flush()
+        if commit:
+            self._producer.commit_transaction()
+        else:
+            self._producer.abort_transaction()
 
     def close(self) -> None:
         self._closing.set()
