@@ -18,6 +18,8 @@ from tidegate.codec.headers import RequestHeader
 
 STALL_S: Final = 25.0
 """Longer than an upgrade takes, and shorter than the request timeout of most clients."""
+_MARKERS_S: Final = 1.0
+"""A coordinator writes its markers after its response to EndTxn. Until then, records still join that transaction."""
 _POLL_S: Final = 0.02
 
 
@@ -71,9 +73,10 @@ class StallingGateway(Gateway):
             finally:
                 stall.handled.set()
         response = await super()._forward(header, request, broker)
-        if stall and header.api_key == stall.overtaken_by and stall.began.is_set():
+        if stall and header.api_key == stall.overtaken_by and stall.began.is_set() and not stall.released.is_set():
             stall.released.set()
             await _wait(stall.handled)
+            await asyncio.sleep(_MARKERS_S)
         return response
 
 
