@@ -85,8 +85,7 @@ def test_aborted_record_stays_hidden(kafka: KafkaCluster, topic_name: str) -> No
 def test_committed_offset_does_not_go_back(kafka: KafkaCluster, topic_name: str) -> None:
     def script(settings: dict[str, str], name: str, stall: Stall) -> object:
         with closing(Consumer(settings | {"group.id": name, "enable.auto.commit": False})) as consumer:
-            # The coordinator may still be loading, and would then reject the stalled commit.
-            consumer.committed([TopicPartition(name, 0)], PATIENCE_S)
+            kafka.wait_until(lambda: has_coordinator(consumer, name), "the group has no coordinator")
             for offset in (10, 20):
                 consumer.commit(offsets=[TopicPartition(name, 0, offset)], asynchronous=False)
             stall.end()
@@ -105,6 +104,15 @@ def test_recreated_topic_stays(kafka: KafkaCluster, topic_name: str) -> None:
         return name in AdminClient({"bootstrap.servers": kafka.bootstrap}).list_topics(timeout=PATIENCE_S).topics
 
     assert upgrade_in_stall(kafka, topic_name, ApiKey.DELETE_TOPICS, script) == {"direct": True, "sidecar": True}
+
+
+def has_coordinator(consumer: Consumer, topic: str) -> bool:
+    """The coordinators of a new cluster reject requests until they have loaded their partitions."""
+    try:
+        consumer.committed([TopicPartition(topic, 0)], PATIENCE_S)
+    except KafkaException:
+        return False
+    return True
 
 
 def repeat_if_disconnected(call: Callable[[], object]) -> None:
