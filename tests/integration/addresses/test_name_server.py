@@ -21,7 +21,7 @@ from tests.support.kafka.ports import free_ports
 from tests.support.programs import program
 from tests.support.sidecar import SidecarProcess
 from tests.support.waiting import PATIENCE_S, until
-from tests.unit.sidecar.net.simulated_sidecar import METADATA, KafkaClient
+from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, KafkaClient
 from tidegate.codec.api_keys import ApiKey
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs LD_PRELOAD")]
@@ -43,6 +43,7 @@ class Scene:
         cluster.listed = {n: Address(NAMES[n], broker.address.port) for n, broker in cluster.brokers.items()}
         for broker in cluster.brokers.values():
             broker.versions[ApiKey.API_VERSIONS] = (0, 4)
+            broker.handlers[ApiKey.PRODUCE] = lambda request: {}
         self.point(NAMES, OLD)
 
     def point(self, node_ids, host, delay_s=0):
@@ -94,8 +95,9 @@ class Scene:
 
 
 async def is_served(client):
+    """Sends a Produce, because another broker could answer a read."""
     before = len(client.responses)
-    client.transport.write(METADATA)
+    client.transport.write(ACKS_ONE)
     await until(lambda: len(client.responses) > before or client.closed_s is not None)
     return len(client.responses) > before
 

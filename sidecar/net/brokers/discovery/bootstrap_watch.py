@@ -97,7 +97,7 @@ class BootstrapWatch:
         self._seen: dict[tuple[HostPort, HostPort], str | None] = {}
         self._switched: dict[HostPort, str | None] = {}
         self._is_unanimous = False
-        # The addresses that have left a question unanswered. No client waits for such an address again.
+        # The addresses that have left a question unanswered. A client waits for such an address only if none is known.
         self._silent: deque[HostPort] = deque(maxlen=REMEMBERED_MAX)
 
         # The next check.
@@ -213,11 +213,12 @@ class BootstrapWatch:
             known = [
                 (server, [at]) for server, found in addresses.items() for at in found if at not in new.get(server, ())
             ]
-            if any(address not in self._silent for found in new.values() for address in found[:ADDRESSES_MAX]):
+            # Without a known address, a direct client would wait for the silent address too.
+            if not known or any(at not in self._silent for found in new.values() for at in found[:ADDRESSES_MAX]):
                 self._hold(HOLD_S)
                 # One answer from the present cluster ends the hold.
                 targets += known[:1]
-            elif known:
+            else:
                 self._hold(0)
         await self._ask(targets)
 

@@ -393,3 +393,14 @@ async def test_short_connections_cause_a_lookup_a_second(network):
             sidecar.clients[-1].close()
             await wait(0.065)
         assert [host for _, host in network.looked_up].count(NAME) == 4
+
+
+@in_simulated_time
+async def test_new_cluster_was_silent_at_first(network):
+    async with two_clusters(network) as sidecar:
+        network.names[NAME] = [NEW]
+        network.faults[NEW, PORT] = SILENCE
+        await wait(NOTICE_S + 20)
+        del network.faults[NEW, PORT]
+        delay(sidecar.new.brokers[1], ApiKey.API_VERSIONS, 0.2)
+        assert await new_client_finds(sidecar) == await direct_client_finds(network) == "new"

@@ -81,7 +81,7 @@ async def test_silent_bootstrap_address(network, caplog, names):
             await wait(12)
         assert await (await kafka.direct(1)).ask(METADATA)
     # With its only address silent, a direct client does not start at all.
-    assert max(durations_s) < 0.02 if len(names) > 1 else max(durations_s[1:]) < 0.12
+    assert max(durations_s) < (0.02 if len(names) > 1 else 3.1)
     assert f"cannot ask bootstrap server alias:9092 for its cluster id: no response at {NEW}:9092" in caplog.messages
 
 
