@@ -23,7 +23,7 @@ STANDSTILL: Final = (
 )
 NO_EVIDENCE: Final = "no broker's metadata position has followed the head yet"
 THROTTLED: Final = "probes are throttled; give the sidecar a user of its own, or raise the quota request_percentage"
-DELAYED_BY_QUOTA: Final = f"a quota has delayed the proof: {THROTTLED}"
+DELAYED_BY_QUOTA: Final = "a quota has delayed the proof (request_percentage of the sidecar's user)"
 OTHER_ADDRESS: Final = (
     "a client is connected to another address of the broker's name than the probes; that ends when it reconnects"
 )
