@@ -1,7 +1,14 @@
 """Every life that a small connection can have under a table, and the invariants that all of them must keep.
 
 The client has one request in flight at first, or none, and writes one more. It, its broker and the sidecar may do
-anything at any time.
+anything at any time. The invariants:
+
+    input       what was handed over is delivered, or else logged and counted as dropped
+    responses   a response that has arrived is delivered
+    changes     a close that we choose waits for the broker's response to each change
+    ending      the client meets the ending that its broker gave: a close or a reset
+    retry       after an ending of ours, the client retries
+    bound       every state but `OPEN` is left in time
 """
 
 from collections import deque
