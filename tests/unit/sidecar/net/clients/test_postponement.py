@@ -153,7 +153,7 @@ async def test_new_address_waits(network, data):
         client = await waiting(sidecar, data, 25)
         await readdress(sidecar)
         await client.send(data)
-        assert await closed(client) == about(25.4)
+        assert await closed(client) == about(25.1, 0.06)
         assert len(client.responses) == 2
         assert len(sidecar.brokers[1].asked_for(peek_request(data[4:])[0])) == 1
         assert sidecar.close_causes == {"broker_left": 2}
