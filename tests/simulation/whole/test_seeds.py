@@ -47,6 +47,10 @@ def test_returned_broker_is_counted_for_its_own_write():
     assert World(833000009).run().violations == []
 
 
+def test_postponed_close_does_not_delay_a_producer():
+    assert World(1884953190).run().violations == []
+
+
 @pytest.mark.parametrize("chunk", range(CHUNKS))
 def test_no_seed_breaks_the_guarantee(chunk):
     routed_reads = Counter()
