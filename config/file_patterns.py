@@ -27,11 +27,14 @@ def matching_files(name: Source, key: str) -> list[Source]:
     """
     if not isinstance(name, Path) or isinstance(name, DefaultTrustStore):
         return [name]
-    if not _WILDCARD.search(str(name)) or os.path.lexists(name):
+    if os.path.lexists(name):
         return [name]
     # A folder that exists is meant as written, even if its name has brackets.
     folder = next(filter(os.path.isdir, name.parents), name.parent)
-    matches = (folder / match for match in glob.iglob(str(name.relative_to(folder)), root_dir=folder))
+    pattern = str(name.relative_to(folder))
+    if not _WILDCARD.search(pattern):
+        return [name]
+    matches = (folder / match for match in glob.iglob(pattern, root_dir=folder))
     # Kubernetes removes the link to a Secret's key only after its target.
     files = sorted(islice(filter(os.path.isfile, matches), MATCHES_MAX + 1))
     if len(files) > MATCHES_MAX:

@@ -46,6 +46,13 @@ def test_existing_names_are_no_patterns():
     assert trusted("[tls]/ca*.crt") == {"user"}
 
 
+@pytest.mark.parametrize("name", ["[tls]/gone.crt", "[tls]/gone/ca.crt"])
+def test_missing_file_in_folder_with_brackets(name):
+    Path("tls").rename("[tls]")
+    with pytest.raises(ConfigError, match="cannot be read: No such file"):
+        trusted(name)
+
+
 def test_copies_folders_and_broken_links_do_no_harm():
     shutil.copy("new.pem", "tls/ca-copy.crt")
     Path("tls/ca-folder.crt").mkdir()
