@@ -35,8 +35,11 @@ def matching_files(name: Source, key: str) -> list[Source]:
     if not _WILDCARD.search(pattern):
         return [name]
     matches = (folder / match for match in glob.iglob(pattern, root_dir=folder))
-    # Kubernetes removes the link to a Secret's key only after its target.
-    files = sorted(islice(filter(os.path.isfile, matches), MATCHES_MAX + 1))
+    try:
+        # Kubernetes removes the link to a Secret's key only after its target.
+        files = sorted(islice(filter(os.path.isfile, matches), MATCHES_MAX + 1))
+    except RecursionError:
+        raise file_error(key, "is a pattern with too many folders") from None
     if len(files) > MATCHES_MAX:
         raise file_error(name, f"matches more than {MATCHES_MAX} files")
     if not files:

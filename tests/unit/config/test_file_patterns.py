@@ -53,6 +53,11 @@ def test_missing_file_in_folder_with_brackets(name):
         trusted(name)
 
 
+def test_too_deep_pattern_is_refused():
+    with pytest.raises(ConfigError, match=r"ca_file.*too many folders"):
+        trusted("*/" * 1500 + "ca.crt")
+
+
 def test_copies_folders_and_broken_links_do_no_harm():
     shutil.copy("new.pem", "tls/ca-copy.crt")
     Path("tls/ca-folder.crt").mkdir()
