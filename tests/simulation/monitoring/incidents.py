@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from unittest.mock import patch
 
 from tests.simulation.monitoring.world import RECORDS, World
-from tests.simulation.whole.clients import DIRECT
+from tests.simulation.whole.clients import DIRECT, THROUGH
 from tests.simulation.whole.cluster import CONTROLLERS
 from tests.support.simulated_time import sleep_until
 from tidegate.backend.net.controller.peers import Network
@@ -87,6 +87,17 @@ def cut_off(until):
     return script
 
 
+def refusing(until):
+    """The broker refuses new connections, and serves the open connections."""
+
+    async def script(world):
+        await _until(BEGIN)
+        with patch.object(world.port(VICTIM), "is_blocked", True):
+            await _until(until)
+
+    return script
+
+
 def away(duration, *minutes, node_id=VICTIM):
     async def script(world):
         backend = world.cluster.backend
@@ -145,6 +156,23 @@ def writes(count, minute):
     return script
 
 
+def old_and_new_client(route):
+    """Only the client that connected before the fault reaches the broker. Both leave long before the recovery."""
+
+    async def script(world):
+        with world.client("old", VICTIM, route) as old, world.client("new", VICTIM, route) as new:
+            await _until(BEGIN - 1)
+            await old.connect()
+            await _until(BEGIN + 0.1)
+            for client in (new, old):
+                call = await client.call("read", RECORDS, RECORDS.read())
+                assert not call.failure
+            assert old.node_id == VICTIM
+            assert new.node_id != VICTIM
+
+    return script
+
+
 async def _administer(world):
     while True:
         topic = await world.create_topic()
@@ -189,6 +217,9 @@ INCIDENTS = {
     "fenced-3.9": Incident(20, [cut_off(12)], controllers=1, kafka="3.9"),
     "down": Incident(18, [away(10, BEGIN)]),
     "down-3.9": Incident(18, [away(10, BEGIN)], kafka="3.9"),
+    "refusing": Incident(16, [refusing(12), old_and_new_client(THROUGH), old_and_new_client(DIRECT)]),
+    "refusing-busy": Incident(16, [refusing(12), *BUSY]),
+    "briefly-refusing": Incident(10, [refusing(BEGIN + 4), old_and_new_client(THROUGH)]),
     "often-away": Incident(50, [away(3, 2, 10, 18, 26, 34)]),
     "unregistered": Incident(12, [unregistered(3)]),
     "unregistered-later": Incident(18, [unregistered(12)]),

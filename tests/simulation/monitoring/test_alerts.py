@@ -30,6 +30,7 @@ LATE = {"BrokerLate 3": 15}
 BEHIND = {"BrokerBehind 3": 7}
 GIVEN_UP = {"WriteBarrierGivenUp 3": 2}
 DOWN = {"BrokerDown 3": 7}
+REFUSING = {"NewConnectionsFail": 6}
 STALE = ("ReadsMayBeStale",)
 SLIGHTLY_LATE = {"BrokerLate 3": 28}
 """Release 0.6.0 takes longer for 300 ms; `test_older_release.py` compares the two."""
@@ -56,6 +57,8 @@ EXPECTED = {
     "fenced-3.9": Expected(12, BEHIND),
     "down": Expected(12, DOWN),
     "down-3.9": Expected(12, DOWN),
+    "refusing": Expected(12, REFUSING, 2),
+    "refusing-busy": Expected(12, REFUSING, 2),
     "often-away": Expected(37, {"BrokerFlapping 3": 17}, 10),
     "unregistered-later": Expected(12, DOWN, 5),
     "unregistered-3.9": Expected(62, DOWN, 5),
@@ -67,6 +70,7 @@ HARMLESS = (
     "healthy-3.9",
     "healthy-3.9-busy",
     "late-with-many-writes",
+    "briefly-refusing",
     "unregistered",
     "rolling-restart",
     "rolling-restart-3.9",
@@ -94,6 +98,11 @@ def test_incident(name):
 @pytest.mark.parametrize("name", HARMLESS)
 def test_no_alert(name):
     assert firing(metrics_of(name), [scrape.backend for scrape in scrapes_of(name)]) == {}
+
+
+def test_refusals_fire_after_five_minutes():
+    ((since, _),) = firing(metrics_of("refusing"))["NewConnectionsFail"]
+    assert since >= BEGIN + 5
 
 
 def test_backend_node_without_leader():

@@ -105,6 +105,10 @@ class World(logging.Handler):
         usual_ms = KAFKA_3_DELAY_MS if self.incident.kafka == "3.9" else 0
         self.cluster.backend.broker(node_id).replay_delay_ms = usual_ms + delay_ms
 
+    def port(self, node_id):
+        """Returns the `Port` at which a broker listens."""
+        return self._loop.ports[self.addresses[DIRECT][node_id]]
+
     def client(self, name, node_id=1, route=THROUGH):
         return contextlib.closing(Client(self, route, name, node_id))
 
