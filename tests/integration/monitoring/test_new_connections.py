@@ -19,6 +19,7 @@ from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.security.secured import METADATA, to_cluster
 from tidegate.cli.group import tidegate
+from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context, server_context
 
@@ -35,6 +36,8 @@ async def until_samples(server, expression, count):
 async def is_served(address, tls=None):
     try:
         async with await StateClient.open(address, tls) as client:
+            # Real clients begin so. Metadata alone may be routed over an old connection before TLS 1.3 has failed.
+            await client.ask(ApiKey.API_VERSIONS, 0)
             await client.ask(*METADATA)
     except (ConnectionError, ssl.SSLError, asyncio.IncompleteReadError):
         return False
