@@ -61,7 +61,10 @@ def _controllers_fail(world, start, until_s):
         writes = [write for write in unproven_writes(world, outage) if write.called_s < until_s]
         reconnects = _of_any_broker(world, outage.since_s - RECONNECT_S, until_s, *_LOSES_PROBE_CONNECTION)
         if any(not write.failure for write in writes):
-            allowed_s += _lasts_s(start, outage.until_s + world.noise_s)
+            ends_s = outage.until_s + world.noise_s
+            # The wait also postpones a later timeout that both twins meet, even if the outage ends during that timeout.
+            wait_s = min(OUTAGE_AFTER_S, ends_s - max(start.started_s, outage.since_s))
+            allowed_s += max(wait_s, _lasts_s(start, ends_s))
         elif writes or reconnects:
             allowed_s += OUTAGE_AFTER_S
     return allowed_s

@@ -47,6 +47,10 @@ def test_returned_broker_is_counted_for_its_own_write():
     assert World(833000009).run().violations == []
 
 
+def test_wait_for_controllers_before_a_timeout_of_both_twins():
+    assert World(1920000037).run().violations == []
+
+
 def test_postponed_close_does_not_delay_a_producer():
     assert World(1884953190).run().violations == []
 
