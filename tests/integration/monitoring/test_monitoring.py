@@ -15,8 +15,11 @@ from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.monitoring import PACKAGE, backend_admin, queries, rules
 from tests.support.programs import program
-from tests.support.sidecar_app import running, settings
+from tests.support.sidecar_app import FAST, running, settings
+from tests.unit.sidecar.security.secured import to_cluster
 from tidegate.codec.api_keys import ApiKey
+from tidegate.config.sidecar import Ssl
+from tidegate.config.tls import server_context
 
 pytestmark = pytest.mark.slow
 
@@ -52,17 +55,20 @@ def backend(tmp_path):
 @pytest.mark.timeout(600)
 async def test_a_stopped_broker_fires_its_alert(tmp_path: Path, backend: str) -> None:
     program("prometheus", PACKAGE)
-    own = Authority(tmp_path).sign("own")
+    authority = Authority(tmp_path)
+    own = authority.sign("own")
+    broker_tls = server_context(Ssl(cert_file=authority.sign("broker").both_file), "none")
     ports = sorted(free_ports(6))
     listeners: list[dict[str, Any]] = [
         {"name": "plain", "bind": f"127.0.0.1:{ports[0]}", "node_ports": f"{ports[1]}-{ports[2]}"},
         {"name": "tls", "bind": f"127.0.0.1:{ports[3]}", "node_ports": f"{ports[4]}-{ports[5]}"},
     ]
     listeners[1]["security"] = {"protocol": "SSL", "ssl": {"cert_file": str(own.both_file)}}
-    async with FakeCluster(2) as cluster:
+    async with FakeCluster(2, tls=broker_tls) as cluster:
         for broker in cluster.brokers.values():
             broker.handlers[ApiKey.FETCH] = lambda request: {}
-        config = settings(cluster.brokers[1].address, listeners=listeners)
+        section = {"bootstrap_servers": str(cluster.brokers[1].address), "probe": FAST, **to_cluster(authority)}
+        config = settings(listeners=listeners, cluster=section)
         async with running(config) as sidecar, prometheus(tmp_path, str(config.admin.bind), backend) as server:
             await sidecar.ready()
             missing = expressions()
