@@ -36,7 +36,7 @@ def matching_files(name: Source, key: str) -> list[Source]:
         return [name]
     matches = (folder / match for match in glob.iglob(pattern, root_dir=folder))
     try:
-        # Kubernetes removes the link to a Secret's key only after its target.
+        # While Kubernetes updates a Secret, a removed key is briefly a broken symbolic link. Skip such links.
         files = sorted(islice(filter(os.path.isfile, matches), MATCHES_MAX + 1))
     except RecursionError:
         raise file_error(key, "is a pattern with too many folders") from None
