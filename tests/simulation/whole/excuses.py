@@ -6,12 +6,13 @@ and a test checks that.
 
 from tests.simulation.whole.clients import THROUGH
 from tests.simulation.whole.cluster import BROKERS
-from tests.simulation.whole.starts import REQUEST_TIMEOUT_S
+from tests.simulation.whole.starts import BACKOFF_JITTER, BACKOFF_S_MAX, CONNECT_TIMEOUTS_S, REQUEST_TIMEOUT_S
 
 EXTRA_S = 2
 WAIT_TIMEOUT_S = 3
 OUTAGE_AFTER_S = 5
 MOVE_S = 30
+PORT_OPENS_S = 1
 JUST_S = 0.1
 """How old the response may be that has earned a broker a new client."""
 SLOW_RESPONSES = 12
@@ -93,6 +94,18 @@ def _name_has_moved(world, start, until_s):
     return _lasts_s(start, max((period.until_s + MOVE_S for period in misled), default=0))
 
 
+def _port_opens_after_dns(world, start, until_s):
+    """Its port opens up to about a second after DNS has changed. A client that connects sooner has to retry
+
+    That excuses one backoff. The failed attempt itself fits into the time that any start may take longer.
+    """
+    fails_within_s = PORT_OPENS_S + min(CONNECT_TIMEOUTS_S) + world.noise_s
+    for move in _of_any_broker(world, start.started_s - PORT_OPENS_S, until_s, "moving"):
+        if start.setbacks and move.until_s < start.setbacks[-1][0] <= move.until_s + fails_within_s:
+            return BACKOFF_S_MAX * max(BACKOFF_JITTER)
+    return 0
+
+
 EXCUSES = (
     _any_start,
     _own_broker_is_behind,
@@ -100,6 +113,7 @@ EXCUSES = (
     _broker_hangs_meanwhile,
     _brokers_are_slow,
     _name_has_moved,
+    _port_opens_after_dns,
 )
 
 

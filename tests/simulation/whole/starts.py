@@ -20,6 +20,7 @@ CONNECT_TIMEOUTS_S = (10, 1)
 REQUEST_TIMEOUT_S = 30
 BACKOFF_S = 0.05
 BACKOFF_S_MAX = 1
+BACKOFF_JITTER = (0.8, 1.2)
 PIPELINED = 8
 
 
@@ -103,7 +104,7 @@ class Producer:
                 return await self._produce(await self._find_leader())
             except Setback as setback:
                 self._start.setbacks.append((elapsed_s(), str(setback)))
-            await asyncio.sleep(backoff_s * self._dice.uniform(0.8, 1.2))
+            await asyncio.sleep(backoff_s * self._dice.uniform(*BACKOFF_JITTER))
             backoff_s = min(2 * backoff_s, BACKOFF_S_MAX)
 
     async def _find_leader(self):

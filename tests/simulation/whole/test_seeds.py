@@ -1,5 +1,6 @@
 """No seed breaks the guarantee, a seed always has the same history, and each oracle notices a broken sidecar."""
 
+import asyncio
 import os
 import re
 from collections import Counter
@@ -14,6 +15,7 @@ from tests.simulation.whole.world import EXTENDED_FROM, LIBRDKAFKA_FROM, NAMED_F
 from tidegate.sidecar.core.routing.cluster_updates import ClusterUpdates
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.net.admin import reports
+from tidegate.sidecar.net.brokers.probes.reachability import PortState, Reachability
 from tidegate.sidecar.net.credentials.shared_login import SharedLogin
 
 pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(900)]
@@ -115,6 +117,18 @@ def test_oracle_notices_sessions_of_a_former_log(monkeypatch):
     assert tripped(1311) == set()
     monkeypatch.setattr(ClusterUpdates, "reset_bounds", lambda _updates: None)
     assert "availability" in tripped(1311)
+
+
+def test_oracle_notices_a_port_that_opens_late(monkeypatch):
+    assert tripped(1920000271) == set()
+    set_state = Reachability._set
+
+    def open_late(reachability, node_id, state):
+        delay_s = 3 if state is PortState.ACCEPTS else 0
+        asyncio.get_running_loop().call_later(delay_s, set_state, reachability, node_id, state)
+
+    monkeypatch.setattr(Reachability, "_set", open_late)
+    assert "getting_through" in tripped(1920000271)
 
 
 def test_oracle_notices_the_sidecars_view(monkeypatch):
