@@ -6,7 +6,7 @@ does, but the client itself may be at fault. So only a trial connection of the s
     a client's connection fails    a trial, once the pause after the last trial is over
     a reload                       a trial at once
     a trial fails                  the report begins; the next trial follows after 1, 2, 4 ... 30 s
-    its login fails                the same, but after 30 s
+    its login fails                the same, but after 30 s, and the brokers take turns
     a trial succeeds               the report ends
 
 Knows no clock and no socket: `net/health` makes the trials.

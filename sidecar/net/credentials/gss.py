@@ -41,6 +41,10 @@ class UnknownService(NoToken):
     """The KDC has no principal of this name."""
 
 
+class WrongKey(NoToken):
+    """The KDC has rejected the keytab's key, and may count that towards locking the account."""
+
+
 class ServiceName(Enum):
     """The ways to name a broker's principal, in the order in which they are tried.
 
@@ -213,7 +217,7 @@ def _explained(own_remedies: dict[tuple[int, ...], str] | None = None) -> Iterat
         if isinstance(error, ExpiredCredentialsError):
             code, said = _EXPIRED[0], "Ticket expired"
         remedy = next((text for codes, text in remedies.items() if code in codes), None)
-        kind = UnknownService if code == _UNKNOWN_SERVICE else NoToken
+        kind = UnknownService if code == _UNKNOWN_SERVICE else WrongKey if code in _WRONG_KEY else NoToken
         raise kind(f"{remedy} ({said})" if remedy else said, is_retriable=code in _KDC_IS_AWAY) from None
 
 

@@ -9,6 +9,7 @@ So a KDC that is away harms no login at a known broker while the tickets last. T
 
 import asyncio
 import contextlib
+import hashlib
 import logging
 import os
 import threading
@@ -36,6 +37,8 @@ PREFETCH_S: Final = 3.0
 SYSTEM_KRB5_CONF: Final = "/etc/krb5.conf"
 """Completes the file of Java's option, which may be meant for another program and lack the brokers' realm."""
 HOSTS_MAX: Final = 1000
+REJECTED_KEYTAB_S: Final = 3600.0
+"""How long trial connections do not repeat a rejected key. A KDC may lock the account after a few rejections."""
 _SILENT_KDC: Final = "the KDC does not respond; check it, and its address in krb5.conf (KRB5_CONFIG)"
 _KEYTAB_FORMATS: Final = (b"\x05\x01", b"\x05\x02")
 
@@ -48,6 +51,15 @@ class _Queue:
     fault: str = ""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Rejection:
+    """A keytab whose key the KDC has rejected."""
+
+    digest: bytes
+    reason: str
+    ends_s: float
+
+
 class Kerberos:
     """The tickets of one configured login; none is fetched before the first `begin`.
 
@@ -58,6 +70,8 @@ class Kerberos:
     def __init__(self, sasl: Sasl, retries: Retries) -> None:
         _follow_krb5_conf_of_java()
         self._source = _source(sasl)
+        self._keytab_file = sasl.kerberos_keytab_file
+        self._rejection: _Rejection | None = None
         self._service = sasl.kerberos_service_name
         self._cache: str | None = None
         self._name_forms: dict[str, gss.ServiceName] = {}
@@ -68,13 +82,14 @@ class Kerberos:
             self._renew, retries=retries, noun="Kerberos ticket", timeout=(KDC_TIMEOUT_S, _SILENT_KDC)
         )
 
-    async def begin(self, host: str) -> gss.Context:
+    async def begin(self, host: str, *, is_trial: bool = False) -> gss.Context:
         """Returns a login for the broker with this advertised host.
 
         Raises:
             LoginFailed: there is no ticket for it.
         """
-        principal, host = await self._renewal.token(), host.lower().removesuffix(".")
+        principal = await self._renewal.token(is_trial=is_trial)
+        host = host.lower().removesuffix(".")
         queue = self._queues.setdefault(host, _Queue())
         async with queue.lock:
             if not queue.fault:
@@ -110,7 +125,7 @@ class Kerberos:
             raise NoToken(_SILENT_KDC)
         try:
             ends_s = time.monotonic() + PREFETCH_S
-            cache, token = self._source.renew(self._cache)
+            cache, token = self._ticket_granting_ticket()
             for host in list(self._name_forms):
                 if time.monotonic() < ends_s:
                     with contextlib.suppress(NoToken):
@@ -119,6 +134,19 @@ class Kerberos:
             return token
         finally:
             self._renewing.release()
+
+    def _ticket_granting_ticket(self) -> tuple[str | None, Token]:
+        if self._renewal.is_needed or self._keytab_file is None:
+            return self._source.renew(self._cache)
+        digest = hashlib.sha256(read_bytes(self._keytab_file)).digest()
+        rejection = self._rejection
+        if rejection is not None and rejection.digest == digest and time.monotonic() < rejection.ends_s:
+            raise NoToken(rejection.reason)
+        try:
+            return self._source.renew(self._cache)
+        except gss.WrongKey as error:
+            self._rejection = _Rejection(digest=digest, reason=str(error), ends_s=time.monotonic() + REJECTED_KEYTAB_S)
+            raise
 
     def _context_for_login(self, cache: str | None, principal: str, host: str) -> gss.Context:
         self._asking.append(host)

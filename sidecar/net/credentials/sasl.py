@@ -54,7 +54,7 @@ Exchange = Callable[[bytes], Awaitable[bytes]]
 class Tokens(Protocol):
     """Tokens that the sidecar fetches itself."""
 
-    async def token(self) -> str:
+    async def token(self, *, is_trial: bool = False) -> str:
         """Returns one that has not expired; raises `LoginFailed` if there is none."""
 
     def refused(self) -> None:
@@ -74,7 +74,7 @@ class KerberosContext(Protocol):
 class Tickets(Protocol):
     """Kerberos tickets."""
 
-    async def begin(self, host: str) -> KerberosContext:
+    async def begin(self, host: str, *, is_trial: bool = False) -> KerberosContext:
         """Returns a login for a broker; raises `LoginFailed` if there is no ticket for it."""
 
     def refused(self) -> None:
@@ -92,6 +92,7 @@ class Credentials:
         extensions: `NAME=VALUE`, for OAUTHBEARER and SCRAM.
         tokens: where `with_token` gets the token, or the password of PLAIN.
         tickets, host: where `with_token` gets `context` and `username` for GSSAPI, and for which broker.
+        is_trial: the login only shows whether new connections work, and no client depends on the result.
     """
 
     mechanism: str
@@ -103,6 +104,7 @@ class Credentials:
     tickets: Tickets | None = None
     host: str = ""
     context: KerberosContext | None = None
+    is_trial: bool = False
 
     @classmethod
     def of(cls, security: ClusterSecurity, tokens: Tokens | None = None, tickets: Tickets | None = None) -> Self | None:
@@ -159,6 +161,22 @@ class Login(Protocol):
         """Returns the current credentials."""
 
 
+@dataclass(frozen=True, slots=True)
+class TrialLogin:
+    """A `Login` for a trial connection."""
+
+    source: Login
+
+    async def refresh(self) -> None:
+        """Reads the credentials again."""
+        await self.source.refresh()
+
+    def current(self) -> Credentials | ReplayableLogin:
+        """Returns the current credentials, marked as those of a trial."""
+        credentials = self.source.current()
+        return replace(credentials, is_trial=True) if isinstance(credentials, Credentials) else credentials
+
+
 class LoginFailed(Exception):
     """The broker rejected the credentials or the mechanism; the message contains no secret."""
 
@@ -182,11 +200,11 @@ async def with_token(source: Login) -> Credentials | ReplayableLogin:
     await source.refresh()
     credentials = source.current()
     if isinstance(credentials, Credentials) and credentials.tickets is not None:
-        context = await credentials.tickets.begin(credentials.host)
+        context = await credentials.tickets.begin(credentials.host, is_trial=credentials.is_trial)
         return replace(credentials, username=context.principal, context=context)
     if isinstance(credentials, ReplayableLogin) or credentials.tokens is None:
         return credentials
-    token = await credentials.tokens.token()
+    token = await credentials.tokens.token(is_trial=credentials.is_trial)
     return replace(credentials, token=token, password=token)
 
 

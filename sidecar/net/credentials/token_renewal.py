@@ -6,6 +6,9 @@
 
 Logins take the token in hand while it lasts. Connections log in again after three quarters of a session, which ends
 with its token at the latest: by then the next one is there.
+
+A trial connection only observes. Until another login needs a token, nothing is renewed or tried again in the
+background, and that login does not inherit a trial's failure.
 """
 
 import asyncio
@@ -80,6 +83,9 @@ class TokenRenewal:
         now_s: the wall clock: unlike timers, it goes on while a laptop sleeps.
         noun: what messages call a token.
         timeout: the seconds that a fetch may take, and the reason after them; by default see `Retries.attempt_s`.
+
+    Attributes:
+        is_needed: whether any login but a trial connection's has asked for a token.
     """
 
     def __init__(
@@ -91,6 +97,7 @@ class TokenRenewal:
         noun: str = "token",
         timeout: tuple[float, str] | None = None,
     ) -> None:
+        self.is_needed = False
         self._noun = noun
         self._timeout = timeout
         self._fetch = fetch
@@ -104,15 +111,19 @@ class TokenRenewal:
         self._timer: asyncio.TimerHandle | None = None
         self._is_closed = False
 
-    async def token(self) -> str:
+    async def token(self, *, is_trial: bool = False) -> str:
         """Returns a token that has not expired; waits only if there is none, and the source is not known to fail.
+
+        A trial waits for a failing source too, because the trial has to report the present state.
 
         Raises:
             LoginFailed: with the reason why there is none.
         """
+        if not is_trial and not self.is_needed:
+            self._begin_renewals()
         if self._now_s() >= min(self._due_s, math.inf if self._fault else self._token.expires_s):
             self._start()
-        if self._now_s() >= self._token.expires_s and self._fetching is not None and not self._fault:
+        if self._now_s() >= self._token.expires_s and self._fetching is not None and (is_trial or not self._fault):
             await asyncio.wait([self._fetching])
         if self._now_s() >= self._token.expires_s:
             raise LoginFailed(f"no {self._noun}: {self._fault or 'the login is no longer configured'}")
@@ -134,6 +145,15 @@ class TokenRenewal:
             if pending is not None:
                 pending.cancel()
 
+    def _begin_renewals(self) -> None:
+        self.is_needed = True
+        if self._fault:
+            self._fault = ""
+            self._retry_s = RETRY_S_MIN
+            self._due_s = -math.inf
+        elif self._fetching is None and not self._is_closed and self._now_s() < self._due_s:
+            self._timer = asyncio.get_running_loop().call_later(self._due_s - self._now_s(), self._start)
+
     def _start(self) -> None:
         if self._fetching is None and not self._is_closed:
             if self._timer is not None:
@@ -151,7 +171,8 @@ class TokenRenewal:
             self._retry_s = min(2 * delay_s, RETRY_S_MAX)
         self._fetching, self._fetched_s = None, self._now_s()
         self._due_s = self._fetched_s + delay_s
-        self._timer = asyncio.get_running_loop().call_later(delay_s, self._start)
+        if self.is_needed:
+            self._timer = asyncio.get_running_loop().call_later(delay_s, self._start)
 
     async def _fetch_with_retries(self) -> Token:
         """A source that is known to fail gets one attempt: its retries have their own, longer pauses."""

@@ -4,14 +4,16 @@ import asyncio
 import contextlib
 import logging
 from collections import defaultdict
+from collections.abc import AsyncIterator
 from typing import Final, final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
-from tidegate.sidecar.core.cluster.new_connections import CLOSED_EARLY, Fault, TrialSchedule
+from tidegate.sidecar.core.cluster.new_connections import CLOSED_EARLY, PAUSE_S_MAX, Fault, TrialSchedule
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
+from tidegate.sidecar.net.credentials.sasl import TrialLogin
 
 log = logging.getLogger("tidegate.links")
 
@@ -34,6 +36,8 @@ class Trials:
         self._loop = asyncio.get_running_loop()
         self._schedules: defaultdict[NodeId, TrialSchedule] = defaultdict(TrialSchedule)
         self._tasks: dict[NodeId, asyncio.Task[None]] = {}
+        self._login_turn = asyncio.Lock()
+        self._next_login_s = self._loop.time()
 
     @property
     def faults(self) -> dict[NodeId, Fault]:
@@ -74,13 +78,23 @@ class Trials:
 
     async def _run(self, broker: BrokerProbe) -> None:
         schedule = self._schedules[broker.node_id]
+        repeats_login = False
         while schedule.due_s is not None:
             await asyncio.sleep(schedule.due_s - self._loop.time())
             try:
-                self._record(broker.node_id, await self._trial(broker))
+                async with self._turn_for_login() if repeats_login else contextlib.nullcontext():
+                    self._record(broker.node_id, await self._trial(broker))
             except BrokerUnavailable:
                 schedule.inconclusive(self._loop.time())
+            repeats_login = schedule.fault is not None and schedule.fault.is_login
         del self._tasks[broker.node_id]
+
+    @contextlib.asynccontextmanager
+    async def _turn_for_login(self) -> AsyncIterator[None]:
+        """All brokers share the pause after a failed login, because their rejections count against one account."""
+        async with self._login_turn:
+            await asyncio.sleep(self._next_login_s - self._loop.time())
+            yield
 
     async def _trial(self, broker: BrokerProbe) -> Fault | None:
         """Returns why a new connection fails although the probe connection responds before and after; else None.
@@ -122,6 +136,8 @@ class Trials:
         subject = f"new connections to {broker_name(node_id)}"
         if fault is not None:
             schedule.failed(fault, self._loop.time())
+            if fault.is_login:
+                self._next_login_s = self._loop.time() + PAUSE_S_MAX
             self._throttle.log_state(log, logging.WARNING, subject, f"fail, although its probe works: {fault.text}")
             return
         schedule.succeeded(self._loop.time())
@@ -131,6 +147,7 @@ class Trials:
 
 async def _connect(broker: BrokerProbe, timeout_ms: int) -> None:
     """Gets a response on a new connection, after the sidecar's login if there is one; raises `BrokerUnavailable`."""
-    with contextlib.closing(await broker.connect(broker.login)) as connection:
+    login = None if broker.login is None else TrialLogin(broker.login)
+    with contextlib.closing(await broker.connect(login)) as connection:
         async with in_time(timeout_ms):
             await connection.api_versions()

@@ -26,6 +26,7 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.reloading import SecurityFiles
 from tidegate.sidecar.survey import ClusterUnreachable, surveying, wait_caught_up
 
 pytestmark = pytest.mark.slow
@@ -206,6 +207,36 @@ async def test_wrong_keytabs(kdc, broker):
     for file, reason in ((kdc.config, "is not a keytab"), (kdc.folder / "none", "cannot be read")):
         with pytest.raises(ConfigError, match=f"{file}: {reason}"):
             await fault(broker, principal="app", keytab_file=file)
+
+
+async def test_reload_locks_no_account(kdc, monkeypatch):
+    monkeypatch.setattr("tidegate.sidecar.core.cluster.new_connections.PAUSE_S_MAX", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.health.trials.PAUSE_S_MAX", 0.05)
+    monkeypatch.setattr("tidegate.sidecar.net.credentials.token_renewal.RETRY_S_MAX", 0.01)
+    monkeypatch.setattr("tidegate.sidecar.net.credentials.token_renewal.RETRY_S_MIN", 0.01)
+    outdated = kdc.folder / "outdated.keytab"
+    outdated.write_bytes(kdc.add("app").read_bytes())
+    keytab = kdc.new_key("app")
+    kdc.admin("addpol -maxfailure 3 lockout")
+    kdc.admin("modprinc -policy lockout app")
+    async with FakeCluster() as cluster:
+        fake = cluster.brokers[1]
+        accept_kerberos(fake, kdc.add("kafka/127.0.0.1"))
+        section = {"security": security(principal="app", keytab_file=keytab)}
+        async with serving(str(fake.address), cluster=section) as sidecar:
+            app = sidecar.app
+            wrong = ClusterSecurity.model_validate(security(principal="app", keytab_file=outdated))
+            wrong_cluster = app.config.cluster.model_copy(update={"security": wrong})
+            config = app.config.model_copy(update={"cluster": wrong_cluster})
+            await until(lambda: app.readiness().guarantee == "full")
+            app.reconfigure(config, SecurityFiles(config, app.config))
+            await until(lambda: "out of date" in str(app.readiness().reasons))
+            accepted = fake.accepted
+            await until(lambda: fake.accepted > accepted + 6)
+            kdc.kinit("app", keytab)
+
+            keytab.replace(outdated)
+            await until(lambda: "new connections" not in str(app.readiness().reasons))
 
 
 async def test_an_unknown_service(kdc, broker):

@@ -38,11 +38,11 @@ class Source:
             raise NoToken(str(result), is_retriable=result.is_retriable)
         return Token(f"token {len(self.asked_s)}", elapsed_s() + self.slept_s + result)
 
-    async def login(self, at_s=0):
+    async def login(self, at_s=0, is_trial=False):
         """Returns the token or the failure, and its time."""
         await sleep_until(at_s)
         try:
-            return await self.renewal.token(), elapsed_s()
+            return await self.renewal.token(is_trial=is_trial), elapsed_s()
         except LoginFailed as error:
             return str(error), elapsed_s()
 
@@ -151,6 +151,30 @@ async def test_a_closed_renewal_fetches_nothing_and_leaves_no_task(closed_s):
     assert await first == ((gone, 1) if closed_s == 1 else ("token 1", 2))
     assert await source.login(200) == (gone, 200)
     assert source.asked_s == [0]
+
+
+@in_simulated_time
+async def test_trial_starts_no_retries():
+    source = Source(DOWN, 100, takes_s=1)
+    assert await source.login(is_trial=True) == ("no token: down", 1)
+    assert await source.login(30, is_trial=True) == ("token 2", 31)
+    assert source.asked_s == [0, 30]
+
+
+@in_simulated_time
+async def test_client_inherits_no_failure_of_a_trial():
+    source = Source(DOWN, 100)
+    await source.login(is_trial=True)
+    assert await source.login(0.5) == ("token 2", 0.5)
+
+
+@in_simulated_time
+async def test_token_of_a_trial_is_renewed_once_needed():
+    source = Source(100)
+    await source.login(is_trial=True)
+    assert await source.login(10) == ("token 1", 10)
+    await sleep_until(110)
+    assert source.asked_s == [0, 50, 100]
 
 
 async def test_a_fetch_does_not_keep_the_process_alive_and_may_end_after_it_was_given_up():

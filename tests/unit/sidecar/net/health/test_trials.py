@@ -141,6 +141,26 @@ async def test_rejected_login(network):
 
 
 @in_simulated_time
+async def test_brokers_share_pause_after_rejection(network):
+    options = with_logins()
+    async with simulated(network, broker_count=4, **options) as sidecar:
+
+        def all_logins():
+            return sum(len(broker.asked_for(ApiKey.SASL_AUTHENTICATE)) for broker in sidecar.brokers.values())
+
+        await wait(10)
+        options["sasl"].passwords["alice"] = "replaced"
+        await reload(sidecar)
+        before = all_logins()
+        await wait(100)
+        assert all_logins() - before == 3
+        assert "brokers 1, 2, 3, 4 fail" in reasons(sidecar)[0]
+        options["sasl"].passwords["alice"] = "secret"
+        await wait(31)
+        assert reasons(sidecar) == ()
+
+
+@in_simulated_time
 async def test_login_alone_is_no_success(network):
     async with simulated(network, broker_count=1, **with_logins()) as sidecar:
         await wait(5)
