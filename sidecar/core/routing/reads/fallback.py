@@ -199,7 +199,11 @@ class Fallback:
             self._busy_ms = now_ms
             held.deadline_ms = min(end_ms, now_ms + PROLONGED_BY_MS)
         else:
-            held.deadline_ms = max(held.deadline_ms, min(end_ms, self._busy_ms + settings.wait_timeout_ms))
+            busy_ms = self._busy_ms
+            if any(each.visible >= tracker.offset_before_return for each in eligible):
+                # The controllers may have returned just before the read's first deadline, so no read was prolonged.
+                busy_ms = max(busy_ms, tracker.returned_ms)
+            held.deadline_ms = max(held.deadline_ms, min(end_ms, busy_ms + settings.wait_timeout_ms))
         return held.deadline_ms > now_ms
 
     def _busy_timeout_ms(self, exchange: Exchange) -> int | None:

@@ -126,6 +126,26 @@ def test_head_is_required_again_when_it_returns():
     assert outage.read(meanwhile=catch_up) == ("send", 2)
 
 
+@pytest.mark.parametrize(
+    ("catches_up_s", "result"),
+    [(4, ("send", 4)), (99, ("refuse", 5))],
+    ids=["catches up", "gets stuck"],
+)
+def test_controllers_return_just_before_a_pinned_timeout(catches_up_s, result):
+    outage = Outage(write_barrier="none")
+    outage.create_topics(ErrorCode.NONE)
+    outage.wait(1)
+
+    def elect(seconds):
+        if seconds >= 2.4:
+            outage.head = 12
+            outage.positions[2] = 12
+        if seconds >= catches_up_s:
+            outage.positions[1] = 12
+
+    assert outage.read(client=outage.talk.client(1, identity=None), meanwhile=elect) == result
+
+
 def test_growing_log_is_no_outage():
     outage = Outage(write_barrier="none")
     outage.create_topics(TIMED_OUT)
