@@ -136,7 +136,7 @@ def test_describe_acls_is_not_held(sidecar, admin, topic_name):
     assert describe() == []
     wait_for(admin.create_acls([AclBinding(*fields)]))
     assert describe() == [AclBinding(*fields)]
-    assert metrics.holds(api="DescribeAcls") == holds_before
+    assert metrics.holds(api="DescribeAcls") == holds_before, [row["text"] for row in metrics.rows("/recent")]
 
 
 def test_reads_among_queued_writes(cluster, one_broker, sidecar, admin, topic_name):
