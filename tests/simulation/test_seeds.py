@@ -127,6 +127,7 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "topic created again just after a broker has joined": 830013350,
     "late list after all brokers were down": 931008558,
     "connection older than the first position": 941013948,
+    "head refused after a position has fallen": 1900023495,
 }
 
 
