@@ -155,7 +155,15 @@ def test_jaas_file_as_java_reads_it(kerberized, monkeypatch):
 
 def test_lag_and_a_factory(kerberized):
     file = write(OF_THE_PAGE, kerberized)
-    assert "gets the full guarantee" in CliRunner().invoke(group, ["lag", "--command-config", str(file)]).output
+    outputs = []
+
+    def has_verdict():
+        """A controller that has just started may take longer than the command waits."""
+        outputs.append(CliRunner().invoke(group, ["lag", "--command-config", str(file)]).output)
+        return "the brokers respond, but not to DescribeQuorum" not in outputs[-1]
+
+    kerberized.wait_until(has_verdict, "the controller does not respond in time")
+    assert "gets the full guarantee" in outputs[-1]
     with tidegate.Factory(tidegate.ConsistencyContextStore(), command_config=file, identity="sidecar") as factory:
         assert factory.admin().list_topics(timeout=PATIENCE_S).cluster_id == kerberized.cluster_id
 
