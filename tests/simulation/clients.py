@@ -153,6 +153,8 @@ class Client:
         note = note_of(exchange)
         self.driver.world.see(self.connection.session_name, note, seen)
         if exchange.kind is Kind.READ and note.is_upstream:
+            for later in self.expected:
+                later.seen_upstream = later.seen_upstream.merged(seen)
             return
         for later in self.expected:
             if later.seen_on_arrival is not None:

@@ -361,9 +361,14 @@ class Driver:
                     earlier.session = exchange.connection.session
             self.world.forget_effects()
             note.seen = self.world.seen(exchange.connection.session_name)
-            if exchange.is_pinned and note.seen_on_arrival is not None:
+            note.seen_if_routed = None
+            is_saturated = self.core.gate.channels.saturation.holds(self.clock.now_ms)
+            if (exchange.is_pinned or is_saturated) and note.seen_on_arrival is not None:
+                note.seen_if_routed = note.seen.limited_to(note.seen_on_arrival.merged(note.seen_upstream))
                 note.seen = note.seen.limited_to(note.seen_on_arrival)
             freshness_invariants.a_captured_bound_covers_what_was_seen(self, exchange, note, seq)
+        if decision == "route" and note.seen_if_routed is not None:
+            note.seen = note.seen_if_routed
 
     def _send(self, exchange: Exchange, channel_id: int, *, read_only: bool) -> None:
         note, world = note_of(exchange), self.world

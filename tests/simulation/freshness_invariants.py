@@ -50,7 +50,8 @@ def proven_reads_are_fresh(world: "World", exchange: Exchange, note: Note, respo
 
     With `linearizable`, all that was committed when it arrived. If the session has changed ACLs, that was effective on
     the broker. If the response shows what is effective, so was all that is required, except what was only read from an
-    image. Metadata requests that create topics are checked too. A pipelined, pinned read owes `Note.seen_on_arrival`.
+    image. Metadata requests that create topics are checked too. A pipelined, pinned read owes `Note.seen_on_arrival`,
+    and so does any pipelined read at saturated brokers, see `Note.seen_if_routed`.
     """
     if not world.scenario.fresh or note.decision not in PROVEN or note.generation != world.generation:
         return

@@ -146,6 +146,8 @@ class Note:
         seen: what its session had seen when the core captured its bound.
         seen_on_arrival: what its session had seen when it arrived, and what its connection has been shown since, other
             than by reads at its own broker. A pinned read owes no more. None if it arrived alone.
+        seen_upstream: what those reads at its own broker have shown.
+        seen_if_routed: replaces ``seen`` if a read that has shared a bound at saturated brokers is routed.
         captured: the core has captured its bound.
         without_head: the head had been missing for a probe timeout when the core decided; ``in_outage``: for longer
             than an election; ``after_loss``: and a broker had failed before.
@@ -191,6 +193,8 @@ class Note:
         self.sent_again_ms = self.arrived_ms
         self.seen = Seen()
         self.seen_on_arrival = client.driver.world.seen(client.connection.session_name) if client.expected else None
+        self.seen_upstream = Seen()
+        self.seen_if_routed: Seen | None = None
         self.channel: Channel | None = None
         self.refused_by: tuple[int, int] | None = None
         self.token: ConsistencyState | None = None

@@ -1,5 +1,6 @@
 """Runs many seeds, checking the invariants after every step; each chunk must also cover everything that can happen."""
 
+import math
 import os
 from collections import Counter
 from typing import Final
@@ -8,6 +9,7 @@ import pytest
 
 from tests.simulation.scenario import KINDS, OUTAGE, OUTAGE_AFTER_WRITE
 from tests.simulation.world import World
+from tidegate.sidecar.core.routing.reads.saturation import Saturation
 from tidegate.sidecar.core.sessions.levels import Level
 from tidegate.sidecar.net.admin.counters import CAUSES, DECISIONS, OUTCOMES
 
@@ -204,3 +206,11 @@ def test_no_seed_breaks_an_invariant_if_responses_are_judged_together(monkeypatc
         world.run()
         counts += world.counts
     assert counts["writes checked"] >= 50
+
+
+@pytest.mark.slow
+def test_invariants_hold_in_saturation(monkeypatch):
+    """The scenarios hardly ever saturate their brokers, so every cluster that has responded counts as saturated."""
+    monkeypatch.setattr(Saturation, "holds", lambda self, _now_ms: self._cluster.response_times.quickest_ms < math.inf)
+    for seed in range(COUNTED_SEEDS):
+        World(seed).run()

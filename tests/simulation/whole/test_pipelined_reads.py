@@ -1,10 +1,13 @@
-"""Pipelined reads that cannot be routed wait for a late broker once, while another client keeps the session moving."""
+"""Pipelined reads wait for a late or saturated broker once, while another client keeps the session moving."""
 
 import asyncio
+import random
+import statistics
 
 import pytest
 
-from tests.simulation.whole.clients import DIRECT, Register
+from tests.simulation.whole.clients import DIRECT, THROUGH, Register
+from tests.simulation.whole.cluster import BROKERS
 from tests.simulation.whole.scene import READ, scripted
 from tests.support.simulated_time import elapsed_s
 from tidegate.codec.api_keys import ApiKey
@@ -47,3 +50,44 @@ async def test_steady_stream(scene):
         await asyncio.sleep(0.3)
     for each in sent:
         assert (await client.receive(*each))["brokers"]
+
+
+@scripted
+async def test_crowd_at_saturated_brokers(scene):
+    await scene.start_cluster()
+    await scene.start_sidecar(late_s=0)
+    for node_id in BROKERS:
+        scene.stack.callback(asyncio.create_task(scene.cluster.saturate(node_id, 0.3, 100)).cancel)
+
+    async def read(route, number):
+        await asyncio.sleep(2 + number / 4)
+        client = await scene.connect("alice", route=route, node_id=1 + number % 3)
+        began_s = elapsed_s()
+        await client.ask(*[READ] * 8)
+        return elapsed_s() - began_s
+
+    async def mean_s(route):
+        return statistics.mean(await asyncio.gather(*(read(route, number) for number in range(60))))
+
+    direct_s, through_s = await asyncio.gather(mean_s(DIRECT), mean_s(THROUGH))
+    assert through_s < direct_s + 2
+
+
+@scripted
+async def test_distance_is_no_saturation(scene):
+    await scene.start_cluster()
+    await scene.start_sidecar(late_s=0)
+    clients = [await scene.connect("alice", node_id=1 + number % 3) for number in range(60)]
+    asyncio.get_running_loop().latency_s = 0.14
+    await asyncio.sleep(10)
+    dice = random.Random(0)
+    core = scene.app.driver.core
+
+    async def read(client):
+        for _ in range(12):
+            await asyncio.sleep(dice.uniform(0, 0.5))
+            await client.ask(READ)
+            assert not core.gate.channels.saturation.holds(core.turn.now_ms)
+
+    await asyncio.gather(*map(read, clients))
+    assert scene.cluster.routed_reads.total() > 100

@@ -32,7 +32,7 @@ ONCE_FAILED |= {"new address of a host that drops packets": 843000126, "probe di
 ONCE_FAILED |= {"ACL written as a long outage ends": 846000298}
 """Seeds that fail with release 0.7.0."""
 ONCE_FAILED |= {"pipelined reads at a late broker": 1200000144, "SCRAM at a late broker": 1200000433}
-ONCE_FAILED |= {"controllers return as a pinned read times out": 1920000473}
+ONCE_FAILED |= {"controllers return as a pinned read times out": 1920000473, "pipelines in saturation": 1920002037}
 """Seeds that fail with release 0.8.0."""
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""

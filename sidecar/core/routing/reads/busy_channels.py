@@ -5,7 +5,8 @@ channel that becomes idle, a new channel, or the client's own broker. As in `slo
 the read takes the busy channel when time runs out.
 
 No read waits while the busy channels keep responding. The probes for the wait would send many readers back to their own
-brokers; the session then has promises on several brokers, and every read is held.
+brokers; the session then has promises on several brokers, and every read is held. That is worth it only
+at saturated brokers, see `saturation`.
 """
 
 from typing import Final
@@ -31,6 +32,8 @@ class BusyChannels:
 
     def worth_waiting_for(self, exchange: Exchange, bound: Bound, chosen: Channel) -> QuickerBrokers | None:
         """Returns what a read should wait for instead of being sent on the busy channel ``chosen``; None: send it."""
+        if (quicker := self._own_broker_if_saturated(exchange, bound, chosen)) is not None:
+            return quicker
         if self._channels.is_responsive(chosen, self._purgatory.turn.now_ms):
             return None
         until_ms = optional_wait_end_ms(self._purgatory, exchange, WAIT_MS_MAX)
@@ -52,6 +55,17 @@ class BusyChannels:
         elif not (avoids_large_response or self._channels.is_opening(chosen.node_id, chosen.identity)):
             return None
         return QuickerBrokers(node_ids, until_ms, WaitReason.CONNECTING)
+
+    def _own_broker_if_saturated(self, exchange: Exchange, bound: Bound, chosen: Channel) -> QuickerBrokers | None:
+        """A read waits for its client's own connection for as long as the channel's queue would take."""
+        if not self._channels.saturation.holds(self._purgatory.turn.now_ms):
+            return None
+        own = self._cluster.view.brokers.get(exchange.connection.node_id)
+        if own is None or not own.responds or (own.visible < bound.visible and own.probe_sent > exchange.arrived):
+            return None
+        queue_ms = len(self._channels.reads_on(chosen)) * self._cluster.response_times.quickest_ms
+        until_ms = optional_wait_end_ms(self._purgatory, exchange, queue_ms)
+        return None if until_ms is None else QuickerBrokers(frozenset([own.node_id]), until_ms)
 
 
 def _lacks_only_a_probe(broker: Broker, bound: Bound) -> bool:

@@ -21,6 +21,7 @@ from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.exchanges.turn import Turn
 from tidegate.sidecar.core.routing.reads.decide import Candidates
+from tidegate.sidecar.core.routing.reads.saturation import SLOW_MS, Saturation
 from tidegate.sidecar.core.sessions.bounds import GONE, Bound
 
 CHANNELS_MAX: Final = 4
@@ -52,6 +53,7 @@ class Channels:
 
     def __init__(self, cluster: Cluster, turn: Turn) -> None:
         self.established: dict[tuple[NodeId, Identity], list[Channel]] = {}
+        self.saturation = Saturation(cluster)
         self._cluster = cluster
         self._turn = turn
         self._not_before_ms: dict[tuple[NodeId, Identity], float] = {}
@@ -212,7 +214,7 @@ class Channels:
         node_id, identity = channel.node_id, channel.identity
         if len(pool) < CHANNELS_MAX and self.may_open(node_id, identity, now_ms):
             return None
-        if self.is_congested(channel):
+        if self.is_congested(channel) or self.saturation.holds(now_ms):
             return None
         return None if self.is_opening(node_id, identity) and not self.is_responsive(channel, now_ms) else channel
 
@@ -248,6 +250,8 @@ class Channels:
     def response_received(self, channel: Channel, now_ms: float) -> None:
         """A response arrived on this channel; ignored for upstream connections."""
         if (in_flight := self._in_flight.pop(channel, None)) is not None:
+            if now_ms - in_flight.silent_since_ms > SLOW_MS:
+                self.saturation.slow_response(next(iter(in_flight.reads)).sent_ms, channel.responded_ms, now_ms)
             in_flight.silent_since_ms = now_ms
             channel.responded_ms = now_ms
             self._in_flight[channel] = in_flight

@@ -52,8 +52,14 @@ class Requirements:
             session.clients += 1
         return session
 
-    def capture(self, exchange: Exchange) -> Bound:
-        """Returns the bound of a read, captured once: if it kept rising, a busy service would starve its readers."""
+    def capture(self, exchange: Exchange, follows: Channel | None = None, *, is_saturated: bool = False) -> Bound:
+        """Returns the bound of a read, captured once: if it kept rising, a busy service would starve its readers.
+
+        Args:
+            follows: the only channel that the order of the connection allows; None: any.
+            is_saturated: reads that could be routed use `SharedBounds` too.
+        """
+        shares = exchange.is_pinned or is_saturated
         if exchange.bound is None:
             exchange.eligible_ms = exchange.eligible_ms or self._turn.now_ms
             self.acknowledge_all(exchange.connection)
@@ -62,11 +68,14 @@ class Requirements:
             if self._cluster.has_no_offsets:
                 exchange.bound = Bound()
             else:
+                if not exchange.is_pinned and not (is_saturated and follows is not None):
+                    # This read may go to another broker, which has to show the connection's earlier responses too.
+                    self.shared.end(exchange.connection)
                 exchange.bound = self.shared.copy_for(exchange) or required(level, session.bound, exchange.arrived)
             self._add_client_token(exchange, exchange.bound)
             self._add_writes(exchange, exchange.bound)
         exchange.bound.resolve(self._cluster.view)
-        if exchange.is_pinned and len(exchange.connection.exchanges) > 1 and not self._cluster.has_no_offsets:
+        if shares and len(exchange.connection.exchanges) > 1 and not self._cluster.has_no_offsets:
             self.shared.update(exchange, self.join(exchange.connection).bound)
         else:
             self.shared.end(exchange.connection)

@@ -7,6 +7,10 @@ A read has to show what its session required when the read arrived, and what the
 show. The second part needs no bound if those are responses to reads on the same upstream connection, because a broker's
 image never goes back. So any bound that was captured after the read's arrival will do.
 
+At saturated brokers, other reads share too while they have to follow an earlier read on its channel. Otherwise each
+would wait for the response ahead, and then queue on a busy channel. A read that may choose its broker starts afresh, so
+the bounds of its followers cover all responses that have come from elsewhere.
+
 The sharing ends with any other response that adds to the session (a write, a routed read, a coordinator's response),
 with a read that is sent again (as for an auto-creation), and with a change of identity, of level or of the log.
 """
@@ -67,7 +71,7 @@ class SharedBounds:
 
     def copy_for(self, read: Exchange) -> Bound | None:
         """Returns a copy of the oldest bound that will do for a read; None if the read has to capture its own."""
-        batches = self._batches.get(read.connection, ()) if read.is_pinned else ()
+        batches = self._batches.get(read.connection, ())
         return next((batch.bound.capture() for batch in batches if batch.last_arrived >= read.arrived), None)
 
     def with_promises(self, connection: ClientConnection, awaited: Awaited) -> Awaited:

@@ -179,8 +179,13 @@ class SlowBrokers:
         others = self._cluster.view.brokers.values()
         if not any(other.visible >= broker.visible and not other.is_avoided for other in others):
             return []
-        busy = self._channels.silent_for(0, self._turn.now_ms)
-        return [each for each in busy if each.node_id == broker.node_id and not self._channels.is_congested(each)]
+        now_ms = self._turn.now_ms
+        busy = [each for each in self._channels.silent_for(0, now_ms) if each.node_id == broker.node_id]
+        if any(now_ms - each.responded_ms < self._cluster.response_times.quickest_ms for each in busy):
+            # A broker that still responds does not hang. If all brokers are slow, they count as overloaded in turn,
+            # and each move would put the reads at the end of another queue.
+            return []
+        return [each for each in busy if not self._channels.is_congested(each)]
 
     def wakeup_ms(self) -> float:
         """Returns when the next probe becomes overdue, or the next channel has been silent for `SUSPECT_MS`."""

@@ -7,6 +7,7 @@ from tests.unit.sidecar.core.routing.starts import CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.ids import OWN
 from tidegate.sidecar.core.exchanges.events import IdentityChanged
+from tidegate.sidecar.core.routing.reads.saturation import Saturation
 from tidegate.sidecar.core.routing.reads.shared_bounds import BATCH_MS
 from tidegate.sidecar.core.routing.settings import GateSettings
 from tidegate.sidecar.core.sessions.levels import Level
@@ -159,3 +160,15 @@ def test_closed_client_leaves_no_bound():
     pipeline.send()
     pipeline.talk.close(pipeline.client)
     assert not list(pipeline.shared)
+
+
+def test_read_with_a_choice_starts_afresh(monkeypatch):
+    monkeypatch.setattr(Saturation, "holds", lambda _self, _now_ms: True)
+    pipeline = Pipeline(OWN)
+    first = pipeline.send()
+    pipeline.session_sees(12)
+    second = pipeline.send()
+    pipeline.shows(2, 11)
+    assert pipeline.client.upstream_reads == [first]
+    pipeline.talk.respond(first)
+    assert 2 in second.bound.to_probe, "any other broker has to show what the first response has shown"

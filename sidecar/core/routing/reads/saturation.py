@@ -1,0 +1,36 @@
+"""Tells whether all brokers are saturated, so that reads should stay on their clients' own connections.
+
+A broker handles one request of a connection at a time. If each request first waits in the broker's queue, the few
+channels for routed reads answer far fewer reads than the clients' many connections would.
+"""
+
+from math import inf
+from typing import Final, final
+
+from tidegate.sidecar.core.cluster.state import Cluster
+
+SLOW_MS: Final = 50
+"""While any broker responds within this time, the cluster is not saturated."""
+SATURATED_MS: Final = 30_000
+"""How long a queued read counts as a sign. Queues disappear as soon as reads avoid the channels."""
+
+
+@final
+class Saturation:
+    """Watches the responses on the channels for routed reads."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._until_ms = -inf
+
+    def slow_response(self, sent_ms: float, previous_response_ms: float, now_ms: float) -> None:
+        """Notes a response that has ended more than `SLOW_MS` of silence on its channel.
+
+        Distant brokers respond late too, but there no read takes longer for being behind another.
+        """
+        if sent_ms < previous_response_ms and now_ms - sent_ms > self._cluster.response_times.limit_ms:
+            self._until_ms = now_ms + SATURATED_MS
+
+    def holds(self, now_ms: float) -> bool:
+        """Returns whether even the quickest broker is slow, and routed reads have lately queued behind each other."""
+        return now_ms < self._until_ms and SLOW_MS < self._cluster.response_times.quickest_ms < inf
