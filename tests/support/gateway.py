@@ -29,6 +29,7 @@ from tidegate.codec.headers import (
 from tidegate.sidecar.net.brokers.broker_connection import CLIENT_ID
 
 CLOSE = "close"
+_ACCEPT_ITERATIONS = 6
 _REWRITTEN = (ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.DESCRIBE_CLUSTER)
 
 
@@ -76,6 +77,9 @@ class Gateway:
         return self
 
     async def __aexit__(self, *_):
+        # asyncio leaks a connection that is accepted, but has not reached `_serve` when its server closes.
+        for _ in range(_ACCEPT_ITERATIONS):
+            await asyncio.sleep(0)
         for server in self._servers:
             server.close()
         for task in self._tasks:
