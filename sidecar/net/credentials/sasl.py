@@ -172,7 +172,7 @@ class TrialLogin:
         await self.source.refresh()
 
     def current(self) -> Credentials | ReplayableLogin:
-        """Returns the current credentials, marked as those of a trial."""
+        """Returns the current credentials, with `Credentials.is_trial` set."""
         credentials = self.source.current()
         return replace(credentials, is_trial=True) if isinstance(credentials, Credentials) else credentials
 

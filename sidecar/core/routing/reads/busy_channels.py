@@ -57,7 +57,7 @@ class BusyChannels:
         return QuickerBrokers(node_ids, until_ms, WaitReason.CONNECTING)
 
     def _own_broker_if_saturated(self, exchange: Exchange, bound: Bound, chosen: Channel) -> QuickerBrokers | None:
-        """A read waits for its client's own connection for as long as the channel's queue would take."""
+        """Returns a wait for the client's own broker, no longer than the reads in flight on ``chosen`` will take."""
         if not self._channels.saturation.holds(self._purgatory.turn.now_ms):
             return None
         own = self._cluster.view.brokers.get(exchange.connection.node_id)

@@ -53,7 +53,7 @@ class Requirements:
         return session
 
     def capture(self, exchange: Exchange, follows: Channel | None = None, *, is_saturated: bool = False) -> Bound:
-        """Returns the bound of a read, captured once: if it kept rising, a busy service would starve its readers.
+        """Returns the bound of a read, captured once: a rising bound could hold a busy service's reads forever.
 
         Args:
             follows: the only channel that the order of the connection allows; None: any.

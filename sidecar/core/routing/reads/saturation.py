@@ -12,7 +12,7 @@ from tidegate.sidecar.core.cluster.state import Cluster
 SLOW_MS: Final = 50
 """While any broker responds within this time, the cluster is not saturated."""
 SATURATED_MS: Final = 30_000
-"""How long a queued read counts as a sign. Queues disappear as soon as reads avoid the channels."""
+"""How long saturation is assumed after a read has queued. Queues disappear as soon as reads avoid the channels."""
 
 
 @final
@@ -24,7 +24,7 @@ class Saturation:
         self._until_ms = -inf
 
     def slow_response(self, sent_ms: float, previous_response_ms: float, now_ms: float) -> None:
-        """Notes a response that has ended more than `SLOW_MS` of silence on its channel.
+        """Records whether a read has queued behind another; called if the channel was silent for over `SLOW_MS`.
 
         Distant brokers respond late too, but there no read takes longer for being behind another.
         """
