@@ -130,6 +130,8 @@ RARE_ORDERS_WITH_DEFAULTS = {
     "late list after all brokers were down": 931008558,
     "connection older than the first position": 941013948,
     "head refused after a position has fallen": 1900023495,
+    "head granted before a fallen position is known": 1900055231,
+    "the same with one broker": 1900058007,
 }
 
 

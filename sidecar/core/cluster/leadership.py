@@ -8,7 +8,7 @@
   measured, so the same holds after a slow response. If the sidecar is silent itself, they are `tentative` until then.
 - **A recreated log.** The cluster was formatted again with the same cluster id, and starts with a low epoch and offset.
   The offset of one leader never goes back, and a deposed leader loses its lease: a leader that keeps the lease in a
-  lower epoch leads another log.
+  lower epoch leads another log. So does a leader whose head stays below a position that had replaced a refused head.
 """
 
 from collections import deque
@@ -17,7 +17,7 @@ from typing import Final
 
 from tidegate.sidecar.core.cluster import head as heads
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, LEASE_MS, QuorumDescription, Verdict
-from tidegate.sidecar.core.cluster.ids import NEVER, Seq
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Head
 
 SILENCE_MS: Final = 1400.0
@@ -40,6 +40,9 @@ class Leadership:
         self._responded_ms = float("-inf")
         self._round_trips_ms: deque[float] = deque(maxlen=2)
         self._has_followers = True
+        # The position that replaced a refused head, and when a leader's head was first found below that position.
+        self._position: Offset = UNKNOWN_OFFSET
+        self._position_learned: Seq = NEVER
 
     def is_in_doubt(self, now_ms: float) -> bool:
         """Returns whether another leader may have been elected since the last response that counted."""
@@ -84,8 +87,13 @@ class Leadership:
                 verdict = Verdict.REGRESSED
         elif verdict is Verdict.CONFIRMED and known is not None:
             is_same = known.leader_epoch == response.leader_epoch
-            if is_same and sent > self._learned and response.high_watermark - 1 < known.offset:
+            is_lower = response.high_watermark - 1 < known.offset
+            if is_lower and is_same and sent > self._learned:
                 verdict = Verdict.REGRESSED
+            elif is_lower and known.leader_epoch < 0:
+                # The position may just have overtaken this response, or the leader may have been suspended.
+                is_later = self._was_sent_after(known.offset, sent, now)
+                verdict = Verdict.REGRESSED if is_followed() and is_later else Verdict.NO_LEASE
             elif (is_same or pauses) and self.is_in_doubt(now_ms) and not is_followed():
                 # The highest position, which replaces a head that is refused, is no earlier response of a leader.
                 verdict = Verdict.TENTATIVE if pauses and known.leader_epoch >= 0 else Verdict.NO_LEASE
@@ -99,6 +107,13 @@ class Leadership:
         elif verdict is Verdict.TENTATIVE:
             self._learned, self._other_log_ms = now, None
         return verdict
+
+    def _was_sent_after(self, position: Offset, sent: Seq, now: Seq) -> bool:
+        """Returns whether this position was certainly known when the request was sent."""
+        if position != self._position:
+            self._position = position
+            self._position_learned = now
+        return sent > self._position_learned
 
     def _is_followed(self, response: QuorumDescription, responded_ms: float, sent: Seq, now: Seq) -> bool:
         """Returns whether a majority has fetched since the first response after the silence."""

@@ -232,3 +232,25 @@ def test_unknown_high_watermark_is_no_other_log():
     responses = Answers()
     for _ in range(4):
         assert responses.take(replace(quorum(7, epoch=1), high_watermark=-1)) is Verdict.DEPOSED
+
+
+POSITION = replace(KNOWN, leader_epoch=-1)
+"""The highest position, which has replaced a refused head."""
+
+
+@pytest.mark.parametrize("voters", [1, 3])
+@pytest.mark.parametrize(("offset", "verdict"), [(49, Verdict.REGRESSED), (50, Verdict.CONFIRMED)])
+def test_head_below_a_position_is_asked_again(voters, offset, verdict):
+    def head(at):
+        return replace(quorum(at), voters=quorum(at).voters[:voters])
+
+    responses = Answers()
+    assert responses.take(head(49), known=POSITION) is Verdict.NO_LEASE
+    assert responses.take(head(49), known=POSITION, asked_ago=3) is Verdict.NO_LEASE, "requested before the first"
+    assert responses.take(head(offset), known=POSITION) is verdict
+
+
+def test_suspended_leader_below_a_position():
+    responses = Answers()
+    for _ in range(3):
+        assert responses.take(quorum(49, fetched_ms_ago=0), known=POSITION, after_ms=20) is Verdict.NO_LEASE
