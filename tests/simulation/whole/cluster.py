@@ -93,6 +93,8 @@ class Cluster:
         self.note = note
         self._is_patched = is_patched
         self._reconnected = {}
+        # For each broker: when responses listed that broker as fenced, and from which images.
+        self._listed_as_fenced = {}
         self._queue_s = dict.fromkeys(addresses, 0.0)
         self._queued_until_s = dict.fromkeys(addresses, 0.0)
 
@@ -115,6 +117,8 @@ class Cluster:
                 return header + encode_response(api_key, version, _produce(apis, payload))
             if api_key in _FORWARDED and (reconnected := self._reconnected.get(apis._node_info.node_id)):
                 await reconnected.wait()
+            if api_key == ApiKey.DESCRIBE_CLUSTER:
+                self._record_list(apis._node_info.node_id)
             response = await handle(apis, payload, client, **named)
             if api_key in (ApiKey.DESCRIBE_CONFIGS, ApiKey.DESCRIBE_ACLS) and random.random() < LARGE_READS:
                 await asyncio.sleep(random.uniform(0, 0.2))
@@ -165,6 +169,21 @@ class Cluster:
         images = [self.backend.broker(node_id).publication.image for node_id in serving]
         return [node_id for node_id in serving if not any(_is_fenced(node_id, image) for image in _newest(images))]
 
+    def _record_list(self, via):
+        image = self.backend.broker(via).publication.image
+        for node_id in image.cluster.brokers:
+            if _is_fenced(node_id, image):
+                self._listed_as_fenced.setdefault(node_id, []).append((elapsed_s(), image))
+
+    def was_fenced_after(self, write, node_id):
+        """Returns whether an image that already had this write has listed the broker as fenced."""
+        register = write.register
+        return any(
+            register.value_in(self._look_up_in(image, node_id, *register.read())) == write.value
+            for listed_s, image in self._listed_as_fenced.get(node_id, ())
+            if listed_s > write.called_s
+        )
+
     def fenced_anywhere(self):
         """Returns the brokers that the image of any serving broker shows as fenced."""
         images = [broker.publication.image for broker in self.backend.brokers.values() if broker.is_serving]
@@ -174,6 +193,9 @@ class Cluster:
         """Returns a broker's response to a read, without any delay. Only topics can be used before they take effect."""
         publication = self.backend.broker(node_id).publication
         image = publication.image if api_key == ApiKey.METADATA else publication.effective
+        return self._look_up_in(image, node_id, api_key, version, body)
+
+    def _look_up_in(self, image, node_id, api_key, version, body):
         reader = Reader(
             image=image,
             effective_image=image,

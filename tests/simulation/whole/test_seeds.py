@@ -46,6 +46,10 @@ def test_seed_that_once_failed(seed):
     assert World(seed).run().violations == []
 
 
+def test_broker_unfenced_after_the_commit():
+    assert World(1920010444).run().violations == []
+
+
 def test_returned_broker_is_counted_for_its_own_write():
     assert World(833000009).run().violations == []
 

@@ -109,7 +109,8 @@ class World(logging.Handler):
     def record(self, call):
         if call.kind == "write" and call.route == THROUGH and not call.failure:
             register = call.register
-            live = self.cluster.live_since(call.called_s)
+            unfenced = self.cluster.live_since(call.called_s)
+            live = [node_id for node_id in unfenced if not self.cluster.was_fenced_after(call, node_id)]
             found = {node_id: register.value_in(self.cluster.look_up(node_id, *register.read())) for node_id in live}
             call.live = frozenset(live)
             call.lacking = tuple(node_id for node_id in live if found[node_id] != call.value)
