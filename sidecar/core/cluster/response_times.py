@@ -128,6 +128,15 @@ class ResponseTimes:
             return None
         return max(self._latest_ms[node_id], now_ms - self._sent_ms.get(node_id, now_ms))
 
+    def all_exceed(self, limit_ms: float, now_ms: float) -> bool:
+        """Returns whether `response_ms` is above this limit at every broker; False if no broker has responded."""
+        if self.quickest_ms > limit_ms:
+            return self.quickest_ms < inf
+        for node_id, took_ms in self._latest_ms.items():
+            if took_ms <= limit_ms and now_ms - self._sent_ms.get(node_id, now_ms) <= limit_ms:
+                return False
+        return True
+
     def needs_round(self, node_id: NodeId, read_sent_ms: float, now_ms: float) -> bool:
         """Returns whether a read that this broker has just answered was slow enough for `start_round`."""
         if now_ms - read_sent_ms <= self.limit_ms:

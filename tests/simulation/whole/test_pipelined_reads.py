@@ -91,3 +91,33 @@ async def test_distance_is_no_saturation(scene):
 
     await asyncio.gather(*map(read, clients))
     assert scene.cluster.routed_reads.total() > 100
+
+
+@pytest.mark.parametrize(("queue_s", "count"), [(1.6, 1), (1.6, 3), (0.3, 8)])
+@pytest.mark.slow
+@scripted
+async def test_crowd_as_saturation_begins(scene, queue_s, count):
+    await scene.start_cluster()
+    await scene.start_sidecar(late_s=0)
+    dice = random.Random(1)
+    end_s = elapsed_s() + 25 * queue_s
+    took_s = {DIRECT: [], THROUGH: []}
+
+    async def saturate(node_id):
+        await asyncio.sleep(node_id * queue_s / 3)
+        await scene.cluster.saturate(node_id, queue_s * (1 + node_id / 30), 300)
+
+    async def read(route, number):
+        await asyncio.sleep(queue_s + dice.uniform(0, 2))
+        client = await scene.connect("alice", route=route, node_id=1 + number % 3)
+        while (began_s := elapsed_s()) < end_s:
+            await client.ask(*[READ] * count)
+            took_s[route].append(elapsed_s() - began_s)
+            await asyncio.sleep(dice.uniform(0, 0.8))
+
+    for node_id in BROKERS:
+        scene.stack.callback(asyncio.create_task(saturate(node_id)).cancel)
+    await asyncio.gather(*(read(route, number) for route in (THROUGH, DIRECT) for number in range(60)))
+    # A read may need four probes, one after the other.
+    assert statistics.mean(took_s[THROUGH]) < statistics.mean(took_s[DIRECT]) + 4 * queue_s
+    assert max(took_s[THROUGH]) < max(took_s[DIRECT]) + 10

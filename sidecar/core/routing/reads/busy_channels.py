@@ -15,6 +15,7 @@ from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.routing.reads.channels import Channels
+from tidegate.sidecar.core.routing.reads.fallback import ROUND_TRIPS, Fallback
 from tidegate.sidecar.core.routing.reads.slow_brokers import QuickerBrokers, optional_wait_end_ms
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -25,14 +26,15 @@ WAIT_MS_MAX: Final = 250
 class BusyChannels:
     """Decides on the wait for a better channel."""
 
-    def __init__(self, purgatory: Purgatory, channels: Channels) -> None:
+    def __init__(self, purgatory: Purgatory, channels: Channels, fallback: Fallback) -> None:
         self._purgatory = purgatory
         self._cluster = purgatory.cluster
         self._channels = channels
+        self._fallback = fallback
 
     def worth_waiting_for(self, exchange: Exchange, bound: Bound, chosen: Channel) -> QuickerBrokers | None:
         """Returns what a read should wait for instead of being sent on the busy channel ``chosen``; None: send it."""
-        if (quicker := self._own_broker_if_saturated(exchange, bound, chosen)) is not None:
+        if (quicker := self.wait_in_saturation(exchange, chosen, is_pipelined=False)) is not None:
             return quicker
         if self._channels.is_responsive(chosen, self._purgatory.turn.now_ms):
             return None
@@ -56,15 +58,28 @@ class BusyChannels:
             return None
         return QuickerBrokers(node_ids, until_ms, WaitReason.CONNECTING)
 
-    def _own_broker_if_saturated(self, exchange: Exchange, bound: Bound, chosen: Channel) -> QuickerBrokers | None:
-        """Returns a wait for the client's own broker, no longer than the reads in flight on ``chosen`` will take."""
-        if not self._channels.saturation.holds(self._purgatory.turn.now_ms):
+    def wait_in_saturation(self, exchange: Exchange, chosen: Channel, *, is_pipelined: bool) -> QuickerBrokers | None:
+        """Returns a wait for the client's own broker, if other clients' reads are in flight on ``chosen``.
+
+        The wait leaves time for the probes and for these reads. A channel that becomes idle ends the wait.
+
+        Args:
+            is_pipelined: the read follows an earlier read on ``chosen``. After that read's response, it may choose
+                another channel, but needs time for a new bound. So it waits only if `Fallback.prolongs` applies.
+        """
+        now_ms = self._purgatory.turn.now_ms
+        if not self._channels.saturation.holds(now_ms):
             return None
         own = self._cluster.view.brokers.get(exchange.connection.node_id)
-        if own is None or not own.responds or (own.visible < bound.visible and own.probe_sent > exchange.arrived):
+        ahead = sum(read.connection is not exchange.connection for read in self._channels.reads_on(chosen))
+        response_ms = self._cluster.response_times.response_ms(chosen.node_id, now_ms)
+        if own is None or not ahead or response_ms is None:
             return None
-        queue_ms = len(self._channels.reads_on(chosen)) * self._cluster.response_times.quickest_ms
-        until_ms = optional_wait_end_ms(self._purgatory, exchange, queue_ms)
+        wait_ms = (ROUND_TRIPS + ahead) * response_ms
+        busy_timeout_ms = None if exchange.connection.carries_data else self._fallback.busy_timeout_ms(exchange)
+        if is_pipelined and busy_timeout_ms is None:
+            return None
+        until_ms = optional_wait_end_ms(self._purgatory, exchange, wait_ms, busy_timeout_ms)
         return None if until_ms is None else QuickerBrokers(frozenset([own.node_id]), until_ms)
 
 

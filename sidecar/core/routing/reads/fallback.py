@@ -122,7 +122,7 @@ class Fallback:
             not broker.positions
             or (not broker.is_probed_at(own.resolved_address) and not held.bound.head_promised)
             or any(other.up and other.throttled for other in brokers.values())
-            or (self._cluster.position_probes.stays_slow(own.node_id) and self._busy_timeout_ms(held.exchange) is None)
+            or (self._cluster.position_probes.stays_slow(own.node_id) and self.busy_timeout_ms(held.exchange) is None)
         )
         return own if is_hindered and not _is_behind(held.bound, broker, held.exchange.arrived) else None
 
@@ -174,7 +174,7 @@ class Fallback:
         busy brokers miss a probe now and then.
         """
         exchange, bound, settings = held.exchange, held.bound, self._purgatory.settings
-        busy_timeout_ms = self._busy_timeout_ms(exchange)
+        busy_timeout_ms = self.busy_timeout_ms(exchange)
         if busy_timeout_ms is None:
             return False
         connection = exchange.connection
@@ -206,7 +206,7 @@ class Fallback:
             held.deadline_ms = max(held.deadline_ms, min(end_ms, busy_ms + settings.wait_timeout_ms))
         return held.deadline_ms > now_ms
 
-    def _busy_timeout_ms(self, exchange: Exchange) -> int | None:
+    def busy_timeout_ms(self, exchange: Exchange) -> int | None:
         """Returns how long a read may wait in all if it is prolonged; None if it cannot be prolonged any more.
 
         A running client is better off with an error, because the client keeps the metadata that it has.
@@ -224,6 +224,9 @@ class Fallback:
 
         A broker that is down counts as slow while its probe may still be answered.
         """
+        if not held.exchange.is_pinned and self._channels.saturation.holds(self._purgatory.turn.now_ms):
+            # The read, or one ahead on its connection, may have spent the timeout in `BusyChannels.wait_in_saturation`.
+            return True
         cluster = self._cluster
         limit_ms = min(cluster.probe_settings.timeout_ms, self._purgatory.settings.wait_timeout_ms / ROUND_TRIPS)
 

@@ -11,6 +11,8 @@ from tidegate.sidecar.core.cluster.state import Cluster
 
 SLOW_MS: Final = 50
 """While any broker responds within this time, the cluster is not saturated."""
+DISTANT_MS_MAX: Final = 400
+"""Distance hardly explains a longer response time, so no read has to queue first to show the saturation."""
 SATURATED_MS: Final = 30_000
 """How long saturation is assumed after a read has queued. Queues disappear as soon as reads avoid the channels."""
 
@@ -32,5 +34,6 @@ class Saturation:
             self._until_ms = now_ms + SATURATED_MS
 
     def holds(self, now_ms: float) -> bool:
-        """Returns whether even the quickest broker is slow, and routed reads have lately queued behind each other."""
-        return now_ms < self._until_ms and SLOW_MS < self._cluster.response_times.quickest_ms < inf
+        """Returns whether even the quickest broker is slow, and not because the cluster is distant."""
+        limit_ms = SLOW_MS if now_ms < self._until_ms else DISTANT_MS_MAX
+        return self._cluster.response_times.all_exceed(limit_ms, now_ms)

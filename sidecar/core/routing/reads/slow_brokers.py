@@ -34,10 +34,15 @@ class QuickerBrokers(NamedTuple):
     why: WaitReason = WaitReason.SLOW_BROKER
 
 
-def optional_wait_end_ms(purgatory: Purgatory, exchange: Exchange, wait_ms_max: float) -> float | None:
+def optional_wait_end_ms(
+    purgatory: Purgatory, exchange: Exchange, wait_ms_max: float, busy_timeout_ms: int | None = None
+) -> float | None:
     """Returns when an optional wait of a read has to end; None if the read may not wait.
 
     Half of the read's time limit is left for the response.
+
+    Args:
+        busy_timeout_ms: the limit of a read that will be prolonged. One usual timeout is left of that limit.
     """
     connection = exchange.connection
     held = purgatory.of_exchange(exchange)
@@ -45,10 +50,13 @@ def optional_wait_end_ms(purgatory: Purgatory, exchange: Exchange, wait_ms_max: 
         return None
     if held is None and not purgatory.has_room(len(exchange.request.payload)):
         return None
-    delays_records = connection.is_running or connection.carries_data
-    wait_ms = min(wait_ms_max, purgatory.settings.timeout_ms_of(delays_records=delays_records) / 2)
-    # A held read keeps its deadline if a reload raises the timeout.
-    until_ms = min(exchange.eligible_ms + wait_ms, NEVER_MS if held is None else held.deadline_ms)
+    if busy_timeout_ms is not None:
+        until_ms = exchange.eligible_ms + min(wait_ms_max, busy_timeout_ms - purgatory.settings.wait_timeout_ms)
+    else:
+        delays_records = connection.is_running or connection.carries_data
+        wait_ms = min(wait_ms_max, purgatory.settings.timeout_ms_of(delays_records=delays_records) / 2)
+        # A held read keeps its deadline if a reload raises the timeout.
+        until_ms = min(exchange.eligible_ms + wait_ms, NEVER_MS if held is None else held.deadline_ms)
     return until_ms if until_ms > purgatory.turn.now_ms else None
 
 
