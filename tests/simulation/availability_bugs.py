@@ -79,8 +79,8 @@ def _hasty(patch):
 def _forgetful(patch):
     capture = Requirements.capture
 
-    def only_writes(self, exchange):
-        bound = capture(self, exchange)
+    def only_writes(self, *arguments, **named):
+        bound = capture(self, *arguments, **named)
         if self._cluster.head_tracker.unavailable:
             bound.visible = bound.written
             bound.brokers = {}

@@ -292,9 +292,9 @@ def _overtaking(patch: Patch) -> None:
 def _rising(patch: Patch) -> None:
     capture = Requirements.capture
 
-    def again(self: Requirements, exchange: Exchange) -> Bound:
+    def again(self, exchange, *arguments, **named):
         exchange.bound = None
-        return capture(self, exchange)
+        return capture(self, exchange, *arguments, **named)
 
     patch.setattr(Requirements, "capture", again)
 
