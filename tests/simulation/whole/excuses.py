@@ -72,7 +72,7 @@ def _controllers_fail(world, start, until_s):
 
 
 def _broker_hangs_meanwhile(world, start, _until_s):
-    """The client waits for its own timeout, as it would directly
+    """The client retries or awaits its timeout, as it would directly
 
     The broker has stopped responding after the sidecar chose it, and the twin was lucky to be at another broker.
     """
@@ -80,6 +80,17 @@ def _broker_hangs_meanwhile(world, start, _until_s):
     hangs = _of_any_broker(world, since_s, start.twin.arrived_s + EXTRA_S, "paused", "unreachable")
     ends_s = [min(hang.until_s, hang.since_s + REQUEST_TIMEOUT_S) for hang in hangs if hang.since_s >= since_s]
     return _lasts_s(start, max(ends_s, default=0))
+
+
+def _broker_disconnects_meanwhile(world, start, _until_s):
+    """The client retries or awaits its timeout, as it would directly
+
+    The broker has dropped its connections after the twin had arrived. That excuses one retry at the twin's pace.
+    """
+    twin = start.twin
+    failed_s = max((time_s for time_s, _ in start.setbacks), default=0)
+    drops = _of_any_broker(world, twin.arrived_s, min(failed_s, twin.arrived_s + EXTRA_S), "dropping")
+    return twin.arrived_s - twin.started_s if drops else 0
 
 
 def _brokers_are_slow(world, start, until_s):
@@ -111,6 +122,7 @@ EXCUSES = (
     _own_broker_is_behind,
     _controllers_fail,
     _broker_hangs_meanwhile,
+    _broker_disconnects_meanwhile,
     _brokers_are_slow,
     _name_has_moved,
     _port_opens_after_dns,

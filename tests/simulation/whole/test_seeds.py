@@ -50,6 +50,10 @@ def test_broker_unfenced_after_the_commit():
     assert World(1920010444).run().violations == []
 
 
+def test_disconnect_that_the_twin_has_missed():
+    assert World(1920011128).run().violations == []
+
+
 def test_returned_broker_is_counted_for_its_own_write():
     assert World(833000009).run().violations == []
 
