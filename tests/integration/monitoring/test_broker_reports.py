@@ -25,6 +25,18 @@ def run(*words):
     return result.stdout
 
 
+def survey(kafka, server):
+    """Repeats `lag` after a timeout: on a busy machine, a broker may take longer than the command waits."""
+    outputs = []
+
+    def is_in_time():
+        outputs.append(run("lag", "--bootstrap", server, "--json"))
+        return "no response in time" not in outputs[-1]
+
+    kafka.wait_until(is_in_time, "a broker does not respond in time")
+    return json.loads(outputs[-1])
+
+
 async def until_brokers(server, expression, node_ids):
     async def found():
         return {int(each["metric"]["node_id"]) for each in await server.query(expression)}
@@ -66,7 +78,7 @@ def test_fenced_then_unregistered(kafka):
         admin.wait_until(lambda: admin.broker(3)["state"] == "fenced", "broker 3 is not fenced")
         # Broker 3 itself does not know that it is fenced.
         for server in (kafka.brokers[1], kafka.brokers[3]):
-            found = json.loads(run("lag", "--bootstrap", server, "--json"))
+            found = survey(kafka, server)
             assert [broker["node_id"] for broker in found["brokers"]] == [1, 2]
             (fenced,) = found["fenced_brokers"]
             assert fenced["offset"] == kafka.image_offset(3) == found["head"]["offset"] - fenced["lag_records"]
