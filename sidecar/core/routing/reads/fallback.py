@@ -225,7 +225,8 @@ class Fallback:
         A broker that is down counts as slow while its probe may still be answered.
         """
         if not held.exchange.is_pinned and self._channels.saturation.holds(self._purgatory.turn.now_ms):
-            # The read, or one ahead on its connection, may have spent the timeout in `BusyChannels.wait_in_saturation`.
+            # `BusyChannels.wait_in_saturation` may hold a read for longer than `wait_timeout_ms`. That wait must not
+            # make the read fail, nor the reads that are pipelined behind it, whose timeouts run meanwhile.
             return True
         cluster = self._cluster
         limit_ms = min(cluster.probe_settings.timeout_ms, self._purgatory.settings.wait_timeout_ms / ROUND_TRIPS)

@@ -42,7 +42,8 @@ def optional_wait_end_ms(
     Half of the read's time limit is left for the response.
 
     Args:
-        busy_timeout_ms: the limit of a read that will be prolonged. One usual timeout is left of that limit.
+        busy_timeout_ms: the total time limit of a read whose deadline `Fallback.prolongs` may extend. If given, the
+            optional wait ends at least `wait_timeout_ms` before this limit instead.
     """
     connection = exchange.connection
     held = purgatory.of_exchange(exchange)
@@ -55,7 +56,8 @@ def optional_wait_end_ms(
     else:
         delays_records = connection.is_running or connection.carries_data
         wait_ms = min(wait_ms_max, purgatory.settings.timeout_ms_of(delays_records=delays_records) / 2)
-        # A held read keeps its deadline if a reload raises the timeout.
+        # A configuration reload may raise `wait_timeout_ms`, but does not move the deadline of a read that is
+        # already held. The optional wait must end by that deadline.
         until_ms = min(exchange.eligible_ms + wait_ms, NEVER_MS if held is None else held.deadline_ms)
     return until_ms if until_ms > purgatory.turn.now_ms else None
 
