@@ -76,6 +76,7 @@ class Call:
         live: the brokers that were live throughout a write.
         lacking: the live brokers that lacked a write when it returned.
         fenced: the brokers that some broker still showed as fenced when a write was sent.
+        head_offset: the offset of the last committed record when a write was sent.
         log_number: the cluster's `log_number` when the request was sent.
         outlives_log: the call has returned after the cluster was formatted again.
     """
@@ -94,6 +95,7 @@ class Call:
     live: frozenset = frozenset()
     lacking: tuple = ()
     fenced: frozenset = frozenset()
+    head_offset: int = -1
     log_number: int = 0
     outlives_log: bool = False
     mechanism: str | None = PLAIN
@@ -104,6 +106,10 @@ class Call:
         return f"{self.route} {self.kind} of {self.register} at broker {self.node_id}, {times}: {outcome}"
 
 
+def client_id(route, name):
+    return f"{CLIENT_ID}-{route}.{name}"
+
+
 class Client:
     """Tries the brokers in turn until it has a connection. Like librdkafka's admin client, it sends no call twice."""
 
@@ -112,7 +118,7 @@ class Client:
         self._mechanism = mechanism
         self._world = world
         self._route = route
-        self._client_id = f"{CLIENT_ID}-{route}.{name}"
+        self._client_id = client_id(route, name)
         self._correlation_ids = itertools.count()
         self._reader = self._writer = None
 
@@ -127,6 +133,7 @@ class Client:
             call.log_number = self._world.cluster.log_number
             if kind == "write":
                 call.fenced = self._world.cluster.fenced_anywhere()
+                call.head_offset = self._world.cluster.backend.head_offset
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 response = await self.ask(*requests)
         except (OSError, EOFError) as error:

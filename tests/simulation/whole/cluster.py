@@ -56,6 +56,7 @@ class Period:
 
     Attributes:
         delay_s: of each response of a slow broker, or of each record at a late broker.
+        disconnected: the ids of the clients whose connections a dropping broker has closed.
     """
 
     state: str
@@ -63,6 +64,7 @@ class Period:
     since_s: float
     until_s: float = math.inf
     delay_s: float = 0
+    disconnected: frozenset = frozenset()
 
 
 class Cluster:
@@ -150,7 +152,7 @@ class Cluster:
         self.periods.append(period)
         name = "the cluster" if node_id is None else f"broker {node_id}"
         self.note(f"{name} is {state}")
-        yield
+        yield period
         period.until_s = elapsed_s()
         self.note(f"{name} is no longer {state}")
 
@@ -176,12 +178,15 @@ class Cluster:
                 self._listed_as_fenced.setdefault(node_id, []).append((elapsed_s(), image))
 
     def was_fenced_after(self, write, node_id):
-        """Returns whether an image that already had this write has listed the broker as fenced."""
+        """Returns whether an image that already had this write has listed the broker as fenced.
+
+        The value alone does not prove a deletion, because an image from before the topic's creation lacks it too.
+        """
         register = write.register
         return any(
             register.value_in(self._look_up_in(image, node_id, *register.read())) == write.value
             for listed_s, image in self._listed_as_fenced.get(node_id, ())
-            if listed_s > write.called_s
+            if listed_s > write.called_s and image.highest_offset > write.head_offset
         )
 
     def fenced_anywhere(self):
@@ -353,7 +358,9 @@ class Cluster:
             clock.mean_lateness_s -= lateness_s
 
     def drop_connections(self, node_id):
-        with self.period("dropping", node_id):
+        with self.period("dropping", node_id) as period:
+            in_use = [link for link in self.ports[node_id].links if link.first_input and not link.ended]
+            period.disconnected = frozenset(client_id_of(link.first_input[4:]) for link in in_use)
             for link in self.ports[node_id].links:
                 link.abort()
 

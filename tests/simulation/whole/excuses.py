@@ -4,7 +4,7 @@ Each excuse returns the seconds that it allows. The first line of its docstring 
 and a test checks that.
 """
 
-from tests.simulation.whole.clients import THROUGH
+from tests.simulation.whole.clients import THROUGH, client_id
 from tests.simulation.whole.cluster import BROKERS
 from tests.simulation.whole.starts import BACKOFF_JITTER, BACKOFF_S_MAX, CONNECT_TIMEOUTS_S, REQUEST_TIMEOUT_S
 
@@ -85,12 +85,13 @@ def _broker_hangs_meanwhile(world, start, _until_s):
 def _broker_disconnects_meanwhile(world, start, _until_s):
     """The client retries or awaits its timeout, as it would directly
 
-    The broker has dropped its connections after the twin had arrived. That excuses one retry at the twin's pace.
+    A broker has disconnected this client after the twin had arrived. That excuses one retry at the twin's pace.
     """
     twin = start.twin
     failed_s = max((time_s for time_s, _ in start.setbacks), default=0)
     drops = _of_any_broker(world, twin.arrived_s, min(failed_s, twin.arrived_s + EXTRA_S), "dropping")
-    return twin.arrived_s - twin.started_s if drops else 0
+    was_disconnected = any(client_id(start.route, start.name) in drop.disconnected for drop in drops)
+    return twin.arrived_s - twin.started_s if was_disconnected else 0
 
 
 def _brokers_are_slow(world, start, until_s):

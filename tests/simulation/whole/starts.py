@@ -38,6 +38,7 @@ class Start:
     """
 
     route: str
+    name: str
     leader_id: int
     mechanism: str | None
     connect_timeout_s: float
@@ -74,9 +75,8 @@ class Producer:
     from then on. librdkafka chooses that broker at random; here both twins take the same, so that neither is luckier.
     """
 
-    def __init__(self, world, name, start, dice):
+    def __init__(self, world, start, dice):
         self._world = world
-        self._name = name
         self._start = start
         self._dice = dice
         self._topic = OLD_TOPICS[start.leader_id]
@@ -141,7 +141,7 @@ class Producer:
         start = self._start
         is_new = address not in self._connections
         if is_new:
-            self._connections[address] = Client(self._world, start.route, self._name, None, start.mechanism)
+            self._connections[address] = Client(self._world, start.route, start.name, None, start.mechanism)
         connection = self._connections[address]
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
@@ -163,9 +163,9 @@ async def in_pairs(world, dice, name):
         return
     mechanism = dice.choice((PLAIN, SCRAM, SCRAM)) if world.cluster.has_logins else None
     moves_to = dice.choice((None, None, *OLD_TOPICS)) if world.has_librdkafka else None
-    settings = dice.choice(leaders), mechanism, dice.choice(CONNECT_TIMEOUTS_S), moves_to
+    settings = name, dice.choice(leaders), mechanism, dice.choice(CONNECT_TIMEOUTS_S), moves_to
     start = Start(THROUGH, *settings, twin=Start(DIRECT, *settings))
-    producers = [Producer(world, name, each, random.Random(dice.random())) for each in (start, start.twin)]
+    producers = [Producer(world, each, random.Random(dice.random())) for each in (start, start.twin)]
     await asyncio.gather(*(producer.run() for producer in producers))
     world.starts.append(start)
     world.note(f"{start}; {start.twin}")
