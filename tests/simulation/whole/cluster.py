@@ -372,6 +372,11 @@ class Cluster:
             if _is_the_sidecars_own(link):
                 link.is_silent = link.peer.is_silent = True
 
+    def has_closed_silent_connection(self, since_s, until_s):
+        """Returns whether the sidecar has given up a connection of `silence_connections` in this time."""
+        silent = (link.peer for port in self.ports.values() for link in port.links if link.is_silent)
+        return any(link.ended and since_s <= link.ended[1] <= until_s for link in silent)
+
 
 def _broker_node(node_id, host, port):
     """A broker with a name binds an address of its own, which clients reach only by the network's routes."""

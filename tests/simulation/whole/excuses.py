@@ -61,12 +61,14 @@ def _controllers_fail(world, start, until_s):
     for outage in world.cluster.during(start.started_s - world.noise_s, until_s, None, "leaderless"):
         writes = [write for write in unproven_writes(world, outage) if write.called_s < until_s]
         reconnects = _of_any_broker(world, outage.since_s - RECONNECT_S, until_s, *_LOSES_PROBE_CONNECTION)
+        # An idle connection may have fallen silent long before the next probe reveals that.
+        reconnects_late = world.cluster.has_closed_silent_connection(outage.since_s - RECONNECT_S, until_s)
         if any(not write.failure for write in writes):
             ends_s = outage.until_s + world.noise_s
             # The wait also postpones a later timeout that both twins meet, even if the outage ends during that timeout.
             wait_s = min(OUTAGE_AFTER_S, ends_s - max(start.started_s, outage.since_s))
             allowed_s += max(wait_s, _lasts_s(start, ends_s))
-        elif writes or reconnects:
+        elif writes or reconnects or reconnects_late:
             allowed_s += OUTAGE_AFTER_S
     return allowed_s
 

@@ -54,6 +54,10 @@ def test_disconnect_that_the_twin_has_missed():
     assert World(1920011128).run().violations == []
 
 
+def test_silent_connection_noticed_in_an_outage():
+    assert World(1920013000).run().violations == []
+
+
 def test_returned_broker_is_counted_for_its_own_write():
     assert World(833000009).run().violations == []
 
