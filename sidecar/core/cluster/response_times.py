@@ -37,11 +37,13 @@ class _History:
         slow_probes: how many of the latest probes were slow, in a row.
         held_down_until_ms: a quick probe ends the overload only after this time.
         next_round_ms: when a slow read may start the next round of probes.
+        lowest_ms: the time of the quickest probe on this connection.
     """
 
     slow_probes: int = 0
     held_down_until_ms: float = -inf
     next_round_ms: float = -inf
+    lowest_ms: float = inf
 
 
 class ResponseTimes:
@@ -50,12 +52,14 @@ class ResponseTimes:
     Attributes:
         limit_ms: a response that takes longer is slow; infinite until two brokers can be compared.
         quickest_ms: the latest response time of the quickest broker; infinite if no broker has responded.
+        lowest_ms: the lowest response time that any of the open probe connections has ever had.
         overloaded: the brokers that reads should avoid.
     """
 
     def __init__(self) -> None:
         self.limit_ms = inf
         self.quickest_ms = inf
+        self.lowest_ms = inf
         self.overloaded: set[NodeId] = set()
         self._histories: dict[NodeId, _History] = {}
         self._latest_ms: dict[NodeId, float] = {}
@@ -82,6 +86,8 @@ class ResponseTimes:
             return
         self._record(node_id, now_ms - sent_ms)
         history = self._histories[node_id]
+        history.lowest_ms = min(history.lowest_ms, now_ms - sent_ms)
+        self.lowest_ms = min(self.lowest_ms, history.lowest_ms)
         if now_ms - sent_ms <= self.limit_ms:
             history.slow_probes = 0
             if now_ms >= history.held_down_until_ms:
@@ -106,6 +112,7 @@ class ResponseTimes:
         for by_broker in (self._histories, self._latest_ms, self._sent_ms, self._on_time):
             by_broker.pop(node_id, None)
         self.overloaded.discard(node_id)
+        self.lowest_ms = min((history.lowest_ms for history in self._histories.values()), default=inf)
         self._update_limit()
 
     def mark_overdue(self, now_ms: float) -> list[NodeId]:

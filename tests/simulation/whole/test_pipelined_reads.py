@@ -76,9 +76,9 @@ async def test_crowd_at_saturated_brokers(scene):
 @scripted
 async def test_distance_is_no_saturation(scene):
     await scene.start_cluster()
+    asyncio.get_running_loop().latency_s = 0.14
     await scene.start_sidecar(late_s=0)
     clients = [await scene.connect("alice", node_id=1 + number % 3) for number in range(60)]
-    asyncio.get_running_loop().latency_s = 0.14
     await asyncio.sleep(10)
     dice = random.Random(0)
     core = scene.app.driver.core
@@ -93,15 +93,12 @@ async def test_distance_is_no_saturation(scene):
     assert scene.cluster.routed_reads.total() > 100
 
 
-@pytest.mark.parametrize(("queue_s", "count"), [(1.6, 1), (1.6, 3), (0.3, 8)])
-@pytest.mark.slow
-@scripted
-async def test_crowd_as_saturation_begins(scene, queue_s, count):
-    await scene.start_cluster()
-    await scene.start_sidecar(late_s=0)
+async def crowd_in_saturation(scene, queue_s, count):
+    """Returns by route how long each burst of ``count`` reads took, and how many bursts failed."""
     dice = random.Random(1)
     end_s = elapsed_s() + 25 * queue_s
     took_s = {DIRECT: [], THROUGH: []}
+    failed = {DIRECT: 0, THROUGH: 0}
 
     async def saturate(node_id):
         await asyncio.sleep(node_id * queue_s / 3)
@@ -111,13 +108,55 @@ async def test_crowd_as_saturation_begins(scene, queue_s, count):
         await asyncio.sleep(queue_s + dice.uniform(0, 2))
         client = await scene.connect("alice", route=route, node_id=1 + number % 3)
         while (began_s := elapsed_s()) < end_s:
-            await client.ask(*[READ] * count)
+            try:
+                await client.ask(*[READ] * count)
+            except (OSError, EOFError):
+                failed[route] += 1
+                client = await scene.connect("alice", route=route, node_id=1 + number % 3)
+                continue
             took_s[route].append(elapsed_s() - began_s)
             await asyncio.sleep(dice.uniform(0, 0.8))
 
     for node_id in BROKERS:
         scene.stack.callback(asyncio.create_task(saturate(node_id)).cancel)
     await asyncio.gather(*(read(route, number) for route in (THROUGH, DIRECT) for number in range(60)))
+    return took_s, failed
+
+
+@pytest.mark.parametrize(
+    ("queue_s", "count", "consistency"),
+    [
+        (1.6, 1, {}),
+        (1.6, 3, {}),
+        (0.3, 8, {}),
+        (0.8, 1, {"wait_timeout_ms": 3000}),
+        (0.8, 3, {"wait_timeout_ms": 3000}),
+        (0.3, 8, {"wait_timeout_ms": 3000}),
+        (0.8, 3, {"on_timeout": "freshest"}),
+    ],
+)
+@pytest.mark.slow
+@scripted
+async def test_crowd_as_saturation_begins(scene, queue_s, count, consistency):
+    await scene.start_cluster()
+    await scene.start_sidecar(late_s=0, **consistency)
+    took_s, failed = await crowd_in_saturation(scene, queue_s, count)
+    assert failed == {DIRECT: 0, THROUGH: 0}
     # A read may need four probes, one after the other.
     assert statistics.mean(took_s[THROUGH]) < statistics.mean(took_s[DIRECT]) + 4 * queue_s
-    assert max(took_s[THROUGH]) < max(took_s[DIRECT]) + 10
+    assert max(took_s[THROUGH]) < max(took_s[DIRECT]) + 6 * queue_s
+
+
+@pytest.mark.parametrize("count", [1, 3])
+@scripted
+async def test_probes_outlast_a_fixed_limit(scene, count):
+    """Reads may fail or go unchecked then, but they do not pile up on the channels."""
+    await scene.start_cluster()
+    await scene.start_sidecar(late_s=0, wait_timeout_ms=3000)
+    took_s, failed = await crowd_in_saturation(scene, 1.6, count)
+    # A read whose own broker seems to be behind still queues, instead of failing.
+    queued = [each_s for each_s in took_s[THROUGH] if each_s > max(took_s[DIRECT]) + 2 * 3 + 1.6]
+    assert len(queued) < len(took_s[THROUGH]) / 10
+    assert statistics.mean(took_s[THROUGH]) < statistics.mean(took_s[DIRECT]) + 3 + 1.6
+    assert failed[DIRECT] == 0
+    assert failed[THROUGH] < len(took_s[THROUGH]) / 4

@@ -2,7 +2,7 @@
 
 `decide` returns a busy channel only if no idle channel may answer. The read then waits for whichever comes first: a
 channel that becomes idle, a new channel, or the client's own broker. As in `slow_brokers`, the wait is optional, and
-the read takes the busy channel when time runs out.
+the read takes the busy channel when time runs out, unless `BusyChannels.channel_instead_of_queue` applies.
 
 No read waits while the busy channels keep responding. The probes for the wait would send many readers back to their own
 brokers; the session then has promises on several brokers, and every read is held. That is worth it only
@@ -16,6 +16,7 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.routing.purgatory import Purgatory
 from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.core.routing.reads.fallback import ROUND_TRIPS, Fallback
+from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
 from tidegate.sidecar.core.routing.reads.slow_brokers import QuickerBrokers, optional_wait_end_ms
 from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
 
@@ -79,8 +80,22 @@ class BusyChannels:
         busy_timeout_ms = None if exchange.connection.carries_data else self._fallback.busy_timeout_ms(exchange)
         if is_pipelined and busy_timeout_ms is None:
             return None
-        until_ms = optional_wait_end_ms(self._purgatory, exchange, wait_ms, busy_timeout_ms)
+        until_ms = optional_wait_end_ms(self._purgatory, exchange, wait_ms, busy_timeout_ms, until_deadline=True)
         return None if until_ms is None else QuickerBrokers(frozenset([own.node_id]), until_ms)
+
+    def channel_instead_of_queue(self, held: HeldRead, chosen: Channel) -> Channel | None:
+        """Returns the client's own connection if a read has timed out, and would queue on ``chosen`` as long again.
+
+        If the probes take longer than a fixed time limit, all reads end their wait without a proof of their own broker.
+        They would then all join the queues of a few channels, and take many times that limit.
+        """
+        now_ms = self._purgatory.turn.now_ms
+        if held.quicker is None or now_ms < held.deadline_ms or self._fallback.busy_timeout_ms(held.exchange):
+            return None
+        response_ms = self._cluster.response_times.response_ms(chosen.node_id, now_ms) or 0
+        if len(self._channels.reads_on(chosen)) * response_ms <= self._purgatory.settings.wait_timeout_ms:
+            return None
+        return self._fallback.channel_if_probe_is_slow(held)
 
 
 def _lacks_only_a_probe(broker: Broker, bound: Bound) -> bool:

@@ -126,6 +126,15 @@ class Fallback:
         )
         return own if is_hindered and not _is_behind(held.bound, broker, held.exchange.arrived) else None
 
+    def channel_if_probe_is_slow(self, held: HeldRead) -> Channel | None:
+        """Returns the client's own connection if its broker is slower than the probe timeout, and not known to lag."""
+        own = self._own_without_proof(held.exchange, held.bound, held.follows)
+        cluster = self._cluster
+        if own is None or _is_behind(held.bound, cluster.view.brokers[own.node_id], held.exchange.arrived):
+            return None
+        response_ms = cluster.response_times.response_ms(own.node_id, self._purgatory.turn.now_ms) or 0
+        return own if response_ms > cluster.probe_settings.timeout_ms else None
+
     def _own_without_proof(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> Channel | None:
         """Returns the client's own connection if level and order allow it, and its broker is live."""
         if self._purgatory.settings.level is Level.LINEARIZABLE or bound.unreachable or exchange.rejection:

@@ -11,6 +11,8 @@ from tidegate.sidecar.core.cluster.state import Cluster
 
 SLOW_MS: Final = 50
 """While any broker responds within this time, the cluster is not saturated."""
+SLOWDOWN: Final = 3
+"""Brokers that take so many times their lowest response time are saturated, because distance does not change."""
 DISTANT_MS_MAX: Final = 400
 """Distance hardly explains a longer response time, so no read has to queue first to show the saturation."""
 SATURATED_MS: Final = 30_000
@@ -35,5 +37,7 @@ class Saturation:
 
     def holds(self, now_ms: float) -> bool:
         """Returns whether even the quickest broker is slow, and not because the cluster is distant."""
-        limit_ms = SLOW_MS if now_ms < self._until_ms else DISTANT_MS_MAX
-        return self._cluster.response_times.all_exceed(limit_ms, now_ms)
+        times = self._cluster.response_times
+        if not times.all_exceed(SLOW_MS, now_ms):
+            return False
+        return now_ms < self._until_ms or times.all_exceed(min(SLOWDOWN * times.lowest_ms, DISTANT_MS_MAX), now_ms)

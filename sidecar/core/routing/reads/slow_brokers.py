@@ -35,7 +35,12 @@ class QuickerBrokers(NamedTuple):
 
 
 def optional_wait_end_ms(
-    purgatory: Purgatory, exchange: Exchange, wait_ms_max: float, busy_timeout_ms: int | None = None
+    purgatory: Purgatory,
+    exchange: Exchange,
+    wait_ms_max: float,
+    busy_timeout_ms: int | None = None,
+    *,
+    until_deadline: bool = False,
 ) -> float | None:
     """Returns when an optional wait of a read has to end; None if the read may not wait.
 
@@ -44,6 +49,8 @@ def optional_wait_end_ms(
     Args:
         busy_timeout_ms: the total time limit of a read whose deadline `Fallback.prolongs` may extend. If given, the
             optional wait ends at least `wait_timeout_ms` before this limit instead.
+        until_deadline: a read may wait for its whole time limit, unless the read delays records or is being retried.
+            The purgatory tries a read once more at its deadline, so the read is still sent.
     """
     connection = exchange.connection
     held = purgatory.of_exchange(exchange)
@@ -55,7 +62,9 @@ def optional_wait_end_ms(
         until_ms = exchange.eligible_ms + min(wait_ms_max, busy_timeout_ms - purgatory.settings.wait_timeout_ms)
     else:
         delays_records = connection.is_running or connection.carries_data
-        wait_ms = min(wait_ms_max, purgatory.settings.timeout_ms_of(delays_records=delays_records) / 2)
+        limit_ms = purgatory.settings.timeout_ms_of(delays_records=delays_records)
+        may_use_all = until_deadline and not (delays_records or exchange.rejection)
+        wait_ms = min(wait_ms_max, limit_ms if may_use_all else limit_ms / 2)
         # A configuration reload may raise `wait_timeout_ms`, but does not move the deadline of a read that is
         # already held. The optional wait must end by that deadline.
         until_ms = min(exchange.eligible_ms + wait_ms, NEVER_MS if held is None else held.deadline_ms)
