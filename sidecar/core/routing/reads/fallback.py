@@ -127,7 +127,10 @@ class Fallback:
         return own if is_hindered and not _is_behind(held.bound, broker, held.exchange.arrived) else None
 
     def channel_if_probe_is_slow(self, held: HeldRead) -> Channel | None:
-        """Returns the client's own connection if its broker is slower than the probe timeout, and not known to lag."""
+        """Returns the client's own connection if its broker's latest probe has exceeded `cluster.probe.timeout_ms`.
+
+        A broker that is known to be behind does not get the read.
+        """
         own = self._own_without_proof(held.exchange, held.bound, held.follows)
         cluster = self._cluster
         if own is None or _is_behind(held.bound, cluster.view.brokers[own.node_id], held.exchange.arrived):
