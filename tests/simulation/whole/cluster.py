@@ -57,6 +57,7 @@ class Period:
     Attributes:
         delay_s: of each response of a slow broker, or of each record at a late broker.
         disconnected: the ids of the clients whose connections a dropping broker has closed.
+        silenced: the sidecar's ends of the connections that have fallen silent.
     """
 
     state: str
@@ -65,6 +66,7 @@ class Period:
     until_s: float = math.inf
     delay_s: float = 0
     disconnected: frozenset = frozenset()
+    silenced: tuple = ()
 
 
 class Cluster:
@@ -367,15 +369,21 @@ class Cluster:
     def silence_connections(self, node_id):
         """Loses all further data of the open connections for probes and routed reads."""
         self.note(f"the sidecar's own connections to broker {node_id} fall silent")
-        self.periods.append(Period("silencing", node_id, elapsed_s(), elapsed_s()))
-        for link in self.ports[node_id].links:
-            if _is_the_sidecars_own(link):
-                link.is_silent = link.peer.is_silent = True
+        links = self.ports[node_id].links
+        silenced = tuple(link.peer for link in links if _is_the_sidecars_own(link) and not link.is_silent)
+        self.periods.append(Period("silencing", node_id, elapsed_s(), elapsed_s(), silenced=silenced))
+        for link in silenced:
+            link.is_silent = True
+            link.peer.is_silent = True
 
-    def has_closed_silent_connection(self, since_s, until_s):
-        """Returns whether the sidecar has given up a connection of `silence_connections` in this time."""
-        silent = (link.peer for port in self.ports.values() for link in port.links if link.is_silent)
-        return any(link.ended and since_s <= link.ended[1] <= until_s for link in silent)
+    def silences_noticed(self, since_s, until_s):
+        """Returns the `silencing` periods whose first connection the sidecar has closed in this time."""
+
+        def noticed_s(period):
+            closes_s = (link.ended[1] for link in period.silenced if link.ended)
+            return min((close_s for close_s in closes_s if close_s >= period.since_s), default=-math.inf)
+
+        return [period for period in self.periods if since_s <= noticed_s(period) <= until_s]
 
 
 def _broker_node(node_id, host, port):

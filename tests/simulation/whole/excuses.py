@@ -10,6 +10,7 @@ from tests.simulation.whole.starts import BACKOFF_JITTER, BACKOFF_S_MAX, CONNECT
 
 EXTRA_S = 2
 WAIT_TIMEOUT_S = 3
+PROBE_TIMEOUT_S = 1
 OUTAGE_AFTER_S = 5
 MOVE_S = 30
 PORT_OPENS_S = 1
@@ -19,7 +20,7 @@ SLOW_RESPONSES = 12
 """Two connections with SCRAM take so many responses. The twin may have met quick brokers only."""
 RECONNECT_S = 3
 """How long after a fault the sidecar may take to reconnect, and to see a second position."""
-_LOSES_PROBE_CONNECTION = ("down", "paused", "unreachable", "dropping", "silencing")
+_LOSES_PROBE_CONNECTION = ("down", "paused", "unreachable", "dropping")
 
 
 def allowed_s(world, start):
@@ -62,13 +63,13 @@ def _controllers_fail(world, start, until_s):
         writes = [write for write in unproven_writes(world, outage) if write.called_s < until_s]
         reconnects = _of_any_broker(world, outage.since_s - RECONNECT_S, until_s, *_LOSES_PROBE_CONNECTION)
         # An idle connection may have fallen silent long before the next probe reveals that.
-        reconnects_late = world.cluster.has_closed_silent_connection(outage.since_s - RECONNECT_S, until_s)
+        reconnects += world.cluster.silences_noticed(outage.since_s - RECONNECT_S, until_s)
         if any(not write.failure for write in writes):
             ends_s = outage.until_s + world.noise_s
             # The wait also postpones a later timeout that both twins meet, even if the outage ends during that timeout.
             wait_s = min(OUTAGE_AFTER_S, ends_s - max(start.started_s, outage.since_s))
             allowed_s += max(wait_s, _lasts_s(start, ends_s))
-        elif writes or reconnects or reconnects_late:
+        elif writes or reconnects:
             allowed_s += OUTAGE_AFTER_S
     return allowed_s
 
@@ -120,6 +121,15 @@ def _port_opens_after_dns(world, start, until_s):
     return 0
 
 
+def _connections_are_lost_again(world, start, until_s):
+    """Each further loss can delay a start by about a second
+
+    The first loss gets no excuse. Nor does a loss before the start, because the sidecar can notice all such at once.
+    """
+    further = world.cluster.silences_noticed(start.started_s, until_s)[1:]
+    return sum(PROBE_TIMEOUT_S for period in further if period.since_s > start.started_s)
+
+
 EXCUSES = (
     _any_start,
     _own_broker_is_behind,
@@ -129,6 +139,7 @@ EXCUSES = (
     _brokers_are_slow,
     _name_has_moved,
     _port_opens_after_dns,
+    _connections_are_lost_again,
 )
 
 

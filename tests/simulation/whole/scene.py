@@ -7,8 +7,8 @@ import inspect
 import logging
 import random
 
-from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
-from tests.simulation.whole.cluster import BROKERS, CLIENT_ID, Cluster
+from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register, client_id
+from tests.simulation.whole.cluster import BROKERS, Cluster
 from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.logins import PLAIN, SCRAM, create_scram_user, keys_without_threads, log_in, scram_security
 from tests.simulation.whole.network import LateClock, Network
@@ -86,7 +86,7 @@ class Scene(logging.Handler):
 
     async def read(self, client):
         """Returns as whom a prompt broker has handled a client's read; None if the read was not routed."""
-        handled = self.cluster.reads[f"{CLIENT_ID}-{THROUGH}.tested"]
+        handled = self.cluster.reads[client_id(THROUGH, "tested")]
         handled.clear()
         with contextlib.suppress(OSError, EOFError):
             await client.ask(READ)

@@ -12,9 +12,11 @@ from tests.simulation.whole.excuses import EXCUSES
 from tests.simulation.whole.faults import EXTENDED_FAULTS, LIBRDKAFKA_FAULTS, NAMED_FAULTS
 from tests.simulation.whole.logins import PLAIN, SCRAM
 from tests.simulation.whole.world import EXTENDED_FROM, LIBRDKAFKA_FROM, NAMED_FROM, World
+from tests.support.simulated_time import elapsed_s
 from tidegate.sidecar.core.routing.cluster_updates import ClusterUpdates
 from tidegate.sidecar.core.routing.writes.write_barrier import WriteBarrier
 from tidegate.sidecar.net.admin import reports
+from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
 from tidegate.sidecar.net.brokers.probes.reachability import PortState, Reachability
 from tidegate.sidecar.net.credentials.shared_login import SharedLogin
 
@@ -56,6 +58,10 @@ def test_disconnect_that_the_twin_has_missed():
 
 def test_silent_connection_noticed_in_an_outage():
     assert World(1920013000).run().violations == []
+
+
+def test_two_silences_in_one_start():
+    assert World(1920014104).run().violations == []
 
 
 def test_returned_broker_is_counted_for_its_own_write():
@@ -142,6 +148,19 @@ def test_oracle_notices_a_port_that_opens_late(monkeypatch):
 
     monkeypatch.setattr(Reachability, "_set", open_late)
     assert "getting_through" in tripped(1920000271)
+
+
+def test_oracle_notices_a_late_reconnect(monkeypatch):
+    open_connection = BrokerProbe._open_probe_connection
+    first_silence_s = 3.6
+
+    async def open_late(*arguments):
+        if elapsed_s() > first_silence_s:
+            await asyncio.sleep(1)
+        return await open_connection(*arguments)
+
+    monkeypatch.setattr(BrokerProbe, "_open_probe_connection", open_late)
+    assert "getting_through" in tripped(1920014104)
 
 
 def test_oracle_notices_the_sidecars_view(monkeypatch):
