@@ -7,6 +7,7 @@ for a mistake in the TLS settings, and fails its records.
     that is refused                             the port refuses, and another one is tried every `INTERVAL_S`
     it gets no answer, nor do probes            the same, but the port does not answer either
     a probe times out                           one is tried, and the port does not answer until the broker does
+    the broker is listed again                  one is tried; the port queues, unless recent attempts got no answer
     one is accepted                             the port accepts
     the probe connection opens                  the port accepts, without a further attempt
 
@@ -16,10 +17,11 @@ The TCP attempts carry no request, so neither the rates of probes nor the sideca
 import asyncio
 import errno
 import itertools
+import math
 import random
 import socket
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from enum import Enum
 from typing import Any, Final
@@ -74,6 +76,8 @@ class Reachability:
         self._tasks: dict[NodeId | None, asyncio.Task[None]] = {}
         self._faults: dict[NodeId | None, object] = {}
         self._accepted_s: dict[NodeId, float] = {}
+        # Since when the attempts to reach an unlisted broker have been neither accepted nor refused.
+        self._unanswered_s: dict[tuple[NodeId, HostPort], float] = {}
         self._waiting: dict[NodeId, list[Callable[[], None]]] = {}
         self._queues_until_round = 1
         self._is_closed = False
@@ -105,7 +109,10 @@ class Reachability:
         self._servers[node_id] = HostPort(address.host, address.port)
         if node_id in self._states:
             # A client is about to be told of it, and must not be refused because the latest attempt is not the next.
-            self._states[node_id] = PortState.QUEUES
+            # A queued client is connected, so its connect timeout would not free it from a host that drops packets.
+            unanswered_s = self._unanswered_s.get((node_id, self._servers[node_id]), math.inf)
+            drops_packets = time.monotonic() >= unanswered_s + CHECK_TIMEOUT_S
+            self._states[node_id] = PortState.DROPS if drops_packets else PortState.QUEUES
             self._start(node_id, self._check(node_id))
         self._on_change()
 
@@ -243,7 +250,7 @@ class Reachability:
             return
         with suppress(TimeoutError):
             async with asyncio.timeout(UNLISTED_S):
-                await self._until_accepted(lambda: [server])
+                await self._until_unlisted_accepts(node_id, server)
                 # An accepted connection does not mean that the broker is back: a load balancer accepts connections
                 # for a stopped broker, and the kernel does for a suspended one. So discovery keeps running until the
                 # cluster lists the broker, when `watch` cancels this task. Clients cannot trigger that discovery,
@@ -255,13 +262,33 @@ class Reachability:
                     self._pool.discovery.refresh()
                     await asyncio.sleep(INTERVAL_S if number < _QUICK_REFRESHES else DISCOVERY_INTERVAL_S)
 
+    async def _until_unlisted_accepts(self, node_id: NodeId, server: HostPort) -> None:
+        """Meanwhile records for `watch` whether the broker's host answers."""
+        key = (node_id, server)
+
+        async def try_and_record(address: HostPort) -> PortState | None:
+            self._unanswered_s.setdefault(key, time.monotonic())
+            state = await _try(address)
+            if state is not None:
+                self._unanswered_s.pop(key, None)
+            return state
+
+        try:
+            await self._until_accepted(lambda: [server], try_address=try_and_record)
+        finally:
+            self._unanswered_s.pop(key, None)
+
     async def _until_accepted(
-        self, servers: Callable[[], Sequence[HostPort]], node_id: NodeId | None = None
+        self,
+        servers: Callable[[], Sequence[HostPort]],
+        node_id: NodeId | None = None,
+        try_address: Callable[[HostPort], Awaitable[PortState | None]] | None = None,
     ) -> HostPort:
         """Attempts overlap, so that neither a host that drops packets nor slow DNS lowers their rate.
 
         Args:
             node_id: the listed broker that is tried, whose `BrokerAddress` looks the name up.
+            try_address: makes each attempt, instead of `_try`.
         """
         loop = asyncio.get_running_loop()
         accepted: asyncio.Future[HostPort] = loop.create_future()
@@ -273,7 +300,7 @@ class Reachability:
         earlier = [] if listed is None else listed.latest
 
         async def attempt(address: HostPort) -> None:
-            state = await _try(address)
+            state = await (try_address or _try)(address)
             if state is PortState.REFUSES and self._drops(node_id):
                 self._set(node_id, PortState.REFUSES)
                 for search in lookups.values():

@@ -368,6 +368,51 @@ async def test_an_unlisted_broker_refuses_and_discovery_looks_for_it_once_it_acc
     assert scene.changes[1:] == [(60.25, QUEUES), (60.25, ACCEPTS)]
 
 
+async def unlisted_and_silent(network, duration_s):
+    scene = Scene(network, 1, 2)
+    network.faults[FIRST] = SILENCE
+    scene.unlists(1)
+    await wait(duration_s)
+    return scene
+
+
+@pytest.mark.parametrize(("silent_s", "state"), [(0.4, QUEUES), (0.6, DROPS), (30, DROPS), (601, QUEUES)])
+@in_simulated_time
+async def test_silent_host_listed_again(network, silent_s, state):
+    scene = await unlisted_and_silent(network, silent_s)
+    scene.lists(1)
+    assert scene.ports.state(1) is state
+
+
+@pytest.mark.parametrize("accepts", [False, True])
+@in_simulated_time
+async def test_answer_ends_the_silence(network, accepts):
+    scene = await unlisted_and_silent(network, 5)
+    network.faults.clear()
+    if accepts:
+        network.listen(*FIRST)
+    await wait(0.3)
+    scene.lists(1)
+    assert scene.ports.state(1) is QUEUES
+
+
+@in_simulated_time
+async def test_host_returns_as_it_is_listed(network):
+    scene = await unlisted_and_silent(network, 5.1)
+    network.faults.clear()
+    network.listen(*FIRST)
+    scene.lists(1)
+    await settle()
+    assert scene.changes[1:] == [(5.1, DROPS), (5.1, ACCEPTS)]
+
+
+@in_simulated_time
+async def test_new_name_inherits_no_silence(network):
+    scene = await unlisted_and_silent(network, 5)
+    scene.driver.handle(ClusterDescribed("fake", 1, (Address(1, "10.0.0.3", 9092),)))
+    assert scene.ports.state(1) is QUEUES
+
+
 @pytest.mark.parametrize(("listed_s", "last_s"), [(40, 36.75), (1000, 596.75)])
 @in_simulated_time
 async def test_a_port_that_accepts_early_keeps_discovery_active(network, listed_s, last_s):
