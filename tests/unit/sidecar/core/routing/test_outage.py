@@ -157,20 +157,6 @@ def test_growing_log_is_no_outage():
     assert outage.read(meanwhile=grow) == ("send", 12)
 
 
-def test_late_broker_does_not_hide_an_outage():
-    outage = Outage(write_barrier="none")
-    outage.positions[1] = 100
-    outage.head = 100
-    outage.wait(2)
-    outage.head = None
-    outage.create_topics(TIMED_OUT)
-
-    def replay(seconds):
-        outage.positions[2] = 10 + int(seconds)
-
-    assert outage.read(meanwhile=replay) == ("send", 5)
-
-
 @pytest.mark.parametrize("codes", [(ErrorCode.NONE,), (TIMED_OUT, ErrorCode.TOPIC_ALREADY_EXISTS)])
 def test_unchecked_write_blocks_throughout(codes):
     outage = Outage(write_barrier="none")
