@@ -124,7 +124,7 @@ def _port_opens_after_dns(world, start, until_s):
 def _connections_are_lost_again(world, start, until_s):
     """Each further loss can delay a start by about a second
 
-    The first loss gets no excuse. Nor does a loss before the start, because the sidecar can notice all such at once.
+    The first loss gets no excuse. Nor do losses before the start, because their probe timeouts can run together.
     """
     further = world.cluster.silences_noticed(start.started_s, until_s)[1:]
     return sum(PROBE_TIMEOUT_S for period in further if period.since_s > start.started_s)

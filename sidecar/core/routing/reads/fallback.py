@@ -127,9 +127,9 @@ class Fallback:
         return own if is_hindered and not _is_behind(held.bound, broker, held.exchange.arrived) else None
 
     def channel_if_probe_is_slow(self, held: HeldRead) -> Channel | None:
-        """Returns the client's own connection if its broker's latest probe has exceeded `cluster.probe.timeout_ms`.
+        """Returns the connection to the client's own broker if the latest probe of that broker was slow.
 
-        A broker that is known to be behind does not get the read.
+        Slow means longer than `cluster.probe.timeout_ms`. A broker that is known to be behind does not get the read.
         """
         own = self._own_without_proof(held.exchange, held.bound, held.follows)
         cluster = self._cluster

@@ -108,8 +108,9 @@ class Reachability:
         node_id = address.node_id
         self._servers[node_id] = HostPort(address.host, address.port)
         if node_id in self._states:
-            # A client is about to be told of it, and must not be refused because the latest attempt is not the next.
-            # A queued client is connected, so its connect timeout would not free it from a host that drops packets.
+            # Clients are about to hear of the broker, which may have returned since the last attempt: refuse nobody.
+            # If the broker's host drops packets, the port must not queue either. The kernel completes the TCP
+            # handshake of a queued client, so the client's connect timeout would never fire.
             unanswered_s = self._unanswered_s.get((node_id, self._servers[node_id]), math.inf)
             drops_packets = time.monotonic() >= unanswered_s + CHECK_TIMEOUT_S
             self._states[node_id] = PortState.DROPS if drops_packets else PortState.QUEUES
@@ -263,7 +264,7 @@ class Reachability:
                     await asyncio.sleep(INTERVAL_S if number < _QUICK_REFRESHES else DISCOVERY_INTERVAL_S)
 
     async def _until_unlisted_accepts(self, node_id: NodeId, server: HostPort) -> None:
-        """Meanwhile records for `watch` whether the broker's host answers."""
+        """Waits until an unlisted broker accepts a connection, and records unanswered attempts for `watch`."""
         key = (node_id, server)
 
         async def try_and_record(address: HostPort) -> PortState | None:
