@@ -118,6 +118,8 @@ class Bound:
         applied: the offset that the broker must have applied, for reads of applied state such as DescribeAcls. The
             session's start, its tokens and some writes (`requirements.raises_applied`) raise it; reads do not.
         written: like ``applied``, but for reads of a broker's log directories. Every write raises it.
+        replaying: the brokers that must have applied ``visible``, in place of the offsets that `relax_for_outage` has
+            dropped; only in the bound of one read.
 
         head: the event of the latest unresolved promise on the head; `NEVER` if there is none.
         head_best_effort: like ``head``, for promises that the highest position may resolve while controllers are down.
@@ -143,6 +145,7 @@ class Bound:
     applied: Offset = UNKNOWN_OFFSET
     written: Offset = UNKNOWN_OFFSET
     in_effect_on: Mapping[NodeId, int] = field(default_factory=lambda: NO_PROCESSES)
+    replaying: frozenset[NodeId] = frozenset()
     head: Seq = NEVER
     head_best_effort: Seq = NEVER
     head_failed: Seq = NEVER
@@ -361,8 +364,9 @@ class Bound:
         """Drops what only the controllers could prove, because they have been away for longer than an election.
 
         The highest position of any broker, ``offset``, replaces the head for writes that were not acknowledged. What
-        had to be applied only has to be shown: no later record will prove the effect, and no broker has shown a new
-        record for seconds. Nothing changes while an acknowledged write or a client's token needs the head.
+        had to be applied only has to be shown: no later record will prove the effect, and the brokers have had seconds
+        to apply what they show. The caller names the exceptions in ``replaying``. Nothing changes while an acknowledged
+        write or a client's token needs the head.
         """
         if self.head or self.client_token_since:
             return
@@ -516,6 +520,8 @@ def satisfies(
     if effective:
         applied = must_have_applied(bound, broker, covered=covered, is_local=is_local, shows_logs=shows_logs)
         required = max(required, applied)
+    if broker.node_id in bound.replaying:
+        required = max(required, bound.visible)
     return required == UNKNOWN_OFFSET or (covered and broker.effective >= required)
 
 

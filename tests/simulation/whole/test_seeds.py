@@ -36,6 +36,7 @@ ONCE_FAILED |= {"ACL written as a long outage ends": 846000298}
 ONCE_FAILED |= {"pipelined reads at a late broker": 1200000144, "SCRAM at a late broker": 1200000433}
 ONCE_FAILED |= {"controllers return as a pinned read times out": 1920000473, "pipelines in saturation": 1920002037}
 ONCE_FAILED |= {"listed again while its former address drops packets": 1920016072}
+ONCE_FAILED |= {"late broker replays records in an outage": 1920021011}
 """Seeds that fail with release 0.8.0."""
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""

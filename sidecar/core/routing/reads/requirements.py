@@ -79,14 +79,28 @@ class Requirements:
             self.shared.update(exchange, self.join(exchange.connection).bound)
         else:
             self.shared.end(exchange.connection)
+        if exchange.bound.replaying:
+            exchange.bound.replaying = self._cluster.head_tracker.replaying
         if self._cluster.head_tracker.unavailable:
             exchange.bound.fall_back_to_highest_offset(self._cluster.highest_position)
             if self._purgatory.is_outage:
-                # Pending writes of other sessions may be merged or auto-created, and those cannot be checked.
-                if exchange.session_bound is None:
-                    self.unresolved.relax(exchange.bound)
-                exchange.bound.relax_for_outage(self._cluster.highest_position)
+                self._relax_for_outage(exchange, exchange.bound, follows)
         return exchange.bound
+
+    def _relax_for_outage(self, exchange: Exchange, bound: Bound, follows: Channel | None) -> None:
+        """Drops what only the controllers could prove, except at brokers that are still replaying the log."""
+        replaying = self._cluster.head_tracker.replaying
+        has_one_broker = exchange.is_pinned or follows is not None
+        node_id = exchange.connection.node_id if follows is None else follows.node_id
+        if has_one_broker and node_id in replaying:
+            # With a relaxed bound, the read would time out sooner, because another broker has caught up.
+            return
+        if exchange.request.effective or bound.head_effective or bound.effective != UNKNOWN_OFFSET:
+            bound.replaying = replaying
+        # Pending writes of other sessions may be merged or auto-created, and those cannot be checked.
+        if exchange.session_bound is None:
+            self.unresolved.relax(bound)
+        bound.relax_for_outage(self._cluster.highest_position)
 
     def _add_writes(self, exchange: Exchange, bound: Bound) -> None:
         """Adds the writes that are not in its session: its own creation of topics, and pending ones of others."""

@@ -132,7 +132,7 @@ class PendingWrites(DelayedOperation):
     def drop_failed(self) -> None:
         """Forgets the writes that were not acknowledged, because no head will tell whether they were committed."""
         self.writes[:] = [write for write in self.writes if not write.may_not_exist]
-        if self.expired is not None and self.expired.may_not_exist:
+        if self.expired is not None and self.expired.may_not_exist and not self.cluster.head_tracker.replaying:
             self.expired.bound.relax_for_outage(self.cluster.highest_position)
 
     def prove_soon(self, before: Seq) -> None:

@@ -157,6 +157,59 @@ def test_growing_log_is_no_outage():
     assert outage.read(meanwhile=grow) == ("send", 12)
 
 
+class OutageWithLateBroker(Outage):
+    """Broker 2 shows one record a second, and reaches the position of broker 1 after 10 s."""
+
+    def __init__(self, **consistency):
+        super().__init__(**consistency)
+        self.positions[1] = 20
+        self.head = 20
+        self.wait(2)
+        self.head = None
+
+    def replay(self, seconds):
+        self.positions[2] = min(20, 10 + int(seconds))
+
+    def replay_all(self):
+        for seconds in range(11):
+            self.replay(seconds)
+            self.wait(1)
+
+
+@pytest.mark.parametrize("api_key", [ApiKey.METADATA, ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_LOG_DIRS])
+@pytest.mark.parametrize("fail", FAILURES.values(), ids=FAILURES)
+def test_late_broker_does_not_hide_an_outage(fail, api_key):
+    outage = OutageWithLateBroker(write_barrier="none")
+    fail(outage)
+    assert outage.read(api_key, meanwhile=outage.replay) == ("send", 5)
+
+
+@pytest.mark.parametrize("api_key", [ApiKey.METADATA, ApiKey.DESCRIBE_ACLS])
+def test_read_avoids_a_broker_that_is_applying_an_acl(api_key):
+    outage = OutageWithLateBroker()
+    talk = outage.talk
+    talk.channel(1, position=20)
+    first = talk.client(2)
+    second = talk.client(2)
+    outage.create_acl(TIMED_OUT)
+    outage.replay_all()
+    assert talk.request(first, api_key)[-1].endswith("to broker 1")
+    talk.respond(talk.last[-1])
+    outage.wait(6)
+    assert outage.read(api_key, client=second) == ("send", 0)
+    assert talk.last[-1].channel is second.upstream
+
+
+def test_pinned_read_waits_until_the_replay_is_applied():
+    outage = OutageWithLateBroker(write_barrier="none")
+    outage.create_acl(TIMED_OUT)
+    client = outage.talk.client(2, identity=None)
+    ending, seconds = outage.read(ApiKey.DESCRIBE_ACLS, client=client, meanwhile=outage.replay)
+    assert ending == "send"
+    # The 5 s count from the probe that finds the last record.
+    assert 15 <= seconds <= 16
+
+
 @pytest.mark.parametrize("codes", [(ErrorCode.NONE,), (TIMED_OUT, ErrorCode.TOPIC_ALREADY_EXISTS)])
 def test_unchecked_write_blocks_throughout(codes):
     outage = Outage(write_barrier="none")
