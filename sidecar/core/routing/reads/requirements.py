@@ -79,8 +79,6 @@ class Requirements:
             self.shared.update(exchange, self.join(exchange.connection).bound)
         else:
             self.shared.end(exchange.connection)
-        if exchange.bound.replaying:
-            exchange.bound.replaying = self._cluster.head_tracker.replaying
         if self._cluster.head_tracker.unavailable:
             exchange.bound.fall_back_to_highest_offset(self._cluster.highest_position)
             if self._purgatory.is_outage:
@@ -95,7 +93,8 @@ class Requirements:
         if has_one_broker and node_id in replaying:
             # With a relaxed bound, the read would time out sooner, because another broker has caught up.
             return
-        if exchange.request.effective or bound.head_effective or bound.effective != UNKNOWN_OFFSET:
+        needs_effect = exchange.request.effective or bound.head_effective or bound.effective != UNKNOWN_OFFSET
+        if needs_effect or bound.replaying:
             bound.replaying = replaying
         # Pending writes of other sessions may be merged or auto-created, and those cannot be checked.
         if exchange.session_bound is None:

@@ -200,6 +200,20 @@ def test_read_avoids_a_broker_that_is_applying_an_acl(api_key):
     assert talk.last[-1].channel is second.upstream
 
 
+def test_returning_head_proves_no_replay():
+    outage = OutageWithLateBroker()
+    client = outage.talk.client(2)
+    outage.create_acl(TIMED_OUT)
+    outage.replay_all()
+
+    def elect(seconds):
+        outage.head = 21
+        if seconds >= 2:
+            outage.positions = {1: 21, 2: 21}
+
+    assert outage.read(ApiKey.DESCRIBE_ACLS, client=client, meanwhile=elect) == ("send", 2)
+
+
 def test_pinned_read_waits_until_the_replay_is_applied():
     outage = OutageWithLateBroker(write_barrier="none")
     outage.create_acl(TIMED_OUT)
