@@ -23,6 +23,7 @@ import socket
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
@@ -55,6 +56,28 @@ class PortState(Enum):
     REFUSES = "refuses"
 
 
+@dataclass(slots=True)
+class _UnlistedBroker:
+    """A broker that the cluster no longer lists.
+
+    Attributes:
+        silent_from_s: from when its host counts as dropping packets, unless an attempt is accepted or refused.
+    """
+
+    server: HostPort
+    silent_from_s: float = math.inf
+
+    def is_silent_at(self, server: HostPort) -> bool:
+        return server == self.server and time.monotonic() >= self.silent_from_s
+
+    async def try_address(self, address: HostPort) -> PortState | None:
+        self.silent_from_s = min(self.silent_from_s, time.monotonic() + CHECK_TIMEOUT_S)
+        state = await _try(address)
+        if state is not None:
+            self.silent_from_s = math.inf
+        return state
+
+
 class Reachability:
     """The state that the port of each broker should have.
 
@@ -76,8 +99,7 @@ class Reachability:
         self._tasks: dict[NodeId | None, asyncio.Task[None]] = {}
         self._faults: dict[NodeId | None, object] = {}
         self._accepted_s: dict[NodeId, float] = {}
-        # Since when the attempts to reach an unlisted broker have been neither accepted nor refused.
-        self._unanswered_s: dict[tuple[NodeId, HostPort], float] = {}
+        self._unlisted: dict[NodeId, _UnlistedBroker] = {}
         self._waiting: dict[NodeId, list[Callable[[], None]]] = {}
         self._queues_until_round = 1
         self._is_closed = False
@@ -111,8 +133,8 @@ class Reachability:
             # Clients are about to hear of the broker, which may have returned since the last attempt: refuse nobody.
             # If the broker's host drops packets, the port must not queue either. The kernel completes the TCP
             # handshake of a queued client, so the client's connect timeout would never fire.
-            unanswered_s = self._unanswered_s.get((node_id, self._servers[node_id]), math.inf)
-            drops_packets = time.monotonic() >= unanswered_s + CHECK_TIMEOUT_S
+            unlisted = self._unlisted.pop(node_id, None)
+            drops_packets = unlisted is not None and unlisted.is_silent_at(self._servers[node_id])
             self._states[node_id] = PortState.DROPS if drops_packets else PortState.QUEUES
             self._start(node_id, self._check(node_id))
         self._on_change()
@@ -121,8 +143,14 @@ class Reachability:
         """The cluster no longer lists a broker."""
         self._faults.pop(node_id, None)
         self._accepted_s.pop(node_id, None)
+        unlisted = _UnlistedBroker(self._servers.pop(node_id))
+        if self._states.get(node_id) is PortState.DROPS:
+            # A late broker may list this broker again before any new attempt has timed out.
+            unlisted.silent_from_s = time.monotonic()
+        if not is_bootstrap(node_id):
+            self._unlisted[node_id] = unlisted
         self._states[node_id] = PortState.REFUSES
-        self._start(node_id, self._follow_unlisted(node_id, self._servers.pop(node_id)))
+        self._start(node_id, self._follow_unlisted(node_id, unlisted))
         asyncio.get_running_loop().call_soon(self._release, node_id)
         self._on_change()
 
@@ -245,13 +273,15 @@ class Reachability:
         self._set(None, PortState.QUEUES)
         discovery.refresh()
 
-    async def _follow_unlisted(self, node_id: NodeId, server: HostPort) -> None:
+    async def _follow_unlisted(self, node_id: NodeId, unlisted: _UnlistedBroker) -> None:
         """Only the cluster can say that the broker is back: another one may have its address by now."""
         if is_bootstrap(node_id):
             return
+        server = unlisted.server
         with suppress(TimeoutError):
             async with asyncio.timeout(UNLISTED_S):
-                await self._until_unlisted_accepts(node_id, server)
+                await self._until_accepted(lambda: [server], try_address=unlisted.try_address)
+                self._unlisted.pop(node_id, None)
                 # An accepted connection does not mean that the broker is back: a load balancer accepts connections
                 # for a stopped broker, and the kernel does for a suspended one. So discovery keeps running until the
                 # cluster lists the broker, when `watch` cancels this task. Clients cannot trigger that discovery,
@@ -262,22 +292,7 @@ class Reachability:
                         return
                     self._pool.discovery.refresh()
                     await asyncio.sleep(INTERVAL_S if number < _QUICK_REFRESHES else DISCOVERY_INTERVAL_S)
-
-    async def _until_unlisted_accepts(self, node_id: NodeId, server: HostPort) -> None:
-        """Waits until an unlisted broker accepts a connection, and records unanswered attempts for `watch`."""
-        key = (node_id, server)
-
-        async def try_and_record(address: HostPort) -> PortState | None:
-            self._unanswered_s.setdefault(key, time.monotonic())
-            state = await _try(address)
-            if state is not None:
-                self._unanswered_s.pop(key, None)
-            return state
-
-        try:
-            await self._until_accepted(lambda: [server], try_address=try_and_record)
-        finally:
-            self._unanswered_s.pop(key, None)
+        self._unlisted.pop(node_id, None)
 
     async def _until_accepted(
         self,

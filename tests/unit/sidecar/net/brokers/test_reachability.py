@@ -384,6 +384,21 @@ async def test_silent_host_listed_again(network, silent_s, state):
     assert scene.ports.state(1) is state
 
 
+@pytest.mark.parametrize("unlisted_s", [None, 0.07, 0.4])
+@in_simulated_time
+async def test_silence_outlasts_changing_lists(network, unlisted_s):
+    scene = Scene(network, 1, 2)
+    network.faults[FIRST] = SILENCE
+    scene.ports.probe_timed_out(1)
+    for _ in range(3):
+        await wait(2)
+        scene.unlists(1)
+        if unlisted_s is not None:
+            await wait(unlisted_s)
+        scene.lists(1)
+        assert scene.ports.state(1) is DROPS
+
+
 @pytest.mark.parametrize("accepts", [False, True])
 @in_simulated_time
 async def test_answer_ends_the_silence(network, accepts):
