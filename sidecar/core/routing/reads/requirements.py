@@ -96,7 +96,8 @@ class Requirements:
         needs_effect = exchange.request.effective or bound.head_effective or bound.effective != UNKNOWN_OFFSET
         if needs_effect or bound.replaying:
             bound.replaying = replaying
-        # Pending writes of other sessions may be merged or auto-created, and those cannot be checked.
+        # Skip the checks if the read also awaits pending writes of other sessions. Such a write may be a merge of
+        # several writes, or a topic's auto-creation, and then has no objects to look up.
         if exchange.session_bound is None:
             self.unresolved.relax(bound)
         bound.relax_for_outage(self._cluster.highest_position)
