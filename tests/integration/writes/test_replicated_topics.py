@@ -62,6 +62,8 @@ def direct(kafka, topic_name):
     """Deletes the test's topics at the end, because their logs would slow the shared cluster."""
     at = Access(kafka.sasl_brokers, kafka.lagging_broker, partitions=PARTITIONS)
     late_group(at)
+    # On a new cluster, that call has created the offsets topic, and the coordinators still lack their logs.
+    kafka.wait_caught_up(effective=True)
     yield at
     admin = at.admin()
     if names := [name for name in admin.list_topics(timeout=TIMEOUT_S).topics if name.startswith(topic_name)]:
