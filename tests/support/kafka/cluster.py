@@ -82,7 +82,8 @@ class KafkaCluster:
         controller_ids = range(first_controller_id, first_controller_id + controllers)
         broker_ids = range(1, brokers + 1)
         self.lagging_broker = broker_ids[-1]
-        self._scratch = tempfile.TemporaryDirectory(prefix="tidegate-kafka-", ignore_cleanup_errors=True)
+        parent = os.environ.get("TIDEGATE_KAFKA_TMPDIR") or None
+        self._scratch = tempfile.TemporaryDirectory(prefix="tidegate-kafka-", dir=parent, ignore_cleanup_errors=True)
         self._folder = Path(self._scratch.name)
         self.authority = Authority(self._folder)
         ports = iter(free_ports(2 * controllers + 4 * brokers))
