@@ -304,6 +304,17 @@ def test_final_wait_ends_with_the_election():
     assert not outage.talk.core.gate.purgatory.of_kind(FinalWait)
 
 
+def test_final_wait_outlasts_a_replay():
+    outage = OutageWithLateBroker(write_barrier="on_use")
+    purgatory = outage.talk.core.gate.purgatory
+    outage.create_acl(TIMED_OUT)
+    outage.talk(ProgramEnded())
+    outage.replay_all()
+    assert purgatory.of_kind(FinalWait)
+    outage.wait(6)
+    assert not purgatory.of_kind(FinalWait)
+
+
 @pytest.mark.parametrize("level", ["session", "linearizable"])
 def test_read_waits_through_an_election(level):
     outage = Outage(write_barrier="none", level=level)
