@@ -113,7 +113,9 @@ class Scene:
         }
         assert sum(parts.values()) == pytest.approx(total(counters.request_seconds) + passed, abs=1e-5)
         assert parts["sidecar"] < REST_STEPS
-        return {part: int(steps) for part, steps in parts.items() if steps >= 1}
+        # The difference of two clock readings may be a rounding error short of a whole step.
+        whole_steps = {part: int(round(steps, 6)) for part, steps in parts.items()}
+        return {part: steps for part, steps in whole_steps.items() if steps >= 1}
 
 
 @contextlib.asynccontextmanager
