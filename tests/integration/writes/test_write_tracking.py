@@ -129,14 +129,18 @@ def test_describe_acls_is_not_held(sidecar, admin, topic_name):
     def describe():
         return admin.describe_acls(AclBindingFilter(*fields)).result(TIMEOUT_S)
 
+    def required_holds():
+        # A read that could be sent may wait for a quicker broker. A broker that has just started is often slow.
+        return metrics.holds(api="DescribeAcls") - metrics.holds(api="DescribeAcls", why="slow broker")
+
     # The first read of a session waits for the head.
     describe()
-    holds_before = metrics.holds(api="DescribeAcls")
+    holds_before = required_holds()
     wait_for(admin.create_topics([NewTopic(topic_name, 1)]))
     assert describe() == []
     wait_for(admin.create_acls([AclBinding(*fields)]))
     assert describe() == [AclBinding(*fields)]
-    assert metrics.holds(api="DescribeAcls") == holds_before, [row["text"] for row in metrics.rows("/recent")]
+    assert required_holds() == holds_before, [row["text"] for row in metrics.rows("/recent")]
 
 
 def test_reads_among_queued_writes(cluster, one_broker, sidecar, admin, topic_name):
