@@ -29,7 +29,7 @@ from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import UpstreamOwner
 from tidegate.sidecar.net.relay import Relay
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim
-from tidegate.sidecar.net.tcp import enable_keepalive
+from tidegate.sidecar.net.tcp import enable_keepalive, reset
 from tidegate.sidecar.net.tls import take_unread, was_reset
 
 log = logging.getLogger("tidegate.upstream")
@@ -107,6 +107,8 @@ class Upstream(asyncio.Protocol):
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
         self._cause = "ours"
+        # Whether the client has left with further requests behind an unanswered one; see `data_received`.
+        self._has_abandoned_requests = False
 
         # What the end means for the client. A reset is passed on as a reset. Requests that had not reached the broker
         # are reported as dropped; `_is_settled` says that nothing is left to report.
@@ -138,6 +140,8 @@ class Upstream(asyncio.Protocol):
     def close(self) -> None:
         """Closes the connection once written data is sent. A connection that is still opening sends that data too."""
         delivers = not self._side.ended and self._client.relies_on_delivery
+        if delivers and self._relay.has_responded and not self.sent_acks_zero:
+            self._has_abandoned_requests |= self._client.connection.in_flight > 1
         if self._is_lent or (self._transport is None and self._side.unsent_bytes):
             self._finishing = True
             self._hurry_setup()
@@ -169,6 +173,8 @@ class Upstream(asyncio.Protocol):
         if self._watch is not None:
             self._watch.cancel()
         if not transport.is_closing():
+            # uvloop has cached the relay's method as `data_received`.
+            transport.set_protocol(self)
             # A broker whose responses are not read would stop reading.
             transport.resume_reading()
         self._watch = closing.SendWatch(transport, self._stalled, partial(self._delivered, transport))
@@ -177,6 +183,9 @@ class Upstream(asyncio.Protocol):
         # What is sent from now on, a FIN or the close_notify of TLS, must not count as the client's requests.
         self._is_settled = True
         transport.close()
+        if self._has_abandoned_requests and transport.get_extra_info("ssl_object") is not None:
+            # TLS would discard responses until the broker closes too, so the broker would go on with the requests.
+            transport.abort()
 
     @property
     def undelivered_bytes(self) -> int:
@@ -475,6 +484,21 @@ class Upstream(asyncio.Protocol):
         address = resolved_address_of(transport)
         driver.handle(UpstreamOpened(self._client.connection, driver.next_channel_id(), address))
         self._client.update_reading()
+
+    def data_received(self, data: bytes) -> None:
+        """Resets the connection at a response for a client that has left, as the client's own kernel would.
+
+        A producer that has timed out repeats its unanswered requests on a new connection, so each request that the
+        broker still got here would be a duplicate. Records with `acks=0` are never repeated, and are all delivered.
+
+        Until `_end`, the relay's method replaces this one.
+        """
+        is_delivering = self in self._driver.deliveries and not self._is_settled
+        if self._transport is None or not is_delivering or self.sent_acks_zero:
+            return
+        self._driver.deliveries.remove(self)
+        self._is_settled = True
+        reset(self._transport)
 
     def eof_received(self) -> None:
         """Records what only the open socket can tell, and lets the transport close."""

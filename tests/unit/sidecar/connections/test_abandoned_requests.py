@@ -1,0 +1,68 @@
+"""A broker soon learns that a client has left with unanswered requests, which that client repeats elsewhere."""
+
+import asyncio
+import socket
+
+import pytest
+
+from tests.support.waiting import until
+from tests.unit.sidecar.connections.delivery import produce, scene
+from tests.unit.sidecar.net.traffic import request
+from tidegate.codec.api_keys import ApiKey
+
+pytestmark = pytest.mark.ci
+
+REQUESTS = 100
+
+
+def acknowledged(size):
+    return request(ApiKey.PRODUCE, 9, {"acks": 1, "topic_data": [{"partition_data": [{"records": bytes(size)}]}]})
+
+
+def respond_slowly(at):
+    """Returns the acks of each request that the broker takes. Like Kafka, the broker stops when a write has failed."""
+    taken = []
+
+    async def take(ask):
+        at.number = ask.connection
+        transport = at.broker._writers[ask.connection].transport
+        if transport.is_closing():
+            return None
+        transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 102_400)
+        taken.append(ask.body["acks"])
+        await at.reads.wait()
+        await asyncio.sleep(0.005)
+        return {} if ask.body["acks"] else None
+
+    at.broker.handlers[ApiKey.PRODUCE] = take
+    return taken
+
+
+async def leave(at, requests):
+    """A client closes before its first response, once the sidecar has read its requests."""
+    driver = at.sidecar.app.driver
+    at.reads.clear()
+    with await asyncio.to_thread(at.connect) as client:
+        expected_bytes = driver.counters.client_bytes_in + len(requests)
+        await asyncio.to_thread(client.sendall, requests)
+        await until(lambda: driver.counters.client_bytes_in >= expected_bytes)
+    at.reads.set()
+    await until(lambda: at.number is not None and at.number not in at.broker._writers)
+    await until(lambda: not (driver.clients or driver.deliveries))
+    assert not driver.counters.dropped_bytes
+
+
+@pytest.mark.parametrize("tls", ["", "broker", "listener"])
+async def test_backlog_is_discarded(tmp_path, tls):
+    async with scene(tmp_path, tls) as at:
+        taken = respond_slowly(at)
+        await leave(at, acknowledged(15_000) * REQUESTS)
+        assert 0 < len(taken) < 10
+
+
+@pytest.mark.parametrize("tls", ["", "listener"])
+async def test_response_does_not_discard_acks_zero(tmp_path, tls):
+    async with scene(tmp_path, tls) as at:
+        taken = respond_slowly(at)
+        await leave(at, acknowledged(10) * 5 + produce(0, 15_000) * REQUESTS)
+        assert taken.count(0) == REQUESTS
