@@ -107,7 +107,7 @@ class Upstream(asyncio.Protocol):
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
         self._cause = "ours"
-        # Whether the client has left with further requests behind an unanswered one; see `data_received`.
+        # Noted at the close, because a removed client no longer knows its requests.
         self._has_abandoned_requests = False
 
         # What the end means for the client. A reset is passed on as a reset. Requests that had not reached the broker
@@ -140,8 +140,8 @@ class Upstream(asyncio.Protocol):
     def close(self) -> None:
         """Closes the connection once written data is sent. A connection that is still opening sends that data too."""
         delivers = not self._side.ended and self._client.relies_on_delivery
-        if delivers and self._relay.has_responded and not self.sent_acks_zero:
-            self._has_abandoned_requests |= self._client.connection.in_flight > 1
+        if delivers and self._client.has_abandoned_requests:
+            self._has_abandoned_requests = True
         if self._is_lent or (self._transport is None and self._side.unsent_bytes):
             self._finishing = True
             self._hurry_setup()

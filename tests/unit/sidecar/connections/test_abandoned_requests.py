@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import ssl
 
 import pytest
 
@@ -66,3 +67,18 @@ async def test_response_does_not_discard_acks_zero(tmp_path, tls):
         taken = respond_slowly(at)
         await leave(at, acknowledged(10) * 5 + produce(0, 15_000) * REQUESTS)
         assert taken.count(0) == REQUESTS
+
+
+@pytest.mark.parametrize("tls", ["", "listener"])
+async def test_requests_above_limit_are_discarded(tmp_path, tls):
+    async with scene(tmp_path, tls, limits={"in_flight_per_connection": 20, "drain_timeout_ms": 0}) as at:
+        taken = respond_slowly(at)
+        with await asyncio.to_thread(at.connect) as client:
+            # The event loop is blocked meanwhile, and reads the requests together with the close of TLS.
+            client.sendall(acknowledged(10) * REQUESTS)
+            if tls:
+                client.setblocking(False)
+                with pytest.raises(ssl.SSLWantReadError):
+                    client.unwrap()
+        await until(lambda: taken and at.number not in at.broker._writers)
+        assert len(taken) < 10

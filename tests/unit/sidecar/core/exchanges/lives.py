@@ -1,9 +1,10 @@
 """Every life that a small connection can have under a table, and the invariants that all of them must keep.
 
-The client has one request in flight at first, or none, and writes one more. It, its broker and the sidecar may do
+The client has up to three requests in flight at first, and writes one more. It, its broker and the sidecar may do
 anything at any time. The invariants:
 
     input       what was handed over is delivered, or else logged and counted as dropped
+    duplicates  nothing more is forwarded for a client that has abandoned two requests at its broker
     responses   a response that has arrived is delivered
     changes     a close that we choose waits for the broker's response to each change
     ending      the client meets the ending that its broker gave: a close or a reset
@@ -61,6 +62,7 @@ class World(NamedTuple):
     is_half_read = is_revoked = holds_write = False
     awaits_change = property(lambda it: it.sends_changes and it.in_flight and it.can_forward and not it.has_left)
     has_waiting_input = property(lambda it: it.request == "waiting")
+    has_abandoned_requests = property(lambda it: it.has_ended and it.in_flight > 1 and not it.sent_acks_zero)
     has_begun = property(lambda it: it.request in ("waiting", "forwarded"))
     is_idle = property(lambda it: not it.in_flight and not it.has_waiting_input)
     needs_no_response = is_failed_read_next = property(lambda it: not it.in_flight)
@@ -77,6 +79,7 @@ def explore(table):
         for client in (*clients, (Software.OTHER, False, True, False))
         for in_flight, has_responded in ((1, False), (1, True))
     )
+    todo.append(World(Software.OTHER, False, False, True, in_flight=3, has_responded=True))
     seen, used = set(todo), set()
     while todo:
         world = todo.popleft()
@@ -167,8 +170,10 @@ def _check(before, event, it):
     if it.state is State.CLOSED:
         _require(it.is_counted == (it.sent_acks_zero and it.has_input), "input", "dropped is not counted", it)
     if before.state in RELAYING and it.state not in RELAYING and it.has_input:
-        is_handed_over = it.sent_acks_zero or it.has_left
+        is_handed_over = it.sent_acks_zero or (it.has_left and not it.has_abandoned_requests)
         _require(not is_handed_over or it.gave_up or not it.can_forward, "input", "it could be delivered", it)
+    if it.state is State.FORWARDING and event is Event.PROGRESS and before.state is State.FORWARDING:
+        _require(not it.has_abandoned_requests, "duplicates", "the client repeats the waiting request elsewhere", it)
     if it.origin is Event.DRAIN and before.state in RESPONDING and it.state not in RESPONDING:
         _require(not it.in_flight or event is Event.TIMEOUT, "responses", "a drain does not wait for one", it)
     if before.awaits_change and before.state in RESPONDING and it.state not in RESPONDING:

@@ -15,6 +15,7 @@ from tidegate.sidecar.core.exchanges.lifecycle import (
     Action,
     Event,
     Facts,
+    Rule,
     State,
     Table,
     ends_by_reset,
@@ -55,6 +56,10 @@ MUTATIONS = {
     "delivered input is counted": (
         "input",
         changed(State.OPEN, Event.DISMISSED, State.HALF_CLOSED, actions=(Action.REPORT_DROPPED,)),
+    ),
+    "abandoned requests are forwarded": (
+        "duplicates",
+        [Rule((State.FORWARDING,), (Event.PROGRESS,), None, when=lambda it: it.has_waiting_input), *RULES],
     ),
     "the last response is not waited for": ("responses", changed(State.FLUSHING, Event.PROGRESS, None, when=None)),
     "a drain does not wait": ("responses", changed(State.DRAINING, Event.PROGRESS, None, when=None)),
