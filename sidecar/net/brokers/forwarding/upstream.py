@@ -107,7 +107,7 @@ class Upstream(asyncio.Protocol):
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
         self._cause = "ours"
-        # Noted at the close, because a removed client no longer knows its requests.
+        # A copy of `Client.has_abandoned_requests`, because the requests in flight are forgotten after `close`.
         self._has_abandoned_requests = False
 
         # What the end means for the client. A reset is passed on as a reset. Requests that had not reached the broker
