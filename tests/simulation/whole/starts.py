@@ -32,6 +32,8 @@ class Start:
         leader_id: the only replica of its topic.
         mechanism: of its login; None if the cluster has no logins.
         moves_to: the broker for which it leaves the bootstrap server, as librdkafka does; None if it stays, like Java.
+        must_move: set for a direct twin once the sidecar's producer has moved. The broker may be fenced between the
+            two producers' Metadata responses, and only the faster producer would then meet that broker.
         arrived_s: when the record was acknowledged; infinite if the producer has given up.
         setbacks: the time and the description of each failed attempt.
         twin: the same producer without the sidecar, started at the same time.
@@ -43,6 +45,7 @@ class Start:
     mechanism: str | None
     connect_timeout_s: float
     moves_to: int | None = None
+    must_move: bool = False
     started_s: float = field(default_factory=elapsed_s)
     arrived_s: float = math.inf
     setbacks: list = field(default_factory=list)
@@ -85,6 +88,7 @@ class Producer:
         self._server = next(self._servers)
         self._connections = {}
         self._has_moved = False
+        self._fenced_at_start = world.cluster.fenced_anywhere()
 
     async def run(self):
         try:
@@ -116,7 +120,10 @@ class Producer:
             raise
         brokers = {each["node_id"]: (each["host"], each["port"]) for each in response["brokers"]}
         self._servers = itertools.cycle([*self._shuffled(brokers.values()), *self._bootstrap])
-        if not self._has_moved and self._start.moves_to in brokers:
+        moves_to = self._start.moves_to
+        if not self._has_moved and self._start.must_move:
+            brokers.setdefault(moves_to, self._world.addresses[DIRECT][moves_to])
+        if not self._has_moved and moves_to in brokers:
             self._move(brokers)
             return await self._find_leader()
         leaders = [partition["leader_id"] for partition in response["topics"][0]["partitions"]]
@@ -127,6 +134,9 @@ class Producer:
     def _move(self, brokers):
         self._connections.pop(self._server).close()
         self._has_moved = True
+        # The twin does not follow a list that was already stale at the start, because that would hide a harm.
+        if self._start.twin is not None and self._start.moves_to not in self._fenced_at_start:
+            self._start.twin.must_move = True
         in_turn = sorted(brokers, key=lambda node_id: (node_id < self._start.moves_to, node_id))
         self._servers = itertools.cycle([*(brokers[node_id] for node_id in in_turn), *self._bootstrap])
         self._server = next(self._servers)

@@ -63,6 +63,10 @@ def test_silent_connection_noticed_in_an_outage():
     assert World(1920013000).run().violations == []
 
 
+def test_broker_fenced_between_the_twins():
+    assert World(1620394892).run().violations == []
+
+
 def test_two_silences_in_one_start():
     assert World(1920014104).run().violations == []
 
