@@ -486,7 +486,7 @@ class Upstream(asyncio.Protocol):
         self._client.update_reading()
 
     def data_received(self, data: bytes) -> None:
-        """Resets the connection at a response for a client that has left, as the client's own kernel would.
+        """Resets the connection at a response for a producer that has left, as the producer's own kernel would.
 
         A producer that has timed out repeats its unanswered requests on a new connection, so each request that the
         broker still got here would be a duplicate. Records with `acks=0` are never repeated, and are all delivered.
@@ -494,7 +494,7 @@ class Upstream(asyncio.Protocol):
         Until `_end`, the relay's method replaces this one.
         """
         is_delivering = self in self._driver.deliveries and not self._is_settled
-        if self._transport is None or not is_delivering or self.sent_acks_zero:
+        if self._transport is None or not is_delivering or not self._client.repeats_records:
             return
         self._driver.deliveries.remove(self)
         self._is_settled = True

@@ -1,4 +1,4 @@
-"""A broker soon learns that a client has left with unanswered requests, which that client repeats elsewhere."""
+"""A broker soon learns that a producer has left with unanswered requests, which that producer repeats elsewhere."""
 
 import asyncio
 import socket
@@ -10,6 +10,7 @@ from tests.support.waiting import until
 from tests.unit.sidecar.connections.delivery import produce, scene
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.frames import SIZE_BYTES, frame
 
 pytestmark = pytest.mark.ci
 
@@ -20,7 +21,7 @@ def acknowledged(size):
     return request(ApiKey.PRODUCE, 9, {"acks": 1, "topic_data": [{"partition_data": [{"records": bytes(size)}]}]})
 
 
-def respond_slowly(at):
+def respond_slowly(at, api_key=ApiKey.PRODUCE):
     """Returns the acks of each request that the broker takes. Like Kafka, the broker stops when a write has failed."""
     taken = []
 
@@ -30,12 +31,16 @@ def respond_slowly(at):
         if transport.is_closing():
             return None
         transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 102_400)
-        taken.append(ask.body["acks"])
+        acks = ask.body["acks"] if api_key == ApiKey.PRODUCE else None
+        taken.append(acks)
         await at.reads.wait()
         await asyncio.sleep(0.005)
-        return {} if ask.body["acks"] else None
+        if api_key != ApiKey.PRODUCE:
+            correlation_id = ask.payload[4:8]
+            await ask.send(frame(correlation_id + bytes(8)))
+        return {} if acks else None
 
-    at.broker.handlers[ApiKey.PRODUCE] = take
+    at.broker.handlers[api_key] = take
     return taken
 
 
@@ -82,3 +87,14 @@ async def test_requests_above_limit_are_discarded(tmp_path, tls):
                     client.unwrap()
         await until(lambda: taken and at.number not in at.broker._writers)
         assert len(taken) < 10
+
+
+@pytest.mark.parametrize("tls", ["", "broker", "listener"])
+async def test_commits_are_delivered(tmp_path, tls):
+    async with scene(tmp_path, tls) as at:
+        taken = respond_slowly(at, ApiKey.OFFSET_COMMIT)
+        # Neither the sidecar nor the fake broker decodes the body of an OffsetCommit.
+        header = request(ApiKey.OFFSET_COMMIT, 7)[SIZE_BYTES:]
+        await leave(at, frame(header + bytes(15_000)) * REQUESTS)
+        # The broker stops at a failed write after the close, so the requests in its socket's buffer may be lost.
+        assert len(taken) > REQUESTS / 2
