@@ -119,6 +119,7 @@ class Client:
         self._world = world
         self._route = route
         self._client_id = client_id(route, name)
+        self.round_trips = 0
         self._correlation_ids = itertools.count()
         self._reader = self._writer = None
 
@@ -156,6 +157,7 @@ class Client:
     async def ask(self, *requests):
         for sent in [self.send(each) for each in requests]:
             response = await self.receive(*sent)
+        self.round_trips += 1
         return response
 
     def send(self, asked):
@@ -173,6 +175,7 @@ class Client:
     async def open(self, address, connect_timeout_s=None):
         async with asyncio.timeout(connect_timeout_s):
             self._reader, self._writer = await asyncio.open_connection(*address)
+        self.round_trips += 1
         await self.ask(_VERSIONS)
         if self._world.cluster.has_logins and self._mechanism is not None:
             await log_in(self.ask, self._mechanism)

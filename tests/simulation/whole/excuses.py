@@ -28,9 +28,11 @@ def allowed_s(world, start):
     return sum(excuse(world, start, min(start.arrived_s, start.gives_up_s)) for excuse in EXCUSES)
 
 
-def _any_start(world, _start, _until_s):
+def _any_start(world, start, _until_s):
     """A client that can start directly can start through the sidecar, at most 2 s later."""
-    return EXTRA_S + world.noise_s
+    # The simulated network is as slow between a client and its sidecar as to a broker. Real loopback is not.
+    loopback_s = start.round_trips * 2 * world.weather.latency_s
+    return EXTRA_S + max(world.noise_s, loopback_s)
 
 
 def _own_broker_is_behind(world, start, until_s):
@@ -121,15 +123,6 @@ def _port_opens_after_dns(world, start, until_s):
     return 0
 
 
-def _connections_are_lost_again(world, start, until_s):
-    """Each further loss can delay a start by about a second
-
-    The first loss gets no excuse. Nor do losses before the start, because their probe timeouts can run together.
-    """
-    further = world.cluster.silences_noticed(start.started_s, until_s)[1:]
-    return sum(PROBE_TIMEOUT_S for period in further if period.since_s > start.started_s)
-
-
 EXCUSES = (
     _any_start,
     _own_broker_is_behind,
@@ -139,7 +132,6 @@ EXCUSES = (
     _brokers_are_slow,
     _name_has_moved,
     _port_opens_after_dns,
-    _connections_are_lost_again,
 )
 
 

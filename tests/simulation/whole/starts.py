@@ -35,6 +35,7 @@ class Start:
         must_move: set for a direct twin once the sidecar's producer has moved. The broker may be fenced between the
             two producers' Metadata responses, and only the faster producer would then meet that broker.
         arrived_s: when the record was acknowledged; infinite if the producer has given up.
+        round_trips: how many connects and responses the producer has awaited one after the other.
         setbacks: the time and the description of each failed attempt.
         twin: the same producer without the sidecar, started at the same time.
     """
@@ -48,6 +49,7 @@ class Start:
     must_move: bool = False
     started_s: float = field(default_factory=elapsed_s)
     arrived_s: float = math.inf
+    round_trips: int = 0
     setbacks: list = field(default_factory=list)
     twin: "Start | None" = None
 
@@ -153,6 +155,7 @@ class Producer:
         if is_new:
             self._connections[address] = Client(self._world, start.route, start.name, None, start.mechanism)
         connection = self._connections[address]
+        round_trips_before = connection.round_trips
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 if is_new:
@@ -161,6 +164,8 @@ class Producer:
         except (OSError, EOFError, LoginFailed) as error:
             self._connections.pop(address).close()
             raise Setback(f"{type(error).__name__} from {address[0]}:{address[1]}") from error
+        finally:
+            start.round_trips += connection.round_trips - round_trips_before
 
     def _shuffled(self, servers):
         return self._dice.sample(list(servers), len(servers))

@@ -67,6 +67,10 @@ def test_broker_fenced_between_the_twins():
     assert World(1620394892).run().violations == []
 
 
+def test_silence_with_slow_loopback():
+    assert World(1742402320).run().violations == []
+
+
 def test_two_silences_in_one_start():
     assert World(1920014104).run().violations == []
 
