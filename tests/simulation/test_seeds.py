@@ -162,6 +162,10 @@ def test_rare_orders_in_outages(seed):
     World(seed, **OUTAGE).run()
 
 
+def test_session_evicted_while_a_read_is_held():
+    World(2027115677).run()
+
+
 def test_session_evicted_in_an_outage():
     World(2893, **OUTAGE_AFTER_WRITE).run()
 

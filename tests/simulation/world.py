@@ -25,7 +25,7 @@ from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.sidecar.core.cluster.events import Address, ClusterDescribed
 from tidegate.sidecar.core.cluster.head import LEASE_MS
-from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Offset
+from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.probes.settings import IDLE_HEAD_MS, ProbeSettings
 from tidegate.sidecar.core.exchanges.actions import TokenRefusal
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -231,6 +231,8 @@ class World:
                 for client in self.driver.clients.values():
                     if key in client.floor:
                         client.floor[key] = client.floor[key].started_again()
+                    if client.connection.session_name == name:
+                        _forget_effects_of_held_reads(client.expected)
         self._sessions.update(sessions)
 
     def _may_be_evicted(self, session_name: str) -> bool:
@@ -475,3 +477,10 @@ class World:
 
     def address(self, node_id: int) -> Address:
         return Address(NodeId(node_id), "broker.example", self.nodes[node_id].address)
+
+
+def _forget_effects_of_held_reads(notes):
+    """A held read may capture its bound again, for example after a login, and then finds the new session."""
+    for note in notes:
+        if note.captured and note.state == "waiting":
+            note.seen = replace(note.seen, effective=UNKNOWN_OFFSET)
