@@ -107,7 +107,8 @@ class Upstream(asyncio.Protocol):
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
         self._cause = "ours"
-        # A copy of `Client.has_abandoned_requests`, because the requests in flight are forgotten after `close`.
+        # Copies of the client's properties, because the requests in flight are forgotten after `close`.
+        self._repeats_records = False
         self._has_abandoned_requests = False
 
         # What the end means for the client. A reset is passed on as a reset. Requests that had not reached the broker
@@ -140,8 +141,9 @@ class Upstream(asyncio.Protocol):
     def close(self) -> None:
         """Closes the connection once written data is sent. A connection that is still opening sends that data too."""
         delivers = not self._side.ended and self._client.relies_on_delivery
-        if delivers and self._client.has_abandoned_requests:
-            self._has_abandoned_requests = True
+        if delivers:
+            self._repeats_records |= self._client.repeats_records
+            self._has_abandoned_requests |= self._client.has_abandoned_requests
         if self._is_lent or (self._transport is None and self._side.unsent_bytes):
             self._finishing = True
             self._hurry_setup()
@@ -494,7 +496,7 @@ class Upstream(asyncio.Protocol):
         Until `_end`, the relay's method replaces this one.
         """
         is_delivering = self in self._driver.deliveries and not self._is_settled
-        if self._transport is None or not is_delivering or not self._client.repeats_records:
+        if self._transport is None or not is_delivering or not self._repeats_records:
             return
         self._driver.deliveries.remove(self)
         self._is_settled = True

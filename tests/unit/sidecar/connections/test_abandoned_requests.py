@@ -44,11 +44,14 @@ def respond_slowly(at, api_key=ApiKey.PRODUCE):
     return taken
 
 
-async def leave(at, requests):
-    """A client closes before its first response, once the sidecar has read its requests."""
+async def leave(at, requests, *, after_flush=False):
+    """A client closes once the sidecar has read `requests`, before any response to these requests."""
     driver = at.sidecar.app.driver
-    at.reads.clear()
     with await asyncio.to_thread(at.connect) as client:
+        if after_flush:
+            await asyncio.to_thread(client.sendall, acknowledged(10))
+            assert await asyncio.to_thread(client.recv, 4096)
+        at.reads.clear()
         expected_bytes = driver.counters.client_bytes_in + len(requests)
         await asyncio.to_thread(client.sendall, requests)
         await until(lambda: driver.counters.client_bytes_in >= expected_bytes)
@@ -59,10 +62,11 @@ async def leave(at, requests):
 
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
-async def test_backlog_is_discarded(tmp_path, tls):
+@pytest.mark.parametrize("after_flush", [False, True])
+async def test_backlog_is_discarded(tmp_path, tls, after_flush):
     async with scene(tmp_path, tls) as at:
         taken = respond_slowly(at)
-        await leave(at, acknowledged(15_000) * REQUESTS)
+        await leave(at, acknowledged(15_000) * REQUESTS, after_flush=after_flush)
         assert 0 < len(taken) < 10
 
 
@@ -90,11 +94,13 @@ async def test_requests_above_limit_are_discarded(tmp_path, tls):
 
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
-async def test_commits_are_delivered(tmp_path, tls):
+@pytest.mark.parametrize("after_flush", [False, True])
+async def test_commits_are_delivered(tmp_path, tls, after_flush):
     async with scene(tmp_path, tls) as at:
+        respond_slowly(at)
         taken = respond_slowly(at, ApiKey.OFFSET_COMMIT)
         # Neither the sidecar nor the fake broker decodes the body of an OffsetCommit.
         header = request(ApiKey.OFFSET_COMMIT, 7)[SIZE_BYTES:]
-        await leave(at, frame(header + bytes(15_000)) * REQUESTS)
+        await leave(at, frame(header + bytes(15_000)) * REQUESTS, after_flush=after_flush)
         # The broker stops at a failed write after the close, so the requests in its socket's buffer may be lost.
         assert len(taken) > REQUESTS / 2
