@@ -156,6 +156,7 @@ class Driver:
             if not isinstance(action, (Decided, Deliver)):
                 world.trace.add(now_ms, seq, "action", action)
             self._carry_out(action, seq)
+        self._note_undecided_captures()
         if world.log_replaced:
             world.check_log_replaced()
         world.forget_effects()
@@ -348,27 +349,42 @@ class Driver:
 
     def _decided(self, exchange: Exchange, decision: str, seq: Seq) -> None:
         note = note_of(exchange)
+        is_first = not note.decision
         note.decision = decision
         freshness_invariants.note_missing_head(self, note)
         if decision == "unproven":
             reads_give_up_for_a_reason(self, note)
         self.world.counts[f"decided {decision}"] += 1
         self.world.counts["without head"] += note.without_head
-        if exchange.kind is Kind.READ and not note.captured:
-            note.captured = True
-            for earlier in note.client.expected:
-                if earlier.answered and earlier.session is None:
-                    earlier.session = exchange.connection.session
-            self.world.forget_effects()
-            note.seen = self.world.seen(exchange.connection.session_name)
-            note.seen_if_routed = None
-            is_saturated = self.core.gate.channels.saturation.holds(self.clock.now_ms)
-            if (exchange.is_pinned or is_saturated) and note.seen_on_arrival is not None:
-                note.seen_if_routed = note.seen.limited_to(note.seen_on_arrival.merged(note.seen_upstream))
-                note.seen = note.seen.limited_to(note.seen_on_arrival)
+        if exchange.kind is Kind.READ and (is_first or not note.captured):
+            if not note.captured:
+                self._note_capture(exchange)
             freshness_invariants.a_captured_bound_covers_what_was_seen(self, exchange, note, seq)
         if decision == "route" and note.seen_if_routed is not None:
             note.seen = note.seen_if_routed
+
+    def _note_undecided_captures(self) -> None:
+        """A read that finds the purgatory full may stay queued with its bound, and gets its decision later."""
+        for connection in self.clients:
+            for exchange in connection.queued:
+                note = note_of(exchange)
+                if exchange.bound is not None and not (note.decision or note.captured):
+                    self._note_capture(exchange)
+
+    def _note_capture(self, exchange: Exchange) -> None:
+        """Records what the session has seen by the time at which a read captures its bound."""
+        note = note_of(exchange)
+        note.captured = True
+        for earlier in note.client.expected:
+            if earlier.answered and earlier.session is None:
+                earlier.session = exchange.connection.session
+        self.world.forget_effects()
+        note.seen = self.world.seen(exchange.connection.session_name)
+        note.seen_if_routed = None
+        is_saturated = self.core.gate.channels.saturation.holds(self.clock.now_ms)
+        if (exchange.is_pinned or is_saturated) and note.seen_on_arrival is not None:
+            note.seen_if_routed = note.seen.limited_to(note.seen_on_arrival.merged(note.seen_upstream))
+            note.seen = note.seen.limited_to(note.seen_on_arrival)
 
     def _send(self, exchange: Exchange, channel_id: int, *, read_only: bool) -> None:
         note, world = note_of(exchange), self.world

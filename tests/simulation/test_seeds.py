@@ -166,6 +166,10 @@ def test_session_evicted_while_a_read_is_held():
     World(2027115677).run()
 
 
+def test_write_acknowledged_while_a_read_has_no_room():
+    World(2027243749).run()
+
+
 def test_session_evicted_in_an_outage():
     World(2893, **OUTAGE_AFTER_WRITE).run()
 
