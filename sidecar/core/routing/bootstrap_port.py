@@ -77,6 +77,9 @@ class BootstrapPort:
         # When the waiting client was last told to wait. After a long gap, that client has left.
         self._told_to_wait_ms = -inf
         self._admitted_ms = -inf
+        # When the latest admitted client arrived. The next client may arrive before the admitted client has a broker,
+        # and as of that later arrival every broker may look as silent as a broker that hangs.
+        self._admitted_arrival_ms = -inf
 
     def must_wait(self, now_ms: float) -> bool:
         """Returns whether the next client has to wait for a probe. The next `Tick` sends the probes."""
@@ -96,19 +99,21 @@ class BootstrapPort:
             if self._awaits_one_of(equals, now_ms):
                 self._told_to_wait_ms = now_ms
                 return True
-            if not all(map(self._is_silent, equals)):
+            if not all(self._is_silent(node_id, self._arrived_ms) for node_id in equals):
                 break
         self._told_to_wait_ms = -inf
         self._admitted_ms = now_ms
+        self._admitted_arrival_ms = self._arrived_ms
         return False
 
     def next_broker(self) -> NodeId | None:
         """Returns the broker for a client that was admitted, and ends that broker's turn; None if no broker is live."""
         conditions = self._conditions(self._admitted_ms)
+        arrived_ms = self._admitted_arrival_ms
 
         def rank(node_id: NodeId) -> tuple[bool, Condition, bool, tuple[int, NodeId]]:
-            has_responded = self._has_just_responded(node_id)
-            return self._is_silent(node_id), conditions[node_id], not has_responded, self._place(node_id)
+            has_responded = self._has_just_responded(node_id, arrived_ms)
+            return self._is_silent(node_id, arrived_ms), conditions[node_id], not has_responded, self._place(node_id)
 
         node_id = min(self._cluster.roster.live, key=rank, default=None)
         if node_id is not None:
@@ -131,7 +136,7 @@ class BootstrapPort:
         awaited = 0
         late = 0
         for node_id in filter(self._can_be_probed, in_turn):
-            if self._has_just_responded(node_id):
+            if self._has_just_responded(node_id, self._arrived_ms):
                 return awaited > 0 and not is_crowd
             # Each late broker is replaced by several, so that a whole zone of silent brokers takes few rounds.
             if awaited > 2 * late:
@@ -189,14 +194,14 @@ class BootstrapPort:
         cluster = self._cluster
         return cluster.view.brokers[node_id].responds and node_id not in cluster.obstacles.refused_logins
 
-    def _has_just_responded(self, node_id: NodeId) -> bool:
+    def _has_just_responded(self, node_id: NodeId, arrived_ms: float) -> bool:
         probes = self._cluster.position_probes
         counts_ms = probes.usual_ms(node_id) + (SLOW_BROKER_MS if self._is_slow(node_id) else JUST_MS)
         responded_ms = self._cluster.probed_ms.get(node_id, -inf)
-        return self._arrived_ms < responded_ms + counts_ms and not probes.is_overdue(node_id)
+        return arrived_ms < responded_ms + counts_ms and not probes.is_overdue(node_id)
 
-    def _is_silent(self, node_id: NodeId) -> bool:
-        return node_id in self._asked_ms and not self._has_just_responded(node_id)
+    def _is_silent(self, node_id: NodeId, arrived_ms: float) -> bool:
+        return node_id in self._asked_ms and not self._has_just_responded(node_id, arrived_ms)
 
     def _is_late(self, node_id: NodeId, now_ms: float) -> bool:
         return now_ms >= self._asked_ms.get(node_id, inf) + self._patience_ms

@@ -28,7 +28,7 @@ def sick_broker_keeps_its_turn(monkeypatch):
 
 
 def old_response_earns_a_client(monkeypatch):
-    monkeypatch.setattr(BootstrapPort, "_has_just_responded", lambda _port, _node_id: True)
+    monkeypatch.setattr(BootstrapPort, "_has_just_responded", lambda _port, _node_id, _arrived_ms: True)
 
 
 def refused_client_gets_no_other_address(monkeypatch):

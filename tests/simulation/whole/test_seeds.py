@@ -39,6 +39,7 @@ ONCE_FAILED |= {"listed again while its former address drops packets": 192001607
 ONCE_FAILED |= {"late broker replays records in an outage": 1920021011}
 """Seeds that fail with release 0.8.0."""
 ONCE_FAILED |= {"late broker lists a fenced, silent broker again": 1920024148}
+ONCE_FAILED |= {"clients arrive together beside a hung broker": 1509392045}
 CHUNK = 2 * len(EXTENDED_FAULTS)
 """So many seeds have each fault alone, and followed by two at once."""
 CHUNKS = 20 if os.environ.get("TIDEGATE_NIGHTLY") else 1

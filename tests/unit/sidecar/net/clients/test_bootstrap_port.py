@@ -132,6 +132,23 @@ async def test_skips_broker_that_has_just_hung(network, probe, since_s):
         assert max(waited_s for _, waited_s in later) < 0.01
 
 
+@pytest.mark.parametrize("fenced", [set(), {2}], ids=["healthy", "fenced"])
+@in_simulated_time
+async def test_later_arrival_keeps_hung_broker_skipped(network, fenced):
+    async with simulated(network, broker_count=3) as sidecar:
+        sidecar.cluster.fenced = fenced
+        for broker in sidecar.brokers.values():
+            delay(broker, ApiKey.API_VERSIONS, 0.04)
+        await wait(400)
+        hang(network, sidecar.brokers[1])
+        await admitted(sidecar)
+        # The next client arrives during the admitted client's TLS handshake.
+        await wait(0.15)
+        assert sidecar.app.driver.bootstrap_must_wait()
+        client = await sidecar.connect(None, first=None)
+        assert client.accepted().connection.node_id == (3 if fenced else 2)
+
+
 @in_simulated_time
 async def test_passes_many_silent_brokers_quickly(network):
     async with simulated(network, broker_count=30) as sidecar:
