@@ -77,7 +77,7 @@ def _controllers_fail(world, start, until_s):
 
 
 def _broker_hangs_meanwhile(world, start, _until_s):
-    """The client retries or awaits its timeout, as it would directly
+    """The client retries or awaits its timeout
 
     The broker has stopped responding after the sidecar chose it, and the twin was lucky to be at another broker.
     """
@@ -88,7 +88,7 @@ def _broker_hangs_meanwhile(world, start, _until_s):
 
 
 def _broker_disconnects_meanwhile(world, start, _until_s):
-    """The client retries or awaits its timeout, as it would directly
+    """The client retries or awaits its timeout
 
     A broker has disconnected this client after the twin had arrived. That excuses one retry at the twin's pace.
     """

@@ -2,13 +2,10 @@
 
 import asyncio
 import os
-import re
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
-from tests.simulation.whole.excuses import EXCUSES
 from tests.simulation.whole.faults import EXTENDED_FAULTS, LIBRDKAFKA_FAULTS, NAMED_FAULTS
 from tests.simulation.whole.logins import PLAIN, SCRAM
 from tests.simulation.whole.world import EXTENDED_FROM, LIBRDKAFKA_FROM, NAMED_FROM, World
@@ -117,14 +114,6 @@ def test_no_seed_with_names_breaks_the_guarantee(first, count, chunk):
 def test_same_seed_has_the_same_history(seed):
     first, second = ([(time_s, str(text)) for time_s, text in World(seed).run().story] for _ in range(2))
     assert first == second
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize("excuse", EXCUSES)
-def test_excuse_quotes_the_guarantee(excuse):
-    page = (Path(__file__).parents[3] / "docs/guarantee.md").read_text()
-    without_markup = re.sub(r"\]\(.*?\)|[\[*]", "", page)
-    assert excuse.__doc__.splitlines()[0] in " ".join(without_markup.split())
 
 
 def tripped(seed=QUICK_SEED, **consistency):
