@@ -402,7 +402,9 @@ class Upstream(asyncio.Protocol):
         text = f"client {self._client.peer}: cannot connect to {broker_name(self.node_id)}: {reason}"
         # Probes keep their connections, so they do not report a failure of TLS.
         level = logging.WARNING if isinstance(error, ssl.SSLError) else logging.INFO
-        self._driver.log_throttle.log(log, level, text, (self.node_id, reason))
+        # With the subject of `health.trials`, the repeats are logged before the line about the recovery, not after it.
+        subject = f"new connections to {broker_name(self.node_id)}"
+        self._driver.log_throttle.log(log, level, text, (self.node_id, reason), subject)
 
     async def _open_logged_in(self, endpoint: Endpoint, login: Login, connected: socket.socket) -> None:
         """Opens a connection that the sidecar authenticates on behalf of its client."""
