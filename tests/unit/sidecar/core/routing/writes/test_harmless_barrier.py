@@ -140,8 +140,14 @@ def hints_after(rounds, *, at_once=1, pause_ms=0, name=lambda number: "terraform
 def test_log_says_once_how_bulk_provisioning_goes_faster():
     assert hints_after(10) == []
     (hint,) = hints_after(11)
-    assert all(words in hint for words in ("'terraform'", "one request", "write_barrier: auto", "tidegate wait"))
+    assert all(words in hint for words in ("'terraform'", "one request"))
     assert hints_after(30) == [hint]
+
+
+def test_hint_keeps_the_chosen_barrier():
+    """Direct clients rely on that barrier if only the admin client uses the sidecar."""
+    (hint,) = hints_after(11)
+    assert "write_barrier" not in hint
 
 
 def test_only_waits_in_a_row_of_one_client_add_up():
