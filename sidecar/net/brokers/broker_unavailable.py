@@ -56,6 +56,11 @@ _CLOSED_IN_TLS: Final = (
     "the connection was closed during the TLS handshake: the port probably does not use TLS; "
     "set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port" + _OR_LIMIT
 )
+CLOSED_AFTER_WORKING: Final = (
+    "the connection was closed before the first response, although this address has worked before: behind a relay or "
+    "a load balancer, the broker is probably down (or a connection limit is reached, such as the broker's "
+    "max.connections.per.ip, or the protocol of its listener has changed)"
+)
 
 
 class BrokerUnavailable(Exception):

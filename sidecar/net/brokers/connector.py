@@ -17,7 +17,13 @@ from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
-from tidegate.sidecar.net.brokers.broker_unavailable import OTHER_CLUSTER, BrokerUnavailable, NotLoggedIn, connect_error
+from tidegate.sidecar.net.brokers.broker_unavailable import (
+    CLOSED_AFTER_WORKING,
+    OTHER_CLUSTER,
+    BrokerUnavailable,
+    NotLoggedIn,
+    connect_error,
+)
 from tidegate.sidecar.net.brokers.staggered import Further, first_success
 from tidegate.sidecar.net.credentials.access import Access
 from tidegate.unpatched import time
@@ -84,7 +90,8 @@ class Connector:
         self.frame_bytes_max = frame_bytes_max
         self.resolver = Resolver(timeout_ms)
         self._begun: deque[tuple[float, Hashable]] = deque()
-        self._reached: deque[HostPort] = deque(maxlen=_REACHED_MAX)
+        # The servers that have responded, each with its mapped address, which a reload may change.
+        self._reached: deque[tuple[HostPort, HostPort | None]] = deque(maxlen=_REACHED_MAX)
 
     async def connect(self, server: HostPort, addresses: Sequence[HostPort] = ()) -> BrokerConnection:
         """Opens a connection and logs in.
@@ -199,8 +206,8 @@ class Connector:
             finally:
                 # Else the error and its traceback would be a reference cycle.
                 failures.clear()
-        if server not in self._reached:
-            self._reached.append(server)
+        if (reached := (server, self.hosts.mapped(server))) not in self._reached:
+            self._reached.append(reached)
         return connection
 
     def other_cluster(self, server: HostPort, found: str | None, expected: str | None) -> BrokerUnavailable:
@@ -224,9 +231,12 @@ class Connector:
     def _explained(self, error: BrokerUnavailable, server: HostPort) -> BrokerUnavailable:
         """Adds the address that was dialled instead, and the remedy: callers show only the advertised address."""
         dialled = self.hosts.mapped(server)
-        text = str(error) if dialled is None else f"mapped to {dialled}: {error}"
-        # An address that has worked before is right, and its broker is merely down.
-        is_untested = server not in self._reached and error.cause in ("connect", "resolve", "timeout")
+        # If an address has worked before, the address and the protocol are right, and the broker is merely down.
+        has_worked = (server, dialled) in self._reached
+        text = CLOSED_AFTER_WORKING if has_worked and error.is_early_close else str(error)
+        if dialled is not None:
+            text = f"mapped to {dialled}: {text}"
+        is_untested = not has_worked and error.cause in ("connect", "resolve", "timeout")
         if is_untested or error.cause == OTHER_CLUSTER:
             text += f"; {self.remedy(server)}"
         return error.reworded(text)

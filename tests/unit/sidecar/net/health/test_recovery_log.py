@@ -1,5 +1,6 @@
 """What the log says about a broker that has worked before, or works again: the whole sidecar in simulated time."""
 
+import asyncio
 import ssl
 
 from tests.support.simulated_time import in_simulated_time
@@ -33,3 +34,19 @@ async def test_no_warning_after_recovery(network, caplog):
     recovery = lines.index(("INFO", "new connections to broker 1 work again"))
     assert [text for level, text in lines[recovery:] if level == "WARNING"] == []
     assert any("cannot connect to broker 1" in text and "(2 more" in text for _, text in lines[:recovery])
+
+
+class RelayWithoutBroker(asyncio.Protocol):
+    def connection_made(self, transport):
+        asyncio.get_running_loop().call_later(0.001, transport.close)
+
+
+@in_simulated_time
+async def test_restart_behind_relay(network, caplog):
+    async with simulated(network) as sidecar:
+        await wait(5)
+        await sidecar.brokers[1].stop()
+        network.listeners[FIRST] = RelayWithoutBroker
+        await wait(70)
+    assert "the broker is probably down" in caplog.text
+    assert "TLS" not in caplog.text
