@@ -17,6 +17,7 @@ from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import ALL_TOPICS, running, settings
 from tests.support.slow_brokers import SlowBrokers
 from tests.support.state_client import StateClient
+from tests.support.waiting import until
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import embedded
 from tidegate.codec.api_keys import ApiKey
@@ -209,4 +210,28 @@ async def test_late_broker_and_failed_reads():
                 for _ in range(6):
                     await client.ask(ApiKey.DESCRIBE_CLUSTER, 1, {"endpoint_type": 1})
             await browser.until(f"{TEXT}.includes('6 reads failed.')")
+            assert browser.errors == []
+
+
+async def test_routed_read_was_needed():
+    async with Backend(embedded()) as backend, Browser.start() as browser:
+        config = settings(cluster={"bootstrap_servers": backend.bootstrap_servers.split(",")}, consistency=PATIENT)
+        async with running(config) as sidecar:
+            await sidecar.ready()
+            first = Address(sidecar.bootstrap.host, sidecar.first_port)
+            await browser.open(f"http://{config.admin.bind}/")
+            await asyncio.to_thread(raw_topics.create, first, "own", [1])
+            await browser.until(f"{TEXT}.includes('None needed')")
+
+            # The session sees somebody else's change at broker 1, so broker 3 is too old for its next read.
+            backend.broker(3).paused = True
+            host, port = backend.bootstrap_servers.split(",")[0].split(":")
+            direct = Address(host, int(port))
+            await asyncio.to_thread(raw_topics.create, direct, "foreign", [1])
+            await until(lambda: backend.broker(1).publication.offset > backend.broker(3).publication.offset)
+            for port in (first.port, first.port + 2):
+                async with await StateClient.open((first.host, port)) as client:
+                    await client.ask(ApiKey.METADATA, 12)
+            await browser.until(f"{TEXT}.includes('1 read went around a broker')")
+            assert "None needed" not in await browser.evaluate(TEXT)
             assert browser.errors == []

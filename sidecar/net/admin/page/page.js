@@ -177,13 +177,17 @@ function showWaits(metrics) {
   const unproven = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "unproven");
   const failed = total(samples(metrics, "tidegate_holds_total").filter(sameApi(gated)).filter(({ outcome }) => TONES[outcome] === "bad"));
   const allWrites = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "write");
-  const isNeedless = !prevented && !unproven && !failed && !early && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
+  const routed = sum(metrics, "tidegate_requests_total", ({ decision }) => decision === "route");
+  const isNeedless = !prevented && !routed && !unproven && !failed && !early && writes > 0 && !sum(metrics, "tidegate_bulk_jobs_total");
   at("prevented").textContent = isNeedless ? "None needed" : number(prevented);
   at("prevented").classList.toggle("words", isNeedless);
   at("prevented-detail").textContent = (isNeedless
     ? `in ${count(reads, "metadata read")}. Writes waited until all brokers had them, which left no stale read to prevent.`
     : `of ${count(reads, "metadata read")}.`)
     + (prevented ? " Their own broker lacked a change that the application had made." : "")
+    + (routed && !prevented
+      ? ` ${count(routed, "read")} went around a broker that was behind, slow or down. A read counts above only if that broker lacked a change that the application had made.`
+      : "")
     + (prevented || allWrites ? "" : " The application has changed no metadata yet.")
     + (failed ? ` ${count(failed, "read")} failed.` : "")
     + (unproven ? ` ${count(unproven, "read")} went to a broker that may have been behind.` : "");
