@@ -100,9 +100,11 @@ lock: .venv/dev
 		pyproject.toml -o requirements/lowest.lock
 
 # uv is several times faster than pip, but does not read pip's settings. So pip installs if it has an index of its own, or if uv fails.
-install_locked = { ! $(BIN)/pip config list | grep -q index \
-	&& sed -n '/^uv==/,/via/p' requirements/dev.lock > .venv/uv.lock && $(INSTALL) -r .venv/uv.lock \
-	&& $(BIN)/uv pip install -q --python $(BIN)/python --require-hashes -r $(1) \
+# An error of uv goes into a file, because the install has not failed yet.
+install_with_uv = { sed -n '/^uv==/,/via/p' requirements/dev.lock > .venv/uv.lock && $(INSTALL) -r .venv/uv.lock \
+	&& $(BIN)/uv pip install -q --python $(BIN)/python --require-hashes -r $(1); } 2> .venv/uv.log \
+	|| { echo "Installing with pip, which is slower, because uv could not install (see .venv/uv.log)."; false; }
+install_locked = { ! $(BIN)/pip config list | grep -q index && { $(call install_with_uv,$(1)); } \
 	|| $(INSTALL) --require-hashes -r $(1); }
 
 # pip and uv mistake a half-written package for an installed one. So this file exists from the start of an install
