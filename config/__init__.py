@@ -5,6 +5,7 @@ does for the backend. `load` takes a file through these steps, each of which rep
 
     files                   reads the text
     document, syntax        parse the YAML, and keep the line of each key
+    variables, home         replace `${NAME}` in values, and `~/` in paths
     retired                 rewrites the keys of earlier releases
     clients, frameworks     translate a client's or an application's file, if `cluster.command_config` names one
     validation, values      check each key; `redaction` keeps secrets out of the messages

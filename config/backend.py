@@ -10,6 +10,7 @@ from typing import Annotated, Literal, TypeAlias
 from tidegate.config import backend_rules, rules
 from tidegate.config.sidecar import DAY_MS, HOUR_MS, INT32_MAX, ClientAuth, Logging, Section, SecurityProtocol, Ssl
 from tidegate.config.values import (
+    ANY_CASE,
     SPLIT_AT_COMMAS,
     SPLIT_AT_SEMICOLONS,
     Address,
@@ -22,9 +23,9 @@ from tidegate.config.values import (
     Whole,
 )
 
-Role: TypeAlias = Literal["controller", "broker"]
-Authorizer: TypeAlias = Literal["none", "standard"]
-ReadConsistency: TypeAlias = Literal["local", "linearizable"]
+Role: TypeAlias = Annotated[Literal["controller", "broker"], ANY_CASE]
+Authorizer: TypeAlias = Annotated[Literal["none", "standard"], ANY_CASE]
+ReadConsistency: TypeAlias = Annotated[Literal["local", "linearizable"], ANY_CASE]
 
 NodeId: TypeAlias = Annotated[int, Whole(0, INT32_MAX)]
 INT16_MAX = 2**15 - 1

@@ -1,9 +1,8 @@
 """Parses YAML into plain values, with the line of every key.
 
 It accepts one document of mappings, lists and scalars. Scalars follow the core schema of YAML 1.2 (`yes` and `off` are
-text, `010` is ten); aliases, tags, duplicate keys and oversized documents are errors. `${NAME}` in a scalar is replaced
-by that environment variable, and the result is text; `$${` stands for `${`. Only PyYAML's parser is used, never its
-constructors.
+text, `010` is ten); aliases, tags, duplicate keys and oversized documents are errors. A scalar with `${NAME}` goes
+through `variables`, and the result is text. Only PyYAML's parser is used, never its constructors.
 """
 
 from __future__ import annotations
@@ -19,6 +18,7 @@ from tidegate.config.faults import Fault, KeyPath, UnknownKeyReason, dotted, pri
 from tidegate.config.files import DOCUMENT_BYTES_MAX
 from tidegate.config.redaction import shown_key, shown_variable
 from tidegate.config.syntax import explain
+from tidegate.config.variables import NAME, substitute
 
 DEPTH_MAX: Final = 16
 NODES_MAX: Final = 20_000
@@ -32,9 +32,7 @@ _WORDS: Final[Mapping[str, bool | None]] = {
     **dict.fromkeys(("true", "True", "TRUE"), True),
     **dict.fromkeys(("false", "False", "FALSE"), False),
 }
-_VARIABLE = re.compile(r"\$\$\{|\$\{([^{}]*)\}|\$\{")
-_SHELL_VARIABLE = re.compile(r"\$([A-Za-z_][A-Za-z0-9_]*)")
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_SHELL_VARIABLE = re.compile(rf"\$({NAME})")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -236,23 +234,13 @@ class _Reader:
         return int(text) if _INTEGER.fullmatch(text) else text
 
     def _substituted(self, path: KeyPath, event: yaml.ScalarEvent, text: str) -> str:
-        missing: list[str] = []
-
-        def replacement(match: re.Match[str]) -> str:
-            if match[0] == "$${":
-                return "${"
-            variable = match[1]
-            if variable is None or not _NAME.fullmatch(variable):
-                missing.append("`${` must be followed by a variable's name and `}`; write `$${` for the text `${`")
-            elif variable not in self.environment:
-                missing.append(f"environment variable {printable(shown_variable(variable, dotted(path)))} is not set")
-            else:
-                return self.environment[variable]
+        try:
+            value, unset = substitute(text, self.environment)
+        except ValueError as error:
+            self.add_fault(path, _line(event), str(error))
             return ""
-
-        value = _VARIABLE.sub(replacement, text)
-        for reason in dict.fromkeys(missing):
-            self.add_fault(path, _line(event), reason)
+        for name in dict.fromkeys(shown_variable(name, dotted(path)) for name in unset):
+            self.add_fault(path, _line(event), f"environment variable {printable(name)} is not set")
         return value
 
 

@@ -156,6 +156,8 @@ def _marks(info: FieldInfo) -> list[Any]:
 
 
 def _choices(kind: Any) -> tuple[str, ...]:
+    if get_origin(kind) is Annotated:
+        kind = get_args(kind)[0]
     return tuple(get_args(kind)) if get_origin(kind) is Literal else ()
 
 

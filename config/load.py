@@ -18,8 +18,10 @@ from pydantic import BaseModel
 from tidegate.config import retired
 from tidegate.config.clients.system_properties import system_properties
 from tidegate.config.faults import ConfigError, Fault, KeyPath
-from tidegate.config.files import file_error, read_bytes, read_text, text_of
-from tidegate.config.rules import leads_to
+from tidegate.config.files import Source, file_error, read_bytes, read_text, text_of
+from tidegate.config.home import expand_home, starts_at_home
+from tidegate.config.keys import key_at
+from tidegate.config.rules import Violation, leads_to
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.config.values import AddressMap
@@ -40,6 +42,11 @@ _ADMIN_BOTH_FAMILIES: Final = "TIDEGATE_ADMIN_BOTH_FAMILIES"
 """The chart sets this variable if `admin.bind` is only its default, and the sidecar then takes `[::]` for `0.0.0.0`.
 The chart cannot write `[::]` itself: an image up to 0.7.0 would lose IPv4, and a digest does not show the version."""
 _ADDRESS_KEYS: Final = ("bind", "advertised_host", "node_ports")
+_PATHS_AS_TEXT: Final = (
+    ("cluster", "security", "sasl", "kerberos_ticket_cache"),
+    ("cluster", "security", "sasl", "token_command", 0),
+)
+"""Values that are paths without the type of a file. A program's arguments are not: `ssh` may pass `~/` on."""
 _OPTIONS: Final[Mapping[KeyPath, str]] = {
     ("cluster", "bootstrap_servers"): "--bootstrap",
     ("cluster", "address_map"): "--map-address",
@@ -227,7 +234,8 @@ def _command_cluster(document: Document) -> Section:
         around = ("cluster",)
     for key in reversed(around):
         tree = {str(key): tree}
-    return _from_document(_CommandConfig, document, tree, depth=len(around)).cluster
+    warnings = _expand_homes(_CommandConfig, tree)
+    return _from_document(_CommandConfig, document, tree, warnings, depth=len(around)).cluster
 
 
 def from_arguments(
@@ -308,7 +316,8 @@ def _document(text: str, name: str, environment: Mapping[str, str] | None = None
 
 def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) -> Model:
     try:
-        return _from_document(model, document, _with_both_families(_with_command_config(document, command)))
+        warnings = _expand_homes(model, document.value)
+        return _from_document(model, document, _with_both_families(_with_command_config(document, command)), warnings)
     except ConfigError:
         from tidegate.config.backend import BackendConfig
 
@@ -319,14 +328,37 @@ def _parse(model: type[Model], document: Document, command: Sequence[str] = ()) 
         raise
 
 
+def _expand_homes(model: type[BaseModel], tree: Any, path: KeyPath = ()) -> list[Violation]:
+    """Replace `~` at the start of each path in `tree`, in place; return the warnings."""
+    if not isinstance(tree, dict | list):
+        return []
+    warnings = []
+    for name, value in tree.items() if isinstance(tree, dict) else enumerate(tree):
+        at = (*path, name)
+        if isinstance(value, str) and starts_at_home(value) and _is_path(model, at):
+            tree[name], warning = expand_home(value)
+            if warning:
+                warnings.append((at, warning))
+        else:
+            warnings += _expand_homes(model, value, at)
+    return warnings
+
+
+def _is_path(model: type[BaseModel], at: KeyPath) -> bool:
+    key = key_at(model, at)
+    return at in _PATHS_AS_TEXT or (key is not None and key.kind in (Path, Source))
+
+
 def _fits_better(model: type[BaseModel], other: type[BaseModel], document: Document) -> bool:
     """Whether the document has more of the top-level keys of `model` than of `other`."""
     names = set(document.value) if isinstance(document.value, dict) else set()
     return len(names & model.model_fields.keys()) > len(names & other.model_fields.keys())
 
 
-def _from_document(model: type[Model], document: Document, tree: Plain, depth: int = 0) -> Model:
-    """Validate `tree`, which is the document's value below `depth` additional levels."""
+def _from_document(
+    model: type[Model], document: Document, tree: Plain, path_warnings: list[Violation], depth: int = 0
+) -> Model:
+    """Validate `tree`, which is the document's value below `depth` additional levels, and log its warnings."""
     faults = list(document.faults)
     config = None
     warnings, refused = retired.upgrade(tree, retired.SIDECAR if model is SidecarConfig else retired.BACKEND)
@@ -336,6 +368,7 @@ def _from_document(model: type[Model], document: Document, tree: Plain, depth: i
         faults += (document.invalid(at, reason) for at, reason in places if not document.is_faulty(at))
     if faults or config is None:
         raise ConfigError(faults)
+    warnings += ((at[depth:], reason) for at, reason in path_warnings)
     warnings += ((at, "is taken as text; an environment variable has braces: `${NAME}`") for at in document.unbraced)
     for at, reason in sorted(warnings, key=lambda warning: document.line(warning[0])):
         log.warning("%s", document.fault(at, reason))

@@ -15,7 +15,7 @@ from tidegate.config.faults import KeyPath
 from tidegate.config.keys import ANY
 from tidegate.config.rules import Violation
 from tidegate.config.sidecar import INT32_MAX, Level
-from tidegate.config.values import HostPort, Whole
+from tidegate.config.values import HostPort, Whole, as_choice
 
 Entries: TypeAlias = dict[str, Any]
 Rewrite: TypeAlias = Callable[[Entries, str], str | None]
@@ -76,7 +76,7 @@ def _overtaken_answer_bytes(limits: Entries, key: str) -> None:
 
 
 def _write_barrier(consistency: Entries, key: str) -> None:
-    if consistency[key] == "committed":
+    if as_choice(consistency[key], ["committed"]) == "committed":
         consistency[key] = "none"
 
 
@@ -90,7 +90,8 @@ def _apis(consistency: Entries, key: str) -> str:
     overrides: list[Any] = list(apis.values()) if isinstance(apis, dict) else [None]
     if not all(isinstance(each, dict) and each.keys() <= {"level", "depth"} for each in overrides):
         raise ValueError("must have a level or a depth for each API; or remove the key")
-    levels = [consistency.get("level", "session"), *(each["level"] for each in overrides if each.get("level"))]
+    named = [consistency.get("level", "session"), *(each["level"] for each in overrides if each.get("level"))]
+    levels = [as_choice(level, _LEVELS) for level in named]
     if not all(level in _LEVELS for level in levels):
         raise ValueError(f"each level must be one of {', '.join(_LEVELS)}")
     level = consistency["level"] = max(levels, key=_LEVELS.index)
@@ -99,6 +100,7 @@ def _apis(consistency: Entries, key: str) -> str:
 
 
 def _barrier_for(consistency: Entries, depths: list[object]) -> str | None:
+    depths = [as_choice(depth, _DEPTHS) for depth in depths]
     if not all(depth in _DEPTHS for depth in depths):
         raise ValueError(f"a depth must be one of {', '.join(_DEPTHS)}")
     if "effective" not in depths:

@@ -13,12 +13,13 @@ from pydantic import BaseModel
 from tidegate.config.backend import BackendConfig
 from tidegate.config.keys import ANY, Pattern, keys_of
 from tidegate.config.sidecar import SidecarConfig
+from tidegate.config.variables import VARIABLE
 
 Schema: TypeAlias = dict[str, Any]
 
 _NULL: Final[Schema] = {"type": "null"}
-_VARIABLE: Final[Schema] = {"type": "string", "pattern": r"\$\{[A-Za-z_][A-Za-z0-9_]*\}"}
-_NUMBER_AS_TEXT: Final = r"^[+-]?[0-9]+$|\$\{[A-Za-z_][A-Za-z0-9_]*\}"
+_VARIABLE: Final[Schema] = {"type": "string", "pattern": VARIABLE}
+_NUMBER_AS_TEXT: Final = rf"^[+-]?[0-9]+$|{VARIABLE}"
 
 
 def sidecar_schema() -> Schema:

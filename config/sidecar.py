@@ -43,10 +43,11 @@ from tidegate.config.values import (
     Text,
     Url,
     Whole,
+    as_choice,
 )
 
 SecurityProtocol: TypeAlias = Annotated[Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"], ANY_CASE]
-ClientAuth: TypeAlias = Literal["none", "optional", "required"]
+ClientAuth: TypeAlias = Annotated[Literal["none", "optional", "required"], ANY_CASE]
 SaslMechanism: TypeAlias = Annotated[
     Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM", "GSSAPI"], ANY_CASE
 ]
@@ -54,6 +55,12 @@ Level: TypeAlias = Literal["eventual", "session", "linearizable"]
 Scope: TypeAlias = Literal["connection", "client_id", "service"]
 WriteBarrier: TypeAlias = Literal["none", "visible", "effective", "on_use", "auto"]
 OnTimeout: TypeAlias = Literal["error", "freshest", "stale", "close"]
+LogLevel: TypeAlias = Annotated[
+    Literal["debug", "info", "warning", "error"],
+    ANY_CASE,
+    # Kafka's own log calls this level WARN.
+    BeforeValidator(lambda level: "warning" if as_choice(level, ["warn"]) == "warn" else level),
+]
 AllowedHosts: TypeAlias = Annotated[tuple[HostPattern, ...], Entries(0, 1000), SPLIT_AT_COMMAS]
 
 HOUR_MS = 3_600_000
@@ -94,7 +101,7 @@ class Ssl(Section):
     """File with the password of the private key, or of its store."""
     verify_hostname: Flag = True
     """Whether a broker's certificate must match its host name."""
-    min_version: Literal["TLSv1.2", "TLSv1.3"] = "TLSv1.2"
+    min_version: Annotated[Literal["TLSv1.2", "TLSv1.3"], ANY_CASE] = "TLSv1.2"
     """Oldest accepted version of TLS."""
     cipher_suites: Annotated[tuple[CipherSuite, ...], Entries(0, 100), SPLIT_AT_COMMAS] = ()
     """Accepted cipher suites of TLS 1.2, by their OpenSSL names; empty: those of OpenSSL."""
@@ -279,7 +286,7 @@ class Listener(Section):
     advertised_node_ports: Ports | None = None
     """Ports that clients connect to if ports are mapped; as many as `node_ports`."""
     security: ListenerSecurity = ListenerSecurity()
-    identity: Literal["client", "sidecar"] = "client"
+    identity: Annotated[Literal["client", "sidecar"], ANY_CASE] = "client"
     """Who authenticates to the brokers: each client itself, or the sidecar for all clients, with `cluster.security`."""
 
     @property
@@ -293,17 +300,17 @@ class Listener(Section):
 class Consistency(Section):
     """Consistency of metadata reads, and what happens if no broker is up to date in time."""
 
-    level: Level = "session"
+    level: Annotated[Level, ANY_CASE] = "session"
     """What a metadata read must reflect: nothing in particular, its own session, or the latest."""
-    scope: Scope = "service"
+    scope: Annotated[Scope, ANY_CASE] = "service"
     """Who shares a session: one connection, one client id, or all clients of this sidecar."""
     wait_timeout_ms: Annotated[int, Whole(100, 300_000)] = 3000
     """Maximum time that a request is held. Unless you set it, reads wait up to 20 s while all brokers are busy."""
-    on_timeout: OnTimeout = "error"
+    on_timeout: Annotated[OnTimeout, ANY_CASE] = "error"
     """After `wait_timeout_ms`: an error, the response of the most recent broker or of any, or a closed connection."""
     stall_limit_ms: Annotated[int, Whole(1, 300_000)] | None = 100
     """Maximum time that other requests, such as produce and fetch, wait behind a held one; null for no limit."""
-    write_barrier: WriteBarrier = "auto"
+    write_barrier: Annotated[WriteBarrier, ANY_CASE] = "auto"
     """What the response to a metadata write waits for. At level `eventual`, the default is `none`."""
     expose_state: Flag = False
     """Whether ConsistencyState stays in responses to clients."""
@@ -311,7 +318,7 @@ class Consistency(Section):
     @model_validator(mode="before")
     @classmethod
     def _eventual_holds_nothing(cls, keys: object) -> object:
-        if isinstance(keys, dict) and keys.get("level") == "eventual":
+        if isinstance(keys, dict) and as_choice(keys.get("level"), ["eventual"]) == "eventual":
             return {"write_barrier": "none", **keys}
         return keys
 
@@ -351,16 +358,16 @@ class Admin(Section):
 class Logging(Section):
     """Log lines on standard error."""
 
-    level: Literal["debug", "info", "warning", "error"] = "info"
+    level: LogLevel = "info"
     """Minimum severity."""
-    format: Literal["text", "json"] = "text"
+    format: Annotated[Literal["text", "json"], ANY_CASE] = "text"
     """Format of a log line: text, or a JSON object."""
 
 
 class SidecarLogging(Logging):
     """Log lines on standard error, and the audit log."""
 
-    level: Literal["debug", "info", "warning", "error"] = "info"
+    level: LogLevel = "info"
     """Minimum severity; `debug` adds a line for each held or routed request."""
     audit_file: File | None = None
     """File for the audit log, which has logins, metadata writes and refused reads; null for none."""

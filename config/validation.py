@@ -93,6 +93,8 @@ def _advice_for_unknown(model: type[BaseModel], path: KeyPath) -> str:
         return "write `key: value`, with a space after the colon"
     if f"{name}_file" in section.entry_names and name in SECRETS:
         return f"secrets are read from files: use `{name}_file`"
+    if re.search("metric|prometheus", name, re.IGNORECASE) and ("admin", "bind") in keys_of(model):
+        return "the admin listener serves the metrics at /metrics: its address is `admin.bind`"
     named = _keys_by_letters(model).get(_letters(name), [])
     below = [pattern for pattern in named if pattern[: len(section.pattern)] == section.pattern]
     similar = [(*section.pattern, close) for close in get_close_matches(name, section.entry_names, n=1)]

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, Self, TypeAlias
+from typing import Annotated, Any, Self, TypeAlias, get_args
 
 from pydantic import (
     AfterValidator,
@@ -262,6 +262,19 @@ class Entries:
         return {**handler(schema), "minItems": self.minimum, "maxItems": self.maximum}
 
 
+def as_choice(value: object, choices: Iterable[str]) -> object:
+    """Return the choice that `value` is in any letter case and with blanks around it; otherwise `value` itself."""
+    if not isinstance(value, str):
+        return value
+    return next((choice for choice in choices if choice.upper() == value.strip().upper()), value)
+
+
+class _AnyCase:
+    def __get_pydantic_core_schema__(self, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
+        choices = get_args(source)
+        return core_schema.no_info_before_validator_function(lambda value: as_choice(value, choices), handler(source))
+
+
 def _split_at(separator: str) -> BeforeValidator:
     def split(value: object) -> object:
         return [part.strip() for part in value.split(separator) if part.strip()] if isinstance(value, str) else value
@@ -380,8 +393,8 @@ def _host_pattern(text: str) -> str:
     return text
 
 
-ANY_CASE = BeforeValidator(lambda value: value.strip().upper() if isinstance(value, str) else value)
-"""Accepts a protocol or a mechanism in any letter case, as clients do."""
+ANY_CASE = _AnyCase()
+"""Annotates every `Literal`, whose words are then accepted in any letter case."""
 
 Text: TypeAlias = Annotated[str, PlainValidator(_text), WithJsonSchema({"type": "string", "minLength": 1})]
 Principal: TypeAlias = Annotated[

@@ -18,19 +18,20 @@ from tidegate.config import retired
 from tidegate.config.changes import is_reloadable
 from tidegate.config.keys import ANY, Key, Pattern, keys_of
 from tidegate.config.sidecar import SidecarConfig
+from tidegate.config.variables import VARIABLE
 
 Schema: TypeAlias = dict[str, Any]
 
 CHART: Final = Path(__file__).parent / "chart"
 KEYS: Final = keys_of(SidecarConfig)
-_VARIABLE: Final = r"\$\{[A-Za-z_][A-Za-z0-9_]*\}"
 _TEXT: Final[Schema] = {"minLength": 1, "if": {"type": "integer"}, "then": {"type": "string"}}
 """For the types string and number: the sidecar reads `1.5` as text, but not `15`."""
 _FORMER_VALUES: Final[dict[str, Schema]] = {
-    "consistency.write_barrier": {"const": "committed"},
     "consistency.wait_timeout_ms": {"type": "integer", "minimum": 1, "maximum": 99},
 }
 """What `retired` rewrites in keys that still exist."""
+_OTHER_WORDS: Final = {"consistency.write_barrier": ("committed",), "logging.level": ("warn",)}
+"""The words that are read as one of a key's choices."""
 
 
 def files() -> dict[str, str]:
@@ -99,23 +100,20 @@ def _value(key: Key, accepts: Callable[[object], bool]) -> Schema:
         entries = {"items": {"type": ["string", "number"], **_TEXT}, "minItems": 0 if accepts([]) else 1}
         return {"type": ["array", *as_text, *null], **entries, **_TEXT, "minLength": 0 if accepts("") else 1}
     if key.choices:
-        any_case = accepts(f" {key.choices[0].swapcase()}")
-        return {"type": ["string", *null], "pattern": _one_of(key.choices, any_case=any_case)}
+        return {"type": ["string", *null], "pattern": _one_of((*key.choices, *_OTHER_WORDS.get(str(key), ())))}
     if key.kind is bool:
-        return {"type": ["boolean", "string", *null], "pattern": _one_of(("true", "false"), any_case=True)}
+        return {"type": ["boolean", "string", *null], "pattern": _one_of(("true", "false"))}
     if key.bounds:
         bounds = dict(zip(("minimum", "maximum"), key.bounds, strict=True))
-        return {"type": ["integer", "string", *null], **bounds, "pattern": rf"^\s*[+-]?[0-9]+\s*$|{_VARIABLE}"}
+        return {"type": ["integer", "string", *null], **bounds, "pattern": rf"^\s*[+-]?[0-9]+\s*$|{VARIABLE}"}
     return {"type": ["string", "number", *null], **_TEXT}
 
 
-def _one_of(words: tuple[str, ...], *, any_case: bool) -> str:
-    """Returns a pattern for these words or a variable; `(?i)` is in Helm's dialect, but not in that of editors."""
+def _one_of(words: tuple[str, ...]) -> str:
+    """Returns a pattern for these words in any letter case, or a variable; Helm knows `(?i)`, but editors do not."""
     either = "|".join(word.replace(".", r"\.") for word in words)
-    if not any_case:
-        return f"^({either})$|{_VARIABLE}"
     either = re.sub("[A-Za-z]", lambda letter: f"[{letter[0].upper()}{letter[0].lower()}]", either)
-    return rf"^\s*({either})\s*$|{_VARIABLE}"
+    return rf"^\s*({either})\s*$|{VARIABLE}"
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ from typing import TypeAlias
 
 import click
 
+from tidegate.cli.paths import PATH
 from tidegate.config.files import read_token
 from tidegate.sidecar_admin import SidecarAdmin
 
@@ -23,7 +24,7 @@ def admin_options(command: Command) -> Command:
         help="Admin address of the sidecar.",
     )
     add_token = click.option(
-        "--token-file", metavar="FILE", help="File with the sidecar's admin token, if it requires one."
+        "--token-file", type=PATH, metavar="FILE", help="File with the sidecar's admin token, if it requires one."
     )
     return add_address(add_token(command))
 

@@ -9,6 +9,7 @@ import click
 
 from tidegate.cli.backend_packages import require_backend_packages
 from tidegate.cli.config_file import load_for_server
+from tidegate.cli.paths import PATH
 from tidegate.config.load import load_backend
 from tidegate.stderr_queue import queued_stderr
 
@@ -17,6 +18,7 @@ from tidegate.stderr_queue import queued_stderr
 @click.option(
     "--config",
     "config_file",
+    type=PATH,
     metavar="FILE",
     required=True,
     help="Configuration file; `tidegate check` validates it.",
@@ -24,6 +26,7 @@ from tidegate.stderr_queue import queued_stderr
 @click.option(
     "--restore",
     "source",
+    type=PATH,
     metavar="DIR",
     help="Fill data_dir from a backup or an earlier data_dir, and exit; also for changing the controllers.",
 )

@@ -15,7 +15,13 @@ from tidegate.changes.following import OtherLog, follow
 from tidegate.changes.observer import ControllersUnreachable, Observer, OtherCluster
 from tidegate.changes.texts import time_text
 from tidegate.changes.watching import watching
-from tidegate.cli.cluster_options import BootstrapServers, Servers, command_config_option, map_address_option
+from tidegate.cli.cluster_options import (
+    BOOTSTRAP_NAMES,
+    BootstrapServers,
+    Servers,
+    command_config_option,
+    map_address_option,
+)
 from tidegate.cli.exit_codes import NO, UNREACHABLE, USAGE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.codec.errors import CodecError
@@ -29,13 +35,15 @@ from tidegate.sidecar.survey import ClusterUnreachable
 @click.command()
 @click.option(
     "--controllers",
+    "--bootstrap-controller",
+    "controllers",
     type=BootstrapServers(default_port=9093),
     required=True,
     metavar="HOST:PORT[,...]",
     help="Controllers for the initial connection.",
 )
 @click.option(
-    "--bootstrap",
+    *BOOTSTRAP_NAMES,
     "brokers",
     type=BootstrapServers(),
     metavar="HOST:PORT[,...]",

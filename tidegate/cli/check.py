@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from tidegate.cli.backend_packages import require_backend_packages
+from tidegate.cli.paths import PATH
 from tidegate.config.backend import BackendConfig
 from tidegate.config.load import load_any
 from tidegate.config.sidecar import Cluster, SidecarConfig
@@ -13,8 +14,10 @@ from tidegate.printable import one_line
 
 @click.command()
 @click.option("--files", is_flag=True, help="Also open the certificates, keys, passwords and tokens that FILE names.")
-@click.option("--config", "config_file", metavar="FILE", help="Another way to name FILE, as for `run` and `backend`.")
-@click.argument("file", required=False)
+@click.option(
+    "--config", "config_file", type=PATH, metavar="FILE", help="Another way to name FILE, as for `run` and `backend`."
+)
+@click.argument("file", type=PATH, required=False)
 @click.pass_context
 def check(ctx: click.Context, file: str | None, config_file: str | None, files: bool) -> None:
     """Validate a configuration file.

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import click
 from click.core import ParameterSource
 
+from tidegate.cli.paths import PATH
 from tidegate.config.values import BROKER_PORT, AddressMapping, HostPort, parse_servers, unambiguous
 
 Servers: TypeAlias = tuple[HostPort, ...]
+
+BOOTSTRAP_NAMES: Final = ("--bootstrap", "--bootstrap-server")
+"""The second name is that of Kafka's tools."""
 
 
 class BootstrapServers(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4
@@ -45,7 +49,7 @@ def _check_mappings(ctx: click.Context, param: click.Parameter, mappings: tuple[
 
 
 bootstrap_option = click.option(
-    "--bootstrap",
+    *BOOTSTRAP_NAMES,
     "servers",
     type=BootstrapServers(),
     callback=_required_without_file,
@@ -62,6 +66,7 @@ map_address_option = click.option(
 )
 command_config_option = click.option(
     "--command-config",
+    type=PATH,
     metavar="FILE",
     help="For TLS or SASL: the properties of a Java or librdkafka client, or YAML with cluster.security.",
 )

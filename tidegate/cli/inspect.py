@@ -12,6 +12,7 @@ from typing import BinaryIO, Final, cast
 import click
 
 from tidegate.cli.exit_codes import NO, USAGE
+from tidegate.cli.paths import PATH
 from tidegate.codec.inspect import START_BYTES, Fault, UnreadableInput, sections
 from tidegate.codec.inspect.render import line
 from tidegate.printable import one_line
@@ -21,7 +22,7 @@ METADATA_FOLDER: Final = "__cluster_metadata-0"
 
 
 @click.command()
-@click.argument("file", required=False)
+@click.argument("file", type=PATH, required=False)
 @click.option(
     "--port",
     "ports",

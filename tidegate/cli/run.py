@@ -7,16 +7,21 @@ from pathlib import Path
 
 import click
 
-from tidegate.cli.cluster_options import command_config_option, map_address_option
+from tidegate.cli.cluster_options import BOOTSTRAP_NAMES, command_config_option, map_address_option
 from tidegate.cli.config_file import load_for_server
+from tidegate.cli.paths import PATH
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.stderr_queue import queued_stderr
 
 
 @click.command()
-@click.option("--config", "config_file", metavar="FILE", help="Configuration file; `tidegate check` validates it.")
-@click.option("--bootstrap", metavar="HOST:PORT[,...]", help="Brokers of the cluster, instead of --config.")
+@click.option(
+    "--config", "config_file", type=PATH, metavar="FILE", help="Configuration file; `tidegate check` validates it."
+)
+@click.option(
+    *BOOTSTRAP_NAMES, "bootstrap", metavar="HOST:PORT[,...]", help="Brokers of the cluster, instead of --config."
+)
 @click.option("--listen", metavar="HOST:PORT", help="Address for clients.  [default: 127.0.0.1:19092]")
 @click.option("--node-ports", metavar="FIRST-LAST", help="One port for each broker.  [default: 19101-19199]")
 @click.option("--admin", metavar="HOST:PORT", help="Address for metrics and health.  [default: 127.0.0.1:9464]")

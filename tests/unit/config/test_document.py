@@ -92,7 +92,7 @@ def test_variables_in_keys_are_not_replaced() -> None:
 
 def test_invalid_variables_are_reported_once() -> None:
     document = read("a: ${GONE}-${ALSO_GONE}-${GONE}\nb: ['${']\nc: ${9}\n")
-    form = "`${` must be followed by a variable's name and `}`; write `$${` for the text `${`"
+    form = "a variable must be `${NAME}` or `${NAME:-default}`; write `$${` for the text `${`"
     assert [str(fault) for fault in document.faults] == [
         "f.yaml:1: a: environment variable GONE is not set",
         "f.yaml:1: a: environment variable ALSO_GONE is not set",

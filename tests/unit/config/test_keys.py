@@ -125,7 +125,7 @@ def test_example_has_all_keys_and_defaults() -> None:
 
 def test_schema_accepts_the_same_values_as_the_models() -> None:
     found = dict(schema_leaves(sidecar_schema()))
-    variable = {"type": "string", "pattern": r"\$\{[A-Za-z_][A-Za-z0-9_]*\}"}
+    variable = {"type": "string", "pattern": r"\$\{[A-Za-z_][A-Za-z0-9_]*(\}|:?-)"}
 
     def accepted(name: str) -> Any:
         return [part for part in found[name].get("anyOf", [found[name]]) if part != variable]

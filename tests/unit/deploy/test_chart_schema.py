@@ -26,6 +26,7 @@ KEYS = [key for key in keys_of(SidecarConfig).values() if key.pattern]
 LEAST = {"cluster": {"bootstrap_servers": "kafka"}}
 SAMPLES = (
     *(None, True, False, " True", "FALSE", 0, 1, 50, 1000, " +1000 ", 1.5, "", "a", "a,b", "$${a}", "committed"),
+    *("COMMITTED", "Warn", "${A:-1}"),
     *(
         "127.0.0.1:1",
         "1-99",
@@ -83,6 +84,13 @@ def test_schema_accepts_each_word_and_a_variable_for_each_key():
             SCHEMA.validate({"config": with_value(key.pattern, value)})
 
 
+def test_schema_accepts_any_case_and_defaults():
+    consistency = {"level": "SESSION", "write_barrier": "${BARRIER:-none}", "wait_timeout_ms": "${WAIT_MS-500}"}
+    config = LEAST | {"consistency": consistency, "logging": {"level": "WARN"}}
+    assert is_valid(config)
+    SCHEMA.validate({"config": config})
+
+
 def test_schema_refuses_misspelt_keys_and_words_and_numbers_out_of_range():
     cases = [((*key.pattern[:-1], f"{key.pattern[-1]}x"), None) for key in KEYS if key.pattern[-1] != ANY]
     cases += [(key.pattern, f"{key.choices[0]}x") for key in KEYS if key.choices]
@@ -111,6 +119,15 @@ def test_helm_takes_empty_sections(tmp_path):
     assert str(configured(found).admin.bind) == "0.0.0.0:9464"
     grace_s = found["Deployment"]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
     assert grace_s == 35 + configured(found).limits.drain_timeout_ms // 1000
+
+
+def test_helm_takes_the_defaults_of_variables(tmp_path):
+    config = {"admin": {"bind": "0.0.0.0:${PORT:-9000}"}, "limits": {"drain_timeout_ms": "${DRAIN_MS:-60000}"}}
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump({"config": config}))
+    found = manifests(helm("template", "a", "chart", "-f", str(tmp_path / "values.yaml")))
+    pod = found["Deployment"]["spec"]["template"]["spec"]
+    assert pod["initContainers"][0]["ports"][0]["containerPort"] == configured(found).admin.bind.port == 9000
+    assert pod["terminationGracePeriodSeconds"] == 35 + 60
 
 
 def test_helm_names_a_misspelt_key():

@@ -201,6 +201,8 @@ def test_env_keeps_the_sidecar(env, expected, tmp_path):
         ("0.0.0.0:9092", "127.0.0.1:9092"),
         ("[::]:9092", "[::1]:9092"),
         ("${BIND}", "127.0.0.1:19092"),
+        ("${BIND:-127.0.0.2:29092}", "127.0.0.2:29092"),
+        ("${HOST}:${PORT:-29092}", "127.0.0.1:29092"),
     ],
 )
 def test_env_follows_the_listener(bind, address, tmp_path):

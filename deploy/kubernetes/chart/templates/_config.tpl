@@ -15,9 +15,14 @@
 {{- if and $cluster.command_config (eq (toString $cluster.bootstrap_servers) "auto") }}true{{ end }}
 {{- end }}
 
-{{- /* Where the pod reaches the first listener. Helm cannot see the value of a `${NAME}`, and takes the default for it. */ -}}
+{{- /* A value as text, with the default in place of each `${NAME:-default}`: Helm cannot see the sidecar's variables. */ -}}
+{{- define "tidegate.withDefaults" -}}
+{{ regexReplaceAll `\$\{\w+:?-([^{}$]*)\}` (include "tidegate.name" .) "${1}" }}
+{{- end }}
+
+{{- /* Where the pod reaches the first listener. For a `${NAME}` without a default, Helm takes the default of the key. */ -}}
 {{- define "tidegate.bootstrap" -}}
-{{- $bind := (.Values.config.listeners | default list | first | default dict).bind | default "" | toString }}
+{{- $bind := (.Values.config.listeners | default list | first | default dict).bind | include "tidegate.withDefaults" }}
 {{- $host := regexReplaceAll ":[^:]*$" $bind "" | replace "[::]" "[::1]" }}
 {{- if or (has $host (list "" "0.0.0.0")) (contains "${" $host) }}{{ $host = "127.0.0.1" }}{{ end }}
 {{- $host }}{{ regexFind ":[0-9]+$" $bind | default ":19092" }}
@@ -58,7 +63,7 @@ in `env` would override one from `envFrom`, into which Helm cannot see; as the f
 {{- end }}
 
 {{- define "tidegate.adminPort" -}}
-{{ (include "tidegate.config" . | fromYaml).admin.bind | splitList ":" | last }}
+{{ (include "tidegate.config" . | fromYaml).admin.bind | include "tidegate.withDefaults" | splitList ":" | last }}
 {{- end }}
 
 {{- /* Takes a path, the value there, and the pattern of reloadable paths; gives a line for each other key below it. */ -}}

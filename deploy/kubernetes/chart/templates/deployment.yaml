@@ -37,7 +37,7 @@ spec:
       priorityClassName: {{ quote . }}
       {{- end }}
       # The application's own time, then the sidecar's drain.
-      terminationGracePeriodSeconds: {{ add 35 (div (dig "drain_timeout_ms" 30000 (.Values.config.limits | default dict)) 1000) }}
+      terminationGracePeriodSeconds: {{ add 35 (div (dig "drain_timeout_ms" 30000 (.Values.config.limits | default dict) | include "tidegate.withDefaults") 1000) }}
       initContainers:
         -
           {{- include "tidegate.container" . | nindent 10 }}

@@ -1,0 +1,80 @@
+"""Replaces the environment variables in one value. Knows nothing of YAML.
+
+    ${NAME}             the variable, which must be set
+    ${NAME:-default}    the default if the variable is unset or empty
+    ${NAME-default}     the default only if the variable is unset
+    $${                 the text `${`
+
+Defaults mean what they mean in Compose (https://github.com/compose-spec/compose-spec, "Interpolation"): a default may
+have further variables, also as `$NAME`, and `$$` in a default is a dollar sign. Outside of defaults, `$NAME` and `$$`
+are text, because released configurations rely on that.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+NAME: Final = "[A-Za-z_][A-Za-z0-9_]*"
+VARIABLE: Final = rf"\$\{{{NAME}(\}}|:?-)"
+"""The pattern with which a JSON Schema recognises a value that has a variable."""
+NESTING_MAX: Final = 16
+
+_BRACED: Final = rf"\$\{{(?P<name>{NAME})(?:\}}|(?P<operator>:?-))|(?P<malformed>\$\{{)"
+_IN_VALUE: Final = re.compile(rf"\$(?P<escaped>\$\{{)|{_BRACED}")
+_IN_DEFAULT: Final = re.compile(rf"\$(?P<escaped>\$)|{_BRACED}|\$(?P<unbraced>{NAME})")
+_FORM: Final = "a variable must be `${NAME}` or `${NAME:-default}`; write `$${` for the text `${`"
+
+
+def substitute(text: str, environment: Mapping[str, str], depth: int = 0) -> tuple[str, list[str]]:
+    """Return the text with its variables replaced, and the names of the variables that are needed but not set.
+
+    Args:
+        depth: the number of defaults around the text.
+
+    Raises:
+        ValueError: a variable is malformed. The message is for users, and has no part of the text.
+    """
+    if depth > NESTING_MAX:
+        raise ValueError(f"defaults of variables must not nest deeper than {NESTING_MAX} levels")
+    pattern = _IN_DEFAULT if depth else _IN_VALUE
+    result = ""
+    unset: list[str] = []
+    position = 0
+    while match := pattern.search(text, position):
+        if match["malformed"]:
+            raise ValueError(_FORM)
+        result += text[position : match.start()]
+        position = match.end()
+        if match["escaped"]:
+            result += match["escaped"]
+            continue
+        name = match["name"] or match["unbraced"]
+        value = environment.get(name)
+        if match["operator"]:
+            end = _closing_brace(text, position)
+            # Also an unused default is parsed, so that a malformed one is found in every environment.
+            default, unset_in_default = substitute(text[position:end], environment, depth + 1)
+            position = end + 1
+            if value is None or (not value and match["operator"] == ":-"):
+                value = default
+                unset += unset_in_default
+        if value is None:
+            unset.append(name)
+        else:
+            result += value
+    return result + text[position:], unset
+
+
+def _closing_brace(text: str, start: int) -> int:
+    """Return the index of the brace that ends the default at `start`; raises ValueError if there is none."""
+    open_braces = 1
+    for index in range(start, len(text)):
+        if text[index] == "{":
+            open_braces += 1
+        elif text[index] == "}":
+            open_braces -= 1
+            if not open_braces:
+                return index
+    raise ValueError(_FORM)
