@@ -34,6 +34,7 @@ from tests.benchmarks import (
     starts,
     tls_memory,
     turns,
+    wide,
     write_barrier,
 )
 from tests.support.kafka.jars import VERSIONS, missing
@@ -112,6 +113,10 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     ),
     "starts": Benchmark(
         title="starts with a long metadata log", run=lambda quick: starts.main(["--quick"] if quick else [])
+    ),
+    "wide": Benchmark(
+        title="jobs with many topics, on the backend and on real Kafka if Java is installed",
+        run=lambda quick: wide.main(["--quick"] if quick else []),
     ),
     "reads": Benchmark(
         title="latency of a gated read, on real Kafka",
