@@ -71,15 +71,16 @@ def checksum_of_topics(payload: bytes, api_version: int, body_offset: int) -> Pa
     return checksum
 
 
-def any_has_error(payload: bytes, api_version: int, body_offset: int, error_code: int) -> Pausing[bool]:
-    """Whether any topic of a Metadata response has this error. Errors of partitions do not count.
+def any_has_error(payload: bytes, api_version: int, body_offset: int, *error_codes: int) -> Pausing[bool]:
+    """Whether any topic of a Metadata response has one of these errors. Errors of partitions do not count.
 
     Raises:
         CodecError: The response is malformed up to that topic, or the version is unknown.
     """
-    wanted, pace = error_code.to_bytes(2, "big"), Pace(body_offset)
+    wanted = tuple(error_code.to_bytes(2, "big") for error_code in error_codes)
+    pace = Pace(body_offset)
     for start, end in _topics(api_version).spans(payload, body_offset):
-        if payload[start : start + 2] == wanted:
+        if payload.startswith(wanted, start):
             return True
         if pace.is_due(end):
             yield

@@ -19,7 +19,7 @@ from tidegate.sidecar.core.cluster.head import QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
 from tidegate.sidecar.core.cluster.state import Change, Cluster
 from tidegate.sidecar.core.cluster.view import Broker, Channel, Head
-from tidegate.sidecar.core.exchanges import connection, exchange
+from tidegate.sidecar.core.exchanges import exchange
 from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
@@ -331,9 +331,27 @@ def _asked_again(patch: Patch) -> None:
     patch.setattr(ClientConnection, "requeue", keep)
 
 
-@bug("own", "a read that may be sent again is overtaken", Kind.CALM, "sends_keep_the_order")
+@bug("own", "a write follows a read that may create topics", Kind.CALM, "sends_keep_the_order")
 def _may_create(patch: Patch) -> None:
-    patch.setattr(connection, "_all_on", lambda channel, reads: all(read.channel is channel for read in reads))
+    patch.setattr(Exchange, "may_be_resent", property(lambda self: self.stamp is not None))
+
+
+@bug("own", "reads in flight are not repeated with the read ahead", Kind.CALM, "reads_of_a_client_never_go_back")
+def _followers_in_flight(patch: Patch) -> None:
+    patch.setattr(Exchange, "overtaken", property(lambda _: False, lambda *_: None))
+
+
+@bug("own", "answered reads are not repeated with the read ahead", Kind.CALM, "reads_of_a_client_never_go_back")
+def _answered_followers(patch: Patch) -> None:
+    requeue = ClientConnection.requeue
+
+    def keep_responses(self: ClientConnection, exchange: Exchange, now_ms: float) -> None:
+        exchanges = self.exchanges
+        self.exchanges = [exchange]
+        requeue(self, exchange, now_ms)
+        self.exchanges = exchanges
+
+    patch.setattr(ClientConnection, "requeue", keep_responses)
 
 
 @bug("own", "a read of log directories need not show the writes of its session in effect", Kind.CALM)

@@ -31,9 +31,9 @@ def _closes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Fallback, "has_produce_or_fetch_in_flight", lambda self, exchange: False)
 
 
-@bug("own", "a read that its broker may refuse is overtaken", Kind.CALM, "sends_keep_the_order")
+@bug("own", "a write follows a read that its broker may refuse", Kind.CALM, "sends_keep_the_order")
 def _overtaken(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Exchange, "may_be_resent", property(lambda self: self.is_read_only))
+    patch.setattr(Exchange, "may_be_resent", property(lambda self: self.request.topics_end > 0))
 
 
 @bug(

@@ -317,11 +317,12 @@ class Driver:
             return
         if note.planned.api_key is ApiKey.API_VERSIONS:
             connection.upstream_reported(response.visible)
-        missing = {note.object_name: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION} if not exchange.is_repeated else {}
+        is_missing = note.planned.missing and not exchange.is_repeated and response.rejection is None
+        missing = {note.object_name: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION} if is_missing else {}
         if response.creates:
             note.sent_again()
             self.world.counts["creates"] += 1
-            self.handle(ResponseReceived(exchange, RESPONSE, creates=True, state=state, topic_errors=missing))
+            self.handle(ResponseReceived(exchange, RESPONSE, creates=True, state=state))
             return
         note.state = "answered"
         if exchange.kind is Kind.PLAIN and note.planned.api_key not in SHOWING_METADATA and not note.planned.moved:
@@ -400,7 +401,7 @@ class Driver:
         note.channel = channel
         note.is_upstream = channel is exchange.connection.upstream
         note.may_skip_probe = exchange.is_pinned and note.is_upstream and self.observer.was_slow(channel.node_id)
-        note.may_be_resent = read_only or exchange.stamp is not None
+        note.may_be_resent = note.planned.may_create or exchange.stamp is not None
         if channel is exchange.connection.upstream:
             client.send(exchange, world.work_of(exchange, read_only=read_only))
             return

@@ -45,7 +45,8 @@ def nothing_overtakes_a_waiting_write(client: "Client", note: Note) -> None:
 def sends_keep_the_order(client: "Client", exchange: Exchange, note: Note, channel: Channel) -> None:
     """A write stays behind all reads before it, a read behind all writes before it, and reads stay in order.
 
-    Only a read that is routed as unproven may use another channel than the read before it.
+    Only a read that is routed as unproven may use another channel than the read before it. A read may follow a read
+    that is sent again later; `reads_of_a_client_never_go_back` then requires that the follower is sent again too.
     """
     for earlier in client.expected:
         if earlier.number >= note.number:
@@ -54,11 +55,11 @@ def sends_keep_the_order(client: "Client", exchange: Exchange, note: Note, chann
             continue
         waits = earlier.state == "waiting"
         written = _is_write(earlier)
-        elsewhere = earlier.channel is not channel or earlier.may_be_resent
+        elsewhere = earlier.channel is not channel
         if exchange.kind is Kind.READ:
             if waits or elsewhere or written:
                 raise Violation("sends_keep_the_order", f"read {note} overtakes {earlier} ({earlier.state})")
-        elif waits or (elsewhere and not written):
+        elif waits or ((elsewhere or earlier.may_be_resent) and not written):
             raise Violation("sends_keep_the_order", f"write {note} overtakes {earlier} ({earlier.state})")
     if (exchange.request.pinned or exchange.kind is Kind.WRITE) and channel is not exchange.connection.upstream:
         raise Violation("sends_keep_the_order", f"{note} leaves the client's own broker")

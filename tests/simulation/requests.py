@@ -158,7 +158,7 @@ class Note:
         skipped: the brokers that the sidecar has counted as not awaited by that response.
         sent_again_ms: when it was last requeued, which renews its deadline.
         token: the client's own ConsistencyState.
-        may_be_resent: its response may be discarded: it was sent read-only, or with a ConsistencyState.
+        may_be_resent: its response may be discarded: it may create topics, or was sent with a ConsistencyState.
         may_skip_probe: when it was sent, only its own broker could answer it, and that had been slow.
         behind_rejected: it is a read behind one whose response listed no broker, so its own response is discarded.
         session: the session in which a read behind this write first had to show the write, before its response left.

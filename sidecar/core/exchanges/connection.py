@@ -12,10 +12,12 @@ The rules:
 
 - a gated read behind an unanswered write waits for that response, and captures its bound then;
 - a gated read behind an unanswered gated read follows it on the same channel, or waits for its response;
-- a write never overtakes a gated read that came before it: the read would see the future;
-- nothing follows a read that may be sent again, because it would be overtaken;
-- if a read is sent again all the same, so are those behind it: their responses may show less than its own;
-- anything else overtakes a held read; its response waits in line;
+- if a read is sent again, so are the reads behind it: their responses may show less than its own;
+- no read follows a read that is `overtaken`, so that a burst of reads is repeated together, and not read by read;
+- a write never overtakes a gated read that came before it: the read would see the future. So a write does not follow a
+  read that may be sent again;
+- anything else overtakes a held read; its response waits in line. A client has at most `OVERTAKING_MAX` such requests
+  for records at its broker, because the read may yet be sent behind them, and their responses then wait for the last;
 - nothing overtakes a write: while one waits, `room` is 0, and the driver does not read later requests.
 
 All rules are in one file, because each depends on the others. It knows nothing of positions, bounds or bytes:
@@ -44,6 +46,9 @@ from tidegate.sidecar.core.sessions.session import Session
 
 WAITING_REQUEST_BYTES_MAX: Final = 4_194_304
 """The size of waiting gated requests above which no more are read from the client: several of the longest."""
+OVERTAKING_MAX: Final = 16
+"""More than the five requests that an idempotent producer has in flight, and few enough for a slow broker to answer
+long before a producer times out. Without a limit, a producer with a backlog would get no acknowledgement at all."""
 
 
 class Relayed(Protocol):
@@ -127,7 +132,20 @@ class ClientConnection:
             or self.waiting_request_bytes > WAITING_REQUEST_BYTES_MAX
         ):
             return 0
-        return self.in_flight_max - len(self.exchanges) - self.relayed.count
+        room = self.in_flight_max - len(self.exchanges) - self.relayed.count
+        if self.carries_data and (read := self._first_not_upstream()) is not None:
+            return min(room, OVERTAKING_MAX - self._count_overtaking(read))
+        return room
+
+    def _first_not_upstream(self) -> Exchange | None:
+        """Returns the first read that is held or routed: requests that are forwarded now overtake that read."""
+        reads = self._reads_sent
+        return reads[0] if reads and reads[0].channel is not self.upstream else self.front
+
+    def _count_overtaking(self, read: Exchange) -> int:
+        """Returns how many plain requests behind a read have no response yet."""
+        behind = self.exchanges[self.exchanges.index(read) :]
+        return self.relayed.count + sum(each.kind is Kind.PLAIN and each.state is FORWARDED for each in behind)
 
     def forward(self, request: Request, correlation_id: int, now_ms: float) -> Exchange:
         """Adds the exchange of a plain request that is sent upstream."""
@@ -189,7 +207,7 @@ class ClientConnection:
         last = reads[-1]
         if last.state is FORWARDED:
             # The last read has passed this check for the reads before it.
-            return last.channel is self.upstream and not last.may_be_resent
+            return last.channel is self.upstream and not last.overtaken
         return _all_on(self.upstream, reads)
 
     def send_read(
@@ -229,8 +247,11 @@ class ClientConnection:
                 return exchange, None
             channel = earlier[0].channel
             return (exchange, channel) if _all_on(channel, earlier) else None
-        # Reads in flight on the same connection stay ahead of the write.
-        return (exchange, None) if _all_on(self.upstream, self._reads_sent) else None
+        # Reads in flight on the same connection stay ahead of the write, unless they are sent again.
+        reads = self._reads_sent
+        if any(read.may_be_resent for read in reads) or not _all_on(self.upstream, reads):
+            return None
+        return exchange, None
 
     def sent(self, exchange: Exchange, channel: Channel, now_ms: float) -> None:
         """Records that the exchange at the front of the queue is sent on ``channel`` now."""
@@ -465,5 +486,5 @@ class ClientConnection:
 
 
 def _all_on(channel: Channel | None, reads: list[Exchange]) -> bool:
-    """Returns whether a request sent on ``channel`` now is certain to stay behind these reads in flight."""
-    return all(read.channel is channel and not (read.may_be_resent or read.overtaken) for read in reads)
+    """Returns whether these reads are all in flight on ``channel``, and none is known to be sent again."""
+    return all(read.channel is channel and not read.overtaken for read in reads)

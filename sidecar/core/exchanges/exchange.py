@@ -106,8 +106,8 @@ class Exchange:
 
     Attributes:
         kind: of the request.
-        creates: a Metadata request whose topics were missing: it is sent unchanged, and may create them.
-        missing: those topics, while the request may be repeated to show them (`topic_creation`).
+        creates: a Metadata request that is sent as its client wrote it, and so may create topics (`topic_creation`).
+        missing: the topics that the request is creating, while the response is held or the request is repeated.
         created_by: a head that includes them, once the request is repeated; else -1.
         session_bound: what the read requires without the pending writes of other sessions; None if it has none.
         bound: what the read requires, captured when it became eligible; None before.
@@ -225,7 +225,7 @@ class Exchange:
 
     @property
     def is_read_only(self) -> bool:
-        """Whether it is sent with topic creation turned off, to see first if a topic is missing."""
+        """Whether it is sent with topic creation turned off, although its client allows creation."""
         return self.request.topics_end > 0 and not self.creates
 
     @property
@@ -235,8 +235,18 @@ class Exchange:
 
     @property
     def may_be_resent(self) -> bool:
-        """Whether it may be sent again instead of delivering its response; until then nothing may overtake it."""
-        return self.stamp is not None or self.is_read_only or bool(self.missing)
+        """Whether it may be sent again instead of delivering its response; until then no write may follow it."""
+        return self.stamp is not None or self.request.topics_end > 0
+
+    def choose_creation(self, channel: Channel) -> None:
+        """Decides whether a Metadata request may create its topics when it is sent on ``channel``.
+
+        A routed request is first sent with creation turned off. The sidecar may give that copy up, and a broker that
+        handled the copy much later would create a topic again that has been deleted since. A request that delays
+        produce or fetch has no time for the second round trip.
+        """
+        if not self.is_repeated:
+            self.creates |= channel is self.connection.upstream or self.stalled
 
     def record_process(self, channel: Channel, broker: Broker | None, seq: Seq) -> None:
         """Records which process responds to what is sent on ``channel`` now.

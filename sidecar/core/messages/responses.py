@@ -22,7 +22,7 @@ from tidegate.codec.splice import replace_brokers, replace_coordinators
 from tidegate.codec.timeouts import ClusterFacts, needs_request_body, timeout_response
 from tidegate.codec.topics import any_has_error, listed_topics, without_leaders
 from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
-from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NewTopics
+from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NOT_THERE_YET, NewTopics
 from tidegate.sidecar.core.cluster.events import Address
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.positions import has_position
@@ -47,6 +47,7 @@ class RewrittenResponse:
         leader_changed: it is a response in `WALKED` that reports a new leader of a partition.
         position: the broker's metadata position in an ApiVersions response; else -1.
         new_topics: those in a Metadata response that no client has been told of.
+        misses_topics: it is a Metadata response that lacks a topic which its request may be creating.
     """
 
     payload: bytes
@@ -54,6 +55,7 @@ class RewrittenResponse:
     leader_changed: bool = False
     position: int = -1
     new_topics: NewTopics | None = None
+    misses_topics: bool = False
 
 
 def read_response(payload: bytes, api_key: int, api_version: int, ports: NodePorts) -> Pausing[RewrittenResponse]:
@@ -176,13 +178,13 @@ def is_refusal(request: Request, payload: bytes, api_version: int) -> bool:
 
 
 def misses_topics(payload: bytes, api_version: int) -> Pausing[bool]:
-    """Returns whether a Metadata response has an unknown topic.
+    """Returns whether a Metadata response has a topic that is `NOT_THERE_YET`.
 
     Raises:
         codec.CodecError: the response is malformed.
     """
     start = response_body_offset(payload, ApiKey.METADATA, api_version)
-    return any_has_error(payload, api_version, start, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    return any_has_error(payload, api_version, start, *NOT_THERE_YET)
 
 
 def topic_errors(payload: bytes, api_version: int) -> Pausing[dict[str, int]]:

@@ -77,6 +77,8 @@ class Cluster:
         write_answered: set whenever a broker responds to a write.
         last_read_at: the broker that has answered the latest read, by the client id up to its first dot.
         reads: by client id, the brokers that have answered reads, each with the principal that the broker saw.
+        produce_s: how long a broker takes for a Produce request, as with slow followers.
+        read_counts: by client id, how many reads the brokers have answered.
         routed_reads: their number by channel; 1 is the oldest of the sidecar's open channels to a broker.
     """
 
@@ -91,6 +93,8 @@ class Cluster:
         self.write_answered = asyncio.Event()
         self.last_read_at = {}
         self.reads = defaultdict(set)
+        self.produce_s = 0.0
+        self.read_counts = Counter()
         self.routed_reads = Counter()
         for port in self.ports.values():
             port.on_input = partial(self._count_routed_reads, [])
@@ -117,6 +121,8 @@ class Cluster:
                 await self._wait_in_queue(apis._node_info.node_id)
             api_key, version, correlation_id = peek_request(payload)
             if api_key == ApiKey.PRODUCE:
+                if self.produce_s:
+                    await asyncio.sleep(self.produce_s)
                 header = encode_response_header(ResponseHeader(correlation_id=correlation_id), api_key, version)
                 return header + encode_response(api_key, version, _produce(apis, payload))
             if api_key in _FORWARDED and (reconnected := self._reconnected.get(apis._node_info.node_id)):
@@ -131,6 +137,7 @@ class Cluster:
             elif api_key in (ApiKey.METADATA, ApiKey.DESCRIBE_CONFIGS, ApiKey.DESCRIBE_ACLS):
                 self.last_read_at[client_id_of(payload).partition(".")[0]] = apis._node_info.node_id
                 self.reads[client_id_of(payload)].add((apis._node_info.node_id, str(client.principal)))
+                self.read_counts[client_id_of(payload)] += 1
             return response if self._is_patched else strip_response(response, api_key, version)
 
         return patch.object(BrokerApis, "handle", respond)

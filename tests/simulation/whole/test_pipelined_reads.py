@@ -15,7 +15,7 @@ from tidegate.codec.api_keys import ApiKey
 pytestmark = pytest.mark.slow
 
 MAY_CREATE = ApiKey.METADATA, 12, {"topics": [{"name": "orders"}], "allow_auto_topic_creation": True}
-"""As a producer asks. No read follows such a request before its response has come."""
+"""As a producer asks."""
 
 
 @pytest.mark.parametrize(

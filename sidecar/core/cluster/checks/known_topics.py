@@ -24,8 +24,9 @@ _MISSING_MAX: Final = 1024
 _LISTS_MAX: Final = 256
 NAME_CHARS_MAX: Final = 249
 """Kafka's limit. Brokers repeat any name that a client asks for."""
-_MISSING: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
-_NOT_YET: Final = frozenset({*_MISSING, ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.OFFSET_NOT_AVAILABLE})
+NOT_THERE_YET: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
+"""The errors of a topic that does not exist, or is being created."""
+_NOT_YET: Final = frozenset({*NOT_THERE_YET, ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.OFFSET_NOT_AVAILABLE})
 _LATEST: Final = -1
 _ASKED_BYTES_MAX: Final = 12_000
 """The size of a ListOffsets response up to which a leader is asked: all clients wait while it is decoded."""
@@ -134,7 +135,7 @@ class KnownTopics:
                 yield
             if len(topic.name) > NAME_CHARS_MAX:
                 continue
-            if topic.error_code in _MISSING:
+            if topic.error_code in NOT_THERE_YET:
                 self._note_missing(topic.name)
             elif topic.partition_count > 0 and not self._is_known(topic) and len(new.topics) < TOPICS_MAX:
                 new.topics[topic.name] = KnownTopic(topic.topic_id, topic.partition_count)

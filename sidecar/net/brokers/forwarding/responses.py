@@ -237,7 +237,8 @@ class Responses:
             if state is not None and not client.gets_state:
                 payload = strip_response(payload, api_key, api_version)
             reading = yield from self._read(exchange, payload, api_version, ports)
-            errors = (yield from topic_errors(payload, api_version)) if reading is None or exchange.missing else None
+            needs_errors = reading is not None and (reading.misses_topics or exchange.is_repeated)
+            errors = (yield from topic_errors(payload, api_version)) if needs_errors else None
             listed = yield from self._listed_for_writers(exchange, payload, api_version)
         except (CodecError, PortsExhausted) as error:
             self._close(client, error)
@@ -246,7 +247,7 @@ class Responses:
             # Meanwhile the client has disconnected, or the channel was lost and the read was routed again.
             return
         if reading is None:
-            driver.handle(ResponseReceived(exchange, b"", creates=True, state=state, topic_errors=errors))
+            driver.handle(ResponseReceived(exchange, b"", creates=True, state=state))
             return
         if reading.lists_no_brokers:
             driver.handle(ResponseReceived(exchange, reading.payload, state=state, rejection=Rejection.NO_BROKERS))
@@ -304,8 +305,10 @@ class Responses:
     def _read(
         self, exchange: Exchange, payload: bytes, api_version: int, ports: NodePorts
     ) -> Pausing[RewrittenResponse | None]:
-        """Returns the response for the client; None if topics are missing that the request would create."""
-        request, complete = exchange.request, exchange.is_read_only and not exchange.is_repeated
+        """Returns the response for the client; None if topics are missing only because creation was turned off."""
+        request = exchange.request
+        may_create = request.topics_end > 0 and not exchange.is_repeated
+        is_read_only = exchange.is_read_only
         if request.api_key not in READ_HERE:
             return RewrittenResponse(payload)
         if (known := self.cache.find(ports, request, payload)) is not None:
@@ -313,7 +316,8 @@ class Responses:
         if len(payload) >= LARGE_BYTES_MIN and exchange.kind is Kind.READ:
             # Tasks run one after the other, so only one response at a time is in memory together with its copy.
             yield
-        if complete and (yield from misses_topics(payload, api_version)):
+        is_missing = may_create and (yield from misses_topics(payload, api_version))
+        if is_missing and is_read_only:
             return None
         named = yield from brokers_named(payload, request.api_key, api_version)
         if request.api_key == ApiKey.DESCRIBE_CLUSTER and not self._driver.core.cluster.members.trusts_description(
@@ -334,11 +338,13 @@ class Responses:
             and not is_refusal(request, payload, api_version)
         ):
             return replace(reading, lists_no_brokers=True)
+        if is_missing:
+            reading = replace(reading, misses_topics=True)
         if (new_topics := (yield from self._new_topics(request, reading.payload))) is not None:
             return replace(reading, new_topics=new_topics)
         # A response to the client's own ConsistencyState may be a refusal, which only that client may get.
         if request.kind is Kind.READ and not exchange.is_repeated and request.state is None:
-            self.cache.keep(ports, request, payload, reading.payload, complete=complete)
+            self.cache.keep(ports, request, payload, reading.payload, complete=may_create and not is_missing)
         return reading
 
     def _new_topics(self, request: Request, payload: bytes) -> Pausing[NewTopics | None]:

@@ -349,7 +349,7 @@ class Conversation:
         )
         if self.fast and (route := self.core.fast_path.route_of_request(client, request, self.now_ms)):
             exchange = self.core.fast_path.sent(route, request, 0, self.now_ms)
-            lines = [_describe(Send(exchange, route.channel, may_create))]
+            lines = [_describe(Send(exchange, route.channel, exchange.is_read_only))]
         else:
             lines = self(RequestReceived(client, request))
         self.last.append(client.exchanges[-1])

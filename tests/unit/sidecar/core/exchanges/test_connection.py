@@ -60,25 +60,19 @@ def test_a_write_follows_only_reads_on_the_upstream_connection() -> None:
     assert routed.connection.eligible() is None
 
 
-def test_nothing_follows_a_read_that_may_create_topics() -> None:
-    for kind in (Kind.READ, Kind.WRITE):
-        line = Line()
-        creator, later = line.queue(Kind.READ, may_create=True), line.queue(kind)
-        line.goes(creator, line.upstream)
-        assert line.connection.eligible() is None
-        line.answered(creator)
-        assert line.connection.eligible() == (later, None)
-
-
-def test_nothing_follows_a_read_that_may_be_refused() -> None:
-    for kind in (Kind.READ, Kind.WRITE):
-        line = Line()
-        stamped, later = line.queue(Kind.READ), line.queue(kind)
-        stamped.stamp = ConsistencyState(consistency_token=7)
-        line.goes(stamped, line.upstream)
-        assert line.connection.eligible() is None
-        line.answered(stamped)
-        assert line.connection.eligible() == (later, None)
+@pytest.mark.parametrize("stamp", [None, ConsistencyState(consistency_token=7)], ids=["may create", "may be refused"])
+def test_only_reads_follow_a_read_that_may_be_resent(stamp) -> None:
+    line = Line()
+    first = line.queue(Kind.READ, may_create=stamp is None)
+    first.stamp = stamp
+    second = line.queue(Kind.READ)
+    write = line.queue(Kind.WRITE)
+    line.goes(first, line.upstream)
+    assert line.connection.eligible() == (second, line.upstream)
+    line.goes(second, line.upstream)
+    assert line.connection.eligible() is None
+    line.answered(first)
+    assert line.connection.eligible() == (write, None)
 
 
 def test_a_read_that_creates_topics_keeps_its_place() -> None:
@@ -353,8 +347,8 @@ def test_a_plain_request_is_not_sent_again_during_a_login_or_without_a_broker(ob
         (lambda line: line.queue(Kind.READ), False),
         (lambda line: line.goes(line.queue(Kind.WRITE), line.upstream), False),
         (lambda line: line.goes(line.queue(Kind.READ), line.other), False),
-        (lambda line: follows(line, may_create=True), False),
-        (lambda line: (follows(line), follows(line), follows(line, may_create=True)), False),
+        (lambda line: follows(line, may_create=True), True),
+        (lambda line: setattr(follows(line), "overtaken", True), False),
         (lambda line: [line.goes(line.queue(Kind.READ), to) for to in (line.other, line.upstream)], False),
     ],
 )

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.reads.steps import after_a_write, routed
 from tests.unit.sidecar.core.routing.starts import ACLS, CREATE, METADATA, at_rest
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.events import ChannelCongested
@@ -225,16 +226,14 @@ def test_a_held_read_ignores_later_writes_of_others() -> None:
     assert talk.shows(1, 10) == ["release Metadata: proven (not effective)", "send Metadata upstream"]
 
 
-def test_missing_topics_are_created_by_a_second_request() -> None:
-    talk = Conversation()
-    at_rest(talk, 1, 2)
-    client = talk.client(1)
-    talk.shows(1, 10)
-    assert talk.request(client, METADATA, may_create=True) == ["send Metadata upstream, read-only"]
-    (read,) = talk.last
-    assert talk.respond(read, creates=True) == ["send Metadata upstream"], "broker 1 has what it showed itself"
+def test_a_routed_read_creates_topics_by_a_second_request() -> None:
+    talk, client = after_a_write()
+    talk.head(quorum(11))
+    routed(talk, client, at=11)
+    read = talk.last[-1]
+    assert talk.respond(read, creates=True) == ["send Metadata to broker 2"], "broker 2 has what it showed itself"
     assert talk.respond(read) == ["deliver"]
-    assert talk.request(client, METADATA) == ["send Metadata upstream"], (
+    assert talk.request(client, METADATA) == ["send Metadata to broker 2"], (
         "no broker waits for the topics that it creates"
     )
 

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.unit.sidecar.core.conversation import Conversation, quorum
+from tests.unit.sidecar.core.routing.starts import at_rest
 from tests.unit.sidecar.core.routing.states import ACLS, FLEXIBLE, METADATA, resting, token
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.sidecar.core.cluster.ids import NodeId
@@ -244,3 +245,18 @@ def test_a_token_of_another_cluster_goes_to_the_broker(carries_state: bool) -> N
     lines = talk.request(client, METADATA, api_version=FLEXIBLE, state=token(99, "another")) + talk.wait(0)
     assert lines[-1] == "send Metadata upstream"
     assert talk.last[-1].stamp is None
+
+
+def test_a_refused_burst_is_repeated_once() -> None:
+    talk = Conversation(brokers=1, carries_state=True)
+    at_rest(talk, 1)
+    client = talk.client(1)
+    talk.shows(1, 10)
+    lines = [line for _ in range(200) for line in talk.request(client, METADATA, api_version=12)]
+    reads = list(talk.last)
+    assert all(read.stamp for read in reads)
+    for read in reads:
+        lines += talk.reject(read, Rejection.STALE)
+    lines += talk.shows(1, 10) + talk.head(quorum(10)) + talk.shows(1, 10)
+    assert lines.count("send Metadata upstream") == 2 * 200
+    assert [talk.respond(read, token=10) for read in reads] == [["deliver"]] * 200

@@ -165,7 +165,7 @@ async def test_a_request_that_finds_nobody_is_repeated_for_a_while_and_only_in_t
     monkeypatch.setattr(coordinator_waits, "REPEAT_AFTER_MS", 1)
     nobody, broker = {"node_id": -1, "error_code": ErrorCode.COORDINATOR_NOT_AVAILABLE}, cluster.brokers[1]
     broker.handlers[ApiKey.FIND_COORDINATOR] = lambda request: {"coordinators": [nobody]}
-    async with clients_of(cluster, 1) as (driver, client):
+    async with clients_of(cluster, 1, stall_limit_ms=None) as (driver, client):
         await client.send(ApiKey.FIND_COORDINATOR, 4, {"coordinator_keys": ["app"]})
         await client.send(ApiKey.LIST_OFFSETS, 7, ORDERS)
         await until(lambda: len(broker.asked_for(ApiKey.FIND_COORDINATOR)) > 2)
@@ -252,7 +252,7 @@ async def test_a_request_that_creates_its_topic_returns_it(cluster, version):
     asked = creating(cluster)
     async with clients_of(cluster, 1) as (_, client):
         assert await error_of(client, version) == 0
-        assert asked == [False, True, False]
+        assert asked == [True, False]
         assert cluster.brokers[2].asked_for(ApiKey.LIST_OFFSETS), "its leader serves it"
 
 
@@ -268,32 +268,25 @@ async def test_repeats_of_a_creating_request_all_return_the_topic(cluster, count
     asked = creating(cluster)
     async with clients_of(cluster, 1) as (_, client):
         assert await ask_at_once(client, ["orders"] * count) == [0] * count
-        assert asked.count(True) == 1
+        assert asked == [True] * count + [False] * count
 
 
-async def test_repeats_do_not_wait_in_turn(cluster):
+@pytest.mark.parametrize("name", ["orders", "orders-{}"], ids=["repeats", "different topics"])
+async def test_requests_do_not_wait_in_turn(cluster, name):
     asked = creating(cluster, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     async with clients_of(cluster, 1) as (_, client):
-        await ask_at_once(client, ["orders"] * 5)
-        assert asked == [False, True, False] + [False, True] * 4
-
-
-@pytest.mark.parametrize("count", [2, 5])
-async def test_of_requests_for_different_topics_only_the_last_two_wait(cluster, count):
-    asked = creating(cluster, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-    async with clients_of(cluster, 1) as (_, client):
-        await ask_at_once(client, [f"orders-{number}" for number in range(count)])
-        assert asked == [False, True] * (count - 2) + [False, True, False] * 2
+        await ask_at_once(client, [name.format(number) for number in range(5)])
+        assert asked == [True] * 5 + [False] * 5
 
 
 async def test_where_brokers_create_none_a_missing_topic_costs_one_more_read_now_and_then(cluster):
     asked = creating(cluster, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     async with clients_of(cluster, 1) as (driver, client):
         assert [await error_of(client) for _ in range(3)] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION] * 3
-        assert asked == [False, True, False, False, True, False, True]
+        assert asked == [True, False, True, True]
         driver.core.gate.creation._in_vain_until_ms["orders"] -= 30_000
         await error_of(client)
-        assert asked[7:] == [False, True, False]
+        assert asked[4:] == [True, False]
 
 
 @pytest.mark.parametrize(("barrier", "error_code"), [("auto", ErrorCode.TOPIC_AUTHORIZATION_FAILED), ("none", 3)])
@@ -301,4 +294,4 @@ async def test_a_refusal_to_create_stands_and_so_does_any_response_without_a_bar
     asked = creating(cluster, error_code)
     async with clients_of(cluster, 1, write_barrier=barrier) as (_, client):
         assert await error_of(client) == error_code
-        assert asked == [False, True]
+        assert asked == [True]

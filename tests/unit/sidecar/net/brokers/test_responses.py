@@ -85,21 +85,23 @@ async def test_api_versions_takes_fast_path(network):
         assert len(client.responses) == sum(sidecar.counters.forwarded_seconds[ApiKey.API_VERSIONS].counts) == 1
 
 
+@own_or_routed
 @pytest.mark.parametrize(("version", "read_only_version"), [(1, 4), (12, 12)])
 @in_simulated_time
-async def test_missing_topic_is_created(network, version, read_only_version):
-    """The first attempt must not create the topic, which version 1 cannot express."""
+async def test_missing_topic_is_created(network, version, read_only_version, node_id):
+    """The first attempt of a routed read must not create the topic, which version 1 cannot express."""
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     async with simulated(network, consistency=NO_BARRIER) as sidecar:
+        await sidecar.create_topic()
         amend(sidecar.brokers[1], ApiKey.METADATA, topics=[{"name": "orders", "error_code": unknown}])
-        client = await sidecar.connect()
+        client = await sidecar.connect(node_id)
         body = await client.ask(
             request(ApiKey.METADATA, version, 2, {**ORDERS, "allow_auto_topic_creation": True}, about="reader")
         )
         assert [topic["error_code"] for topic in body["topics"]] == [unknown]
         assert ports_in(body["brokers"]) == our_ports(sidecar)
         sent = [(read.api_version, read.body.get("allow_auto_topic_creation", True)) for read in sidecar.reads(1)]
-        assert sent[:2] == [(read_only_version, False), (version, True)]
+        assert sent == [(read_only_version, False)] * (node_id == 2) + [(version, True)]
 
 
 @pytest.mark.parametrize("expose_state", [True, False])

@@ -291,7 +291,7 @@ async def test_each_search_for_a_coordinator_is_kept_because_its_response_does_n
 
 @pytest.mark.parametrize("may_create", [False, True])
 @in_simulated_time
-async def test_a_repeated_read_is_counted_and_sent_like_the_first_and_never_creates_a_topic_at_once(may_create):
+async def test_a_repeated_read_is_counted_and_sent_like_the_first(may_create):
     def read(may_create):
         return request(
             ApiKey.METADATA, 12, 3, {"topics": [{"name": "orders"}], "allow_auto_topic_creation": may_create}
@@ -303,8 +303,8 @@ async def test_a_repeated_read_is_counted_and_sent_like_the_first_and_never_crea
         await scene.responds()
         scene.driver.counters.requests.clear()
         await scene.sends(read(may_create) * 3)
-        assert scene.forwarded == READ + read(False) * (1 if may_create else 2)
-        assert scene.driver.counters.requests == {(ApiKey.METADATA, "forward"): 1 if may_create else 2}
+        assert scene.forwarded == READ + read(may_create) * 2
+        assert scene.driver.counters.requests == {(ApiKey.METADATA, "forward"): 2}
 
 
 @pytest.mark.parametrize(
