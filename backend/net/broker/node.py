@@ -200,7 +200,9 @@ class Broker:
             ),
             self._tls,
         )
-        run.spawn(self._send_heartbeats(run, quorum_access.controller), f"broker {self.node_id}: heartbeat", on_failure)
+        run.heartbeats = run.spawn(
+            self._send_heartbeats(run, quorum_access.controller), f"broker {self.node_id}: heartbeat", on_failure
+        )
         self._serving = True
         self._apply_lag()
         log.info("broker %d serves %s", self.node_id, address_text(*self.address))
@@ -216,8 +218,11 @@ class Broker:
         run, self._run = self._run, None
         if run is None:
             return
-        was_serving, self._serving = self._serving, False
-        if controlled and was_serving and run.quorum_access is not None:
+        self._serving = False
+        if controlled and run.heartbeats is not None and run.quorum_access is not None:
+            # An ordinary heartbeat would have the broker unfenced again, so the one in flight is given up first.
+            run.heartbeats.cancel()
+            await asyncio.wait([run.heartbeats])
             controller = run.quorum_access.controller
             with contextlib.suppress(TimeoutError, ControllerUnavailable, NotRegistered, StaleBrokerEpoch):
                 async with asyncio.timeout(SHUTDOWN_HEARTBEAT_TIMEOUT_S):
@@ -268,9 +273,7 @@ class Broker:
     async def _send_heartbeats(self, run: "_Run", controller: ActiveController) -> None:
         while True:
             await asyncio.sleep(HEARTBEAT_INTERVAL_MS / 1000)
-            # During a controlled shutdown, an ordinary heartbeat would have the broker unfenced again.
-            if self._serving:
-                await self._heartbeat(controller, run.publication.offset)
+            await self._heartbeat(controller, run.publication.offset)
 
     async def _heartbeat(self, controller: ActiveController, offset: int) -> None:
         """Send one heartbeat.
@@ -296,6 +299,7 @@ class _Run:
         self.listener = listener
         self.publication = publication
         self.quorum_access: QuorumAccess | None = None
+        self.heartbeats: asyncio.Task[None] | None = None
         self._queue = ReplayQueue(NO_DELAY)
         self._publish_delay_ms = 0
         self._changed = asyncio.Event()
@@ -309,7 +313,7 @@ class _Run:
         self._publish_delay_ms = publish_delay_ms
         self._changed.set()
 
-    def spawn(self, work: Any, name: str, on_failure: Callable[[str, BaseException], None]) -> None:
+    def spawn(self, work: Any, name: str, on_failure: Callable[[str, BaseException], None]) -> asyncio.Task[None]:
         """Run `work` until `close`."""
         task = asyncio.get_running_loop().create_task(work, name=name)
         self._tasks.append(task)
@@ -319,6 +323,7 @@ class _Run:
                 on_failure(name, error)
 
         task.add_done_callback(ended)
+        return task
 
     async def close(self) -> None:
         """Stop the tasks, then close the connections and the log."""

@@ -6,4 +6,5 @@ validates the write, proposes the records, and responds once the records are com
 
     composing a node        node, replica_host, peers, quorum_access
     brokers' registration   registration_wire, restarts
+    requests that are late  attempts
 """

@@ -22,6 +22,7 @@ from tidegate.backend.metadata.reads.dispatch import handle_read
 from tidegate.backend.metadata.reads.reader import Reader
 from tidegate.backend.metadata.writes.write import WriteRequest
 from tidegate.backend.net.controller.active_controller import NotRegistered, StaleBrokerEpoch
+from tidegate.backend.net.controller.attempts import read_attempt
 from tidegate.backend.net.controller.controller import Controller
 from tidegate.backend.net.controller.envelope import broker_of, unwrap, wrap_response
 from tidegate.backend.net.controller.peers import Network
@@ -164,9 +165,9 @@ class ControllerApis:
             case ApiKey.DESCRIBE_QUORUM:
                 return await self._describe_quorum(api_version, request)
             case ApiKey.BROKER_REGISTRATION:
-                return await self._register(request)
+                return await self._register(header, request)
             case ApiKey.BROKER_HEARTBEAT:
-                return await self._heartbeat(request)
+                return await self._heartbeat(header, request)
             case ApiKey.ENVELOPE:
                 return await self._handle_envelope(header, request)
             case ApiKey.DESCRIBE_CLUSTER:
@@ -213,22 +214,22 @@ class ControllerApis:
         if write.api_key not in WRITES:
             return {"response_data": None, "error_code": ErrorCode.INVALID_REQUEST}
         try:
-            result = await self._controller.write(write)
+            result = await self._controller.write(write, read_attempt(header.unknown_tags))
         except NotLeader:
             return {"response_data": None, "error_code": ErrorCode.NOT_CONTROLLER}
         data = wrap_response(write, correlation_id, result.response, result.offset)
         return {"response_data": data, "error_code": ErrorCode.NONE}
 
-    async def _register(self, request: Body) -> Body:
+    async def _register(self, header: RequestHeader, request: Body) -> Body:
         if request["cluster_id"] != self._node_info.cluster_id:
             return {"throttle_time_ms": 0, "error_code": ErrorCode.INCONSISTENT_CLUSTER_ID}
         try:
-            epoch = await self._controller.register(read_registration(request))
+            epoch = await self._controller.register(read_registration(request), read_attempt(header.unknown_tags))
         except NotLeader:
             return {"throttle_time_ms": 0, "error_code": ErrorCode.NOT_CONTROLLER}
         return {"throttle_time_ms": 0, "error_code": ErrorCode.NONE, "broker_epoch": epoch}
 
-    async def _heartbeat(self, request: Body) -> Body:
+    async def _heartbeat(self, header: RequestHeader, request: Body) -> Body:
         code = ErrorCode.NONE
         is_fenced = True
         shutting_down = request["want_shut_down"]
@@ -240,6 +241,7 @@ class ControllerApis:
                 # A broker that requests fencing stays fenced, even if it is caught up.
                 -1 if request["want_fence"] else offset,
                 shutting_down=shutting_down,
+                attempt=read_attempt(header.unknown_tags),
             )
         except NotLeader:
             code = ErrorCode.NOT_CONTROLLER

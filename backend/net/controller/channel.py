@@ -1,7 +1,8 @@
 """A broker's channel to the active controller: finds the leader, sends the request, and retries while there is none.
 
 Like Kafka's brokers with forwarded requests, it retries until a timeout if there is no leader or a new one. After a
-lost response, a retried write may find its change already made.
+lost response, a retried write may find its change already made. A copy that arrives after its repetition is refused,
+as `attempts` explains.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ from tidegate.backend.metadata.image.image import Image
 from tidegate.backend.metadata.image.records import Batch
 from tidegate.backend.metadata.writes.write import WriteRequest
 from tidegate.backend.net.controller.active_controller import ActiveController, Registration, WriteResult
+from tidegate.backend.net.controller.attempts import Attempt, Attempts
 from tidegate.backend.raft.interfaces import UNKNOWN, NotLeader, Observer, QuorumState
 
 T = TypeVar("T")
@@ -32,8 +34,8 @@ class ControllerUnavailable(Exception):
 class Controllers(Protocol):
     """Looks up controllers."""
 
-    def controller(self, node_id: int) -> ActiveController:
-        """The controller with that id.
+    def controller(self, node_id: int, attempt: Attempt) -> ActiveController:
+        """The controller with that id, for one attempt of a request.
 
         Raises:
             NotLeader: It is unreachable.
@@ -53,6 +55,7 @@ class ControllerChannel:
     def __init__(self, log: Observer[Batch, Image], controllers: Controllers) -> None:
         self._log = log
         self._controllers = controllers
+        self._attempts = Attempts()
 
     async def write(self, request: WriteRequest) -> WriteResult:
         """Implements `ActiveController`, within the timeout of the request if it has one."""
@@ -62,7 +65,11 @@ class ControllerChannel:
 
     async def register(self, registration: Registration) -> int:
         """Implements `ActiveController`."""
-        return await self._retry(lambda controller: controller.register(registration), REQUEST_TIMEOUT_MS)
+        broker_epoch = await self._retry(
+            lambda controller: controller.register(registration), REQUEST_TIMEOUT_MS, registers=True
+        )
+        self._attempts.advance_to(broker_epoch)
+        return broker_epoch
 
     async def heartbeat(self, broker_id: int, broker_epoch: int, image_offset: int, *, shutting_down: bool) -> bool:
         """Implements `ActiveController`."""
@@ -75,17 +82,31 @@ class ControllerChannel:
         """Implements `ActiveController`."""
         return await self._retry(lambda controller: controller.describe(), REQUEST_TIMEOUT_MS)
 
-    async def _retry(self, call: Callable[[ActiveController], Awaitable[T]], timeout_ms: int) -> T:
+    async def _retry(
+        self, call: Callable[[ActiveController], Awaitable[T]], timeout_ms: int, *, registers: bool = False
+    ) -> T:
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 while True:
                     leader_id = await self._log.find_leader()
+                    if registers:
+                        # The controller refuses a new process until its replica has the former process's registration.
+                        self._attempts.advance_to(self._log.high_watermark - 1)
                     try:
-                        return await self._response(leader_id, call(self._controllers.controller(leader_id)))
+                        return await self._attempt(leader_id, call)
                     except NotLeader:
                         await asyncio.sleep(BACKOFF_S)
         except TimeoutError as error:
             raise ControllerUnavailable(f"no controller has responded within {timeout_ms} ms") from error
+
+    async def _attempt(self, leader_id: int, call: Callable[[ActiveController], Awaitable[T]]) -> T:
+        """Send a request once. Whatever ends the wait without a result gives the request up, also a cancellation."""
+        attempt = self._attempts.begin(self._log.leader_epoch)
+        try:
+            return await self._response(leader_id, call(self._controllers.controller(leader_id, attempt)))
+        except BaseException:
+            self._attempts.give_up(attempt)
+            raise
 
     async def _response(self, leader_id: int, calling: Awaitable[T]) -> T:
         """Wait for the response of a leader, even of a slow one: a repeated write would find its change already made.

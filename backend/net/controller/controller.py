@@ -42,6 +42,7 @@ from tidegate.backend.metadata.writes.elections import elect_preferred
 from tidegate.backend.metadata.writes.tokens import expired_token_removals
 from tidegate.backend.metadata.writes.write import WriteContext, WriteRequest, in_batches
 from tidegate.backend.net.controller.active_controller import NotRegistered, Registration, StaleBrokerEpoch, WriteResult
+from tidegate.backend.net.controller.attempts import Attempt, LateCopies
 from tidegate.backend.net.controller.restarts import FullRestart, Shutdowns
 from tidegate.backend.net.listener.security import NO_SECURITY, Security
 from tidegate.backend.net.quorum.snapshots import SnapshotGenerator
@@ -85,6 +86,8 @@ class TopicDefaults:
 @final
 class Controller:
     """One controller. Run `run` in a task; the requests of `ActiveController` raise `NotLeader` unless it is active.
+
+    They also raise `NotLeader` if their `attempt` is late, so that a broker which still waits repeats its request.
 
     Args:
         leader: The log of its replica.
@@ -137,7 +140,7 @@ class Controller:
         finally:
             await self._snapshots.close()
 
-    async def write(self, request: WriteRequest) -> WriteResult:
+    async def write(self, request: WriteRequest, attempt: Attempt | None = None) -> WriteResult:
         """Implements `ActiveController`; without changes, the response waits only for the commit of earlier writes."""
         context = WriteContext(
             now_ms=_now_ms(),
@@ -149,8 +152,13 @@ class Controller:
             authorizer=self._security.authorizer,
             tokens=self._security.tokens,
         )
+        active = self._require_active()
+        # Writes get the lock in the order of their admission, so an admitted copy cannot follow its repetition.
+        if not active.admit(request.broker_id, attempt):
+            raise NotLeader
         async with self._changing:
-            active = self._require_active()
+            if self._active is not active:
+                raise NotLeader
             result = await in_turns(decide(request, active.image, context))
             await self._propose_all(active, result.records)
             committed = self._commit(active, ())
@@ -165,17 +173,20 @@ class Controller:
         """
         return await self._commit(self._require_active(), records)
 
-    async def register(self, registration: Registration) -> int:
+    async def register(self, registration: Registration, attempt: Attempt | None = None) -> int:
         """Implements `ActiveController`."""
         # The broker is alive, even if its request has to wait behind a long change.
         self._require_active().last_heartbeat_s[registration.broker_id] = _now_s()
         async with self._changing:
             active = self._require_active()
+            is_admitted = active.admit(registration.broker_id, attempt)
             before = active.image.cluster.brokers.get(registration.broker_id)
             if before is not None and before.incarnation_id == registration.incarnation_id:
                 # The same process repeats its request, because it has not received the response.
                 await self._commit(active, ())
                 return before.broker_epoch
+            if not is_admitted:
+                raise NotLeader
             if before is not None and before.fenced and before.broker_epoch > active.start_offset:
                 # A broker that keeps failing during its start renews its session forever, but must not stay a leader.
                 await self._propose_all(active, registrations.fence(active.image, registration.broker_id))
@@ -188,14 +199,25 @@ class Controller:
                 features=registration.features,
             )
             committed = self._commit(active, [record])
+            active.late_copies.record_registration(record.broker_id, record.broker_epoch)
             active.last_heartbeat_s[registration.broker_id] = _now_s()
         await committed
         return record.broker_epoch
 
-    async def heartbeat(self, broker_id: int, broker_epoch: int, image_offset: int, *, shutting_down: bool) -> bool:
+    async def heartbeat(
+        self,
+        broker_id: int,
+        broker_epoch: int,
+        image_offset: int,
+        *,
+        shutting_down: bool,
+        attempt: Attempt | None = None,
+    ) -> bool:
         """Implements `ActiveController`."""
         active = self._require_active()
         broker = active.registration(broker_id, broker_epoch)
+        if not active.admit(broker_id, attempt):
+            raise NotLeader
         if shutting_down:
             await self._shut_down(active, broker)
         else:
@@ -238,6 +260,7 @@ class Controller:
             start_offset=self._committed.highest_offset,
             image=self._committed,
             full_restart=FullRestart(self._committed),
+            late_copies=LateCopies(epoch),
         )
         # Fenced brokers get a session too: they may still lead partitions, if the previous controller has failed during
         # their fencing or their restart.
@@ -401,8 +424,13 @@ class _Active:
     start_offset: int
     image: Image
     full_restart: FullRestart
+    late_copies: LateCopies
     last_commit: "asyncio.Future[None] | None" = None
     last_heartbeat_s: dict[int, float] = field(default_factory=dict)
+
+    def admit(self, broker_id: int, attempt: Attempt | None) -> bool:
+        """Record a broker's attempt unless it is late; returns whether its request may be processed."""
+        return self.late_copies.admit(broker_id, attempt, self.image.highest_offset)
 
     def registration(self, broker_id: int, broker_epoch: int) -> RegisterBrokerRecord:
         """The registration of a broker.

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, final
 
 from tidegate.backend.net.controller.active_controller import ActiveController
+from tidegate.backend.net.controller.attempts import Attempt
 from tidegate.backend.net.controller.controller import Controller
 from tidegate.backend.net.controller.envelope import client_id_of
 from tidegate.backend.net.controller.remote import RemoteController
@@ -103,8 +104,8 @@ class Peers:
         """Implements `HeadSource`."""
         return self._head(leader_id)
 
-    def controller(self, node_id: int) -> ActiveController:
-        """Implements `Controllers`.
+    def controller(self, node_id: int, attempt: Attempt) -> ActiveController:
+        """Implements `Controllers`. A call within the process leaves no copy behind, and so needs no attempt.
 
         Raises:
             NotLeader: The controller is unreachable.
@@ -112,7 +113,7 @@ class Peers:
         controller = self._network.controllers.get(node_id)
         if controller is not None:
             return controller
-        return RemoteController(self._connections_to(node_id), self._network.cluster_id)
+        return RemoteController(self._connections_to(node_id), self._network.cluster_id, attempt)
 
     async def idle(self) -> None:
         """Wait until all requests in flight have completed."""

@@ -13,6 +13,7 @@ from typing import Any, Final, final
 
 from tidegate.backend.metadata.writes.write import WriteRequest
 from tidegate.backend.net.controller.active_controller import NotRegistered, Registration, StaleBrokerEpoch, WriteResult
+from tidegate.backend.net.controller.attempts import Attempt, attempt_tags
 from tidegate.backend.net.controller.channel import WRITE_TIMEOUT_MS
 from tidegate.backend.net.controller.envelope import ENVELOPE_VERSION, unwrap_response, wrap
 from tidegate.backend.net.controller.registration_wire import heartbeat_request, registration_request
@@ -31,11 +32,12 @@ DESCRIBE_QUORUM_VERSION: Final = 2
 
 @final
 class RemoteController:
-    """An `ActiveController` in another process; it may be inactive."""
+    """An `ActiveController` in another process; it may be inactive. The request's header names the attempt."""
 
-    def __init__(self, connections: ConnectionPool, cluster_id: str) -> None:
+    def __init__(self, connections: ConnectionPool, cluster_id: str, attempt: Attempt) -> None:
         self._connections = connections
         self._cluster_id = cluster_id
+        self._tags = attempt_tags(attempt)
 
     async def write(self, request: WriteRequest) -> WriteResult:
         """Implements `ActiveController`."""
@@ -87,7 +89,7 @@ class RemoteController:
         self, api_key: int, api_version: int, body: Mapping[str, Any], timeout_s: float = REQUEST_TIMEOUT_S
     ) -> dict[str, Any]:
         try:
-            _, response = await self._connections.send(api_key, api_version, body, timeout_s)
+            _, response = await self._connections.send(api_key, api_version, body, timeout_s, self._tags)
         except NoResponse as error:
             raise NotLeader from error
         return response

@@ -29,8 +29,8 @@ CONNECTIONS_MAX: Final = 10_000
 DRAIN_TIMEOUT_S: Final = 5.0
 TLS_HANDSHAKE_TIMEOUT_S: Final = 10.0
 _ACCEPT_PAUSE_S: Final = 0.1
-_NO_LINGER: Final = struct.pack("ii", 1, 0)
 """Pause in accepting connections when the process has run out of file descriptors."""
+_NO_LINGER: Final = struct.pack("ii", 1, 0)
 _BACKLOG: Final = 1024
 _READ_BYTES: Final = 65_536
 FRAME_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -225,6 +225,8 @@ async def _streams(
     """The streams of a connection, after the TLS handshake if there is one."""
     loop = asyncio.get_running_loop()
     accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    # A reset is sent only once. If the reset is lost, only a keepalive ends this side of the connection.
+    accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     reader = asyncio.StreamReader(limit=_READ_BYTES)
     protocol = asyncio.StreamReaderProtocol(reader)
     # Use our protocol, because uvloop returns another one under TLS.
@@ -246,6 +248,15 @@ def peer_subject(writer: asyncio.StreamWriter) -> str | None:
     tls = writer.get_extra_info("ssl_object")
     certificate = None if tls is None else tls.getpeercert(binary_form=True)
     return None if certificate is None else subject_of(certificate)
+
+
+def reset_connection(writer: asyncio.StreamWriter) -> None:
+    """Close a connection with a TCP reset, which discards the data that the peer has not received."""
+    # The socket of a transport that is closing may be closed already.
+    if not writer.is_closing() and (connection := writer.get_extra_info("socket")) is not None:
+        with contextlib.suppress(OSError):
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+    writer.transport.abort()
 
 
 def explain_handshake(error: OSError | EOFError) -> str:
@@ -310,7 +321,7 @@ class _Connection:
         except CloseWithoutResponse as error:
             self._log.warning("client %s closed: %s", self._client, error)
             if isinstance(error, ResetWithoutResponse):
-                self._reset()
+                reset_connection(self._writer)
         except ssl.SSLError as error:
             self._log.warning("client %s closed: %s", self._client, explain_handshake(error))
         except OSError:
@@ -322,12 +333,6 @@ class _Connection:
             self._writer.close()
             with contextlib.suppress(OSError, asyncio.CancelledError):
                 await self._writer.wait_closed()
-
-    def _reset(self) -> None:
-        if (connection := self._writer.get_extra_info("socket")) is not None:
-            with contextlib.suppress(OSError):
-                connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
-        self._writer.transport.abort()
 
     async def _serve(self, payload: bytes) -> None:
         self._handling = True

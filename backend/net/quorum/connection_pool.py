@@ -15,7 +15,7 @@ from typing import Any, Final, final
 
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.listener.certificates import BadCertificate
-from tidegate.backend.net.listener.listener import peer_subject
+from tidegate.backend.net.listener.listener import peer_subject, reset_connection
 from tidegate.backend.net.listener.node_tls import NodeTls
 from tidegate.codec import CodecError, decode_response, encode_request
 from tidegate.codec.frames import SIZE_BYTES, frame
@@ -58,9 +58,14 @@ class ConnectionPool:
         self._tls_failure = ""
 
     async def send(
-        self, api_key: int, api_version: int, body: Mapping[str, Any], timeout_s: float
+        self,
+        api_key: int,
+        api_version: int,
+        body: Mapping[str, Any],
+        timeout_s: float,
+        tags: dict[int, bytes] | None = None,
     ) -> tuple[ResponseHeader, dict[str, Any]]:
-        """Send a request; returns header and body of the response.
+        """Send a request, with these tagged fields in its header; returns header and body of the response.
 
         Raises:
             NoResponse: No valid response was received within the timeout.
@@ -69,9 +74,9 @@ class ConnectionPool:
             async with asyncio.timeout(timeout_s), self._permits:
                 connection = self._take_idle() or await self._open()
                 try:
-                    response = await connection.send(api_key, api_version, body)
+                    response = await connection.send(api_key, api_version, body, tags or {})
                 except BaseException:
-                    connection.close()
+                    connection.reset()
                     raise
                 self._idle.append(connection)
                 self._tls_failure = ""
@@ -134,7 +139,7 @@ class _Connection:
         return not (self._reader.at_eof() or self._writer.is_closing())
 
     async def send(
-        self, api_key: int, api_version: int, body: Mapping[str, Any]
+        self, api_key: int, api_version: int, body: Mapping[str, Any], tags: dict[int, bytes]
     ) -> tuple[ResponseHeader, dict[str, Any]]:
         self._correlation_id = self._correlation_id % 0x7FFFFFFF + 1
         header = RequestHeader(
@@ -142,6 +147,7 @@ class _Connection:
             api_version=api_version,
             correlation_id=self._correlation_id,
             client_id=self._client_id,
+            unknown_tags=tags,
         )
         self._writer.write(frame(encode_request_header(header) + encode_request(api_key, api_version, body)))
         await self._writer.drain()
@@ -156,6 +162,10 @@ class _Connection:
 
     def close(self) -> None:
         self._writer.close()
+
+    def reset(self) -> None:
+        """Discard the request in flight. After an ordinary close, the kernel would retransmit it for minutes."""
+        reset_connection(self._writer)
 
     async def wait_closed(self) -> None:
         with contextlib.suppress(OSError):
