@@ -6,4 +6,5 @@ the tables. These modules also only serve the benchmarks:
     brokers          stub_cluster, topic_cluster, kafka_topics
     processes        processes, relay
     jobs of `bulk`   bulk_jobs, bulk_loops
+    parts of `wide`  wide_programs, wide_jobs, wide_pairs, wide_runs, wide_clusters
 """

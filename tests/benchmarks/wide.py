@@ -6,9 +6,11 @@ The exit code is 1 if a job failed; a missed goal or the time limit is only prin
 """
 
 import argparse
+import shutil
 import sys
 from itertools import product
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from tests.benchmarks.report import print_heading, print_row, verdict
@@ -25,7 +27,7 @@ ROUND_TRIPS_MS = (2, GOAL_ROUND_TRIP_MS)
 MORE_CASES = {"produce": [(60, 150)], "forbidden": [(400, 50)], "auto-create": [(100, 200)]}
 """Topics and round trips at which a job once was especially slow."""
 QUICK_CASE = (5, 2)
-LIMIT_S = 25
+LIMIT_S = 20
 TIME_FACTOR_MAX = 1.5
 MORE_ROUND_TRIPS_MAX = 10
 STEADY_DELAY_MAX_S = 0.3
@@ -55,8 +57,18 @@ def cases_of(cluster, args):
     return cases
 
 
+def warm_up(cluster, cases, routes, limit_s):
+    """Lets the JVMs compile what the jobs use, and Python the modules that a sidecar imports late."""
+    for name in dict.fromkeys(case.job for case in cases if not JOBS[case.job].is_serial):
+        topic_count = min(FEW_TOPICS, *(case.topics for case in cases))
+        run(cluster, JOBS[name], topic_count=topic_count, round_trip_ms=0, environment=None, limit_s=limit_s)
+    for environment in filter(None, routes.values()):
+        run(cluster, JOBS["list-one"], topic_count=1, round_trip_ms=0, environment=environment, limit_s=limit_s)
+
+
 def measure(cluster, case, routes, limit_s):
     """Runs a case on every route, and prints its row; returns the runs by route."""
+    limit_s *= 2 if JOBS[case.job].is_serial else 1
     settings = {"topic_count": case.topics, "round_trip_ms": case.round_trip_ms, "limit_s": limit_s}
     runs = {
         route: run(cluster, JOBS[case.job], environment=environment, **settings)
@@ -118,6 +130,26 @@ def print_goals(measured):
             print_row(*case, figure, f"{value:.2f}", verdict(round(value, 2), round(limit, 2), at_most=True))
 
 
+def measure_all(args, bytecode_folder):
+    """Prints the table of all cases; returns the runs by case and route."""
+    # A sidecar that has to compile its modules starts seconds later. The other checkout is not written to.
+    cached = {"PYTHONPYCACHEPREFIX": bytecode_folder, "PYTHONDONTWRITEBYTECODE": ""}
+    baseline = {BASELINE: cached | environment_of(args.baseline)} if args.baseline else {}
+    routes = {DIRECT: None, **baseline, SIDECAR: cached}
+    sys.stdout.write(f"Cells are {' → '.join(routes)}. `steady` is the slowest record of the steady topic.\n")
+    titles = ("seconds", "other seconds", "requests at the brokers", "kB directly", "sidecar's CPU seconds")
+    print_heading("job", "cluster", "topics", "round trip ms", *titles)
+    measured = {}
+    for name in args.clusters:
+        if cases := cases_of(name, args):
+            with CLUSTERS[name](max(case.topics for case in cases)) as cluster:
+                if not args.quick:
+                    warm_up(cluster, cases, routes, args.limit)
+                for case in cases:
+                    measured[case] = measure(cluster, case, routes, args.limit)
+    return measured
+
+
 def _parse(arguments):
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.wide", description=main.__doc__)
     parser.add_argument("--jobs", nargs="+", choices=JOBS, default=list(JOBS), help="by default all")
@@ -133,19 +165,15 @@ def _parse(arguments):
 def main(arguments=None):
     """Measures and prints the tables."""
     args = _parse(arguments)
-    routes = {DIRECT: None, **({BASELINE: environment_of(args.baseline)} if args.baseline else {}), SIDECAR: {}}
     if KAFKA in args.clusters and (reason := jars.missing(jars.VERSIONS[0])):
         sys.stdout.write(f"{KAFKA} is left out: {reason}\n")
         args.clusters.remove(KAFKA)
-    sys.stdout.write(f"Cells are {' → '.join(routes)}. `steady` is the slowest record of the steady topic.\n")
-    titles = ("seconds", "other seconds", "requests at the brokers", "kB directly", "sidecar's CPU seconds")
-    print_heading("job", "cluster", "topics", "round trip ms", *titles)
-    measured = {}
-    for name in args.clusters:
-        if cases := cases_of(name, args):
-            with CLUSTERS[name](max(case.topics for case in cases)) as cluster:
-                for case in cases:
-                    measured[case] = measure(cluster, case, routes, args.limit)
+    for name, job in JOBS.items():
+        if name in args.jobs and job.needs and not shutil.which(job.needs):
+            sys.stdout.write(f"{name} is left out: {job.needs} is missing\n")
+            args.jobs.remove(name)
+    with TemporaryDirectory() as bytecode_folder:
+        measured = measure_all(args, bytecode_folder)
     print_goals(measured)
     failures = [(case, route, each) for case, runs in measured.items() for route, each in runs.items() if each.error]
     for case, route, failed in failures:

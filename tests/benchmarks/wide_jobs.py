@@ -9,7 +9,9 @@ the end of its input. A job that fails exits with the reason. The programs in Ja
 import json
 import sys
 import time
+from collections import deque
 from concurrent.futures import ThreadPoolExecutor
+from itertools import cycle
 
 from confluent_kafka import KafkaError, Producer, TopicCollection
 from confluent_kafka.admin import AdminClient
@@ -17,6 +19,9 @@ from confluent_kafka.admin import AdminClient
 STEADY = "steady"
 STEADY_PARTITIONS = 3
 STEADY_INTERVAL_S = 0.01
+PAUSE_S = 0.0005
+"""Lets librdkafka's thread send a Metadata request for each new topic. Without a pause, the scheduler decides whether
+a producer sends one request for each topic or one for all."""
 THREADS = 20
 BOB = {
     "security.protocol": "SASL_PLAINTEXT",
@@ -81,15 +86,17 @@ def produce(bootstrap, topics, *, login=None, expected=None):
         steady.append((error, record.latency()))
 
     began_s = begin()
-    for topic in topics:
-        producer.produce(topic, b"first", on_delivery=delivered)
-    sent = 0
+    unused = deque(topics)
+    partitions = cycle(range(STEADY_PARTITIONS))
+    steady_due_s = began_s
     while len(results) < len(topics):
-        producer.produce(STEADY, b"steady", partition=sent % STEADY_PARTITIONS, on_delivery=steady_delivered)
-        sent += 1
-        next_s = time.perf_counter() + STEADY_INTERVAL_S
-        while (left_s := next_s - time.perf_counter()) > 0:
-            producer.poll(max(left_s, 0.001))
+        if unused:
+            producer.produce(unused.popleft(), b"first", on_delivery=delivered)
+        if time.perf_counter() >= steady_due_s:
+            producer.produce(STEADY, b"steady", partition=next(partitions), on_delivery=steady_delivered)
+            steady_due_s = time.perf_counter() + STEADY_INTERVAL_S
+        time.sleep(PAUSE_S)
+        producer.poll(0)
     producer.flush()
     codes = {code for code, _ in results}
     assert codes == {expected}, f"error codes {codes}"

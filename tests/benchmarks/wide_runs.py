@@ -31,14 +31,16 @@ class Job:
     Attributes:
         start: takes the cluster, the bootstrap servers and the topics, and returns the process.
         clusters: the names of the clusters on which the job runs.
+        needs: a program without which the job is left out.
         logs_in: the client and the sidecar use the listener with SASL.
         creates_topics: the job gets names that no topic has.
         has_time_goal: the job should take hardly longer than directly.
-        is_serial: the job takes round trips for each topic, so by default it has only one case.
+        is_serial: the job takes round trips for each topic, so it has only one case by default, and twice the time.
     """
 
     start: Callable[..., subprocess.Popen[str]]
     clusters: tuple[str, ...] = (KAFKA,)
+    needs: str | None = None
     logs_in: bool = False
     creates_topics: bool = False
     has_time_goal: bool = False

@@ -6,10 +6,11 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.benchmarks import exchanges, large_responses, many_brokers, peers, scale
+from tests.benchmarks import exchanges, large_responses, many_brokers, peers, scale, wide
 from tests.benchmarks.held_reads import ask
 from tests.benchmarks.routes import environment_of, sidecar
 from tests.benchmarks.topic_cluster import topic_cluster
+from tests.benchmarks.wide_runs import Run
 from tests.support.kafka.ports import free_ports
 from tests.support.programs import program
 from tests.support.sidecar import SidecarError
@@ -70,3 +71,39 @@ def test_large_cluster_cases_run(capsys):
     large_responses.main(["--cases", "producer", "--partitions", "100", "--listings", "1"])
     first_cells = [line.split("|")[1].strip() for line in capsys.readouterr().out.splitlines() if line]
     assert first_cells[2::3] == ["3", "3 brokers", "3 brokers", "listing 1"]
+
+
+def _cells(output, column):
+    return [line.split("|")[column].strip() for line in output.splitlines() if line.startswith("| ")][1:]
+
+
+@pytest.mark.parametrize("cluster", ["backend", pytest.param("kafka", marks=[pytest.mark.kafka, pytest.mark.nightly])])
+def test_wide_jobs_succeed(cluster, capsys):
+    assert wide.main(["--quick", "--clusters", cluster, "--limit", "60"]) == 0
+    output = capsys.readouterr().out
+    assert "list" in _cells(output, 1)
+    assert "over" not in output
+
+
+def test_wide_job_ends_at_the_time_limit(capsys):
+    wide.main(["--jobs", "describe", "--topics", "1", "--round-trips", "200", "--limit", "0"])
+    assert _cells(capsys.readouterr().out, 5) == ["over 0 s → over 0 s"]
+
+
+def test_wide_goals(capsys):
+    few = {
+        "direct": Run(seconds={"job": 1.0, "steady": 0.1}, exchanged_bytes=100),
+        "sidecar": Run(seconds={"job": 2.0, "steady": 0.5}, sidecar_cpu_s=0.1),
+    }
+    many = {
+        "direct": Run(seconds={"job": 5.0}, exchanged_bytes=2000),
+        "sidecar": Run(seconds={"job": 9.0}, sidecar_cpu_s=1.5),
+    }
+    wide.print_goals(
+        {
+            wide.Case("produce", "kafka", 100, 50): few,
+            wide.Case("produce", "kafka", 1000, 50): many,
+            wide.Case("list", "kafka", 100, 50): {"direct": Run(seconds={"job": 1.0}), "sidecar": Run()},
+        }
+    )
+    assert _cells(capsys.readouterr().out, 7) == ["<= 2.0 met", "<= 0.4 MISSED", "<= 20.0 met", "MISSED"]
