@@ -17,7 +17,7 @@ from tidegate.codec.schema import Array, Table
 
 ELEMENTS_MAX: Final = 65_536
 """More of them in one array would take seconds, however short they are."""
-_ELEMENT_BYTES: Final = 16
+ELEMENT_BYTES: Final = 16
 """The overhead of an element, in bytes that take as long to decode."""
 
 
@@ -76,7 +76,7 @@ def _read(
                 else:
                     element, offset = part.decode_element(buffer, offset)
                 take(element)
-                if pace.is_due(offset + next(numbers) * _ELEMENT_BYTES):
+                if pace.is_due(offset + next(numbers) * ELEMENT_BYTES):
                     yield
         if is_array and on_element:
             value[name] = offset

@@ -11,7 +11,7 @@ from tests.simulation.requests import note_of
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.known_topics import LedPartitions, NewTopics
+from tidegate.sidecar.core.cluster.checks.known_topics import KnownTopic, LedPartitions, NewTopics
 from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait
@@ -29,7 +29,8 @@ class DriverWithTopics(Driver):
             offset = note_of(event.exchange).response.visible
             self.checks.offsets[str(offset)] = offset
             led = LedPartitions({str(offset): [0]}, appeared=True)
-            event = replace(event, new_topics=NewTopics(offset, {}, dict.fromkeys(self.world.members, led)))
+            topics = {str(offset): KnownTopic(b"", 1)}
+            event = replace(event, new_topics=NewTopics(offset, topics, dict.fromkeys(self.world.members, led)))
         super().handle(event)
 
     def _carry_out(self, action, seq):

@@ -8,15 +8,16 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final
 
-from tidegate.codec import CodecError
+from tidegate.codec import CodecError, piecewise
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.compiled import decoder
 from tidegate.codec.consistency_state import ConsistencyState
 from tidegate.codec.fields import fields_of
 from tidegate.codec.headers import client_id_of, peek_request, request_body_offset, request_state, stamp_request
-from tidegate.codec.pausing import Pausing, finish
+from tidegate.codec.pausing import Pace, Pausing, finish
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import request_table
+from tidegate.codec.topics import requested_topics
 from tidegate.sidecar.core.exchanges.exchange import Request
 from tidegate.sidecar.core.exchanges.names import Name, Names, Resource
 from tidegate.sidecar.core.messages.named import ELEMENTS_MAX, WrittenNames
@@ -35,6 +36,8 @@ _SHARED_MAX: Final = 256
 """So many different short reads are parsed only once: the clients of an application all send the same."""
 _FIRST_METADATA_WITH_FLAG: Final = 4
 """Below this version a Metadata request has no ``allow_auto_topic_creation`` and always creates topics."""
+_TOPIC: Final = Resource.TOPIC
+"""Looked up once, because that takes longer than a call in Python 3.11."""
 _ALTER_CONFIGS: Final = frozenset({ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS})
 
 
@@ -70,7 +73,7 @@ def _read_request(payload: bytes) -> Pausing[Request]:
     with suppress(CodecError):
         request.client_id = (client_id_of(payload) or "")[:CLIENT_ID_CHARS_MAX]
     if traits.kind is Kind.READ:
-        yield from _read_body(request)
+        yield from _read_metadata(request) if api_key == ApiKey.METADATA else _read_body(request)
         request.state = request_state(payload)
     elif traits.session_effect is not SessionEffect.NONE:
         with suppress(CodecError):
@@ -78,22 +81,47 @@ def _read_request(payload: bytes) -> Pausing[Request]:
     return request
 
 
-def _read_body(request: Request) -> Pausing[None]:
-    """Sets the attributes that depend on the body of a gated read."""
-    api_key, api_version, payload = request.api_key, request.api_version, request.payload
-    names_topics = False
-    shows_shared: set[bool] = set()
+def _read_metadata(request: Request) -> Pausing[None]:
+    """Sets the attributes that depend on the body of a Metadata request."""
+    payload = request.payload
+    fields = fields_of(request_table(ApiKey.METADATA), request.api_version)
+    start = request_body_offset(payload)
+    count, topics_end = fields["topics"].read_count(payload, start)
+    if count > piecewise.ELEMENTS_MAX:
+        raise CodecError(start, "topics", f"{count} elements; the limit is {piecewise.ELEMENTS_MAX}")
+    if count < 0:
+        # Only the decoder knows which versions allow null.
+        fields["topics"].decode(payload, start)
     topics: set[Name] = set()
+    names_topics = False
+    pace = Pace(start)
+    for number, (topics_end, name, topic_id) in enumerate(requested_topics(payload, request.api_version, start)):
+        names_topics |= name is not None
+        if len(topics) <= ELEMENTS_MAX:
+            topics.add((_TOPIC, name) if name else (Resource.TOPIC_ID, topic_id.hex()))
+        if pace.is_due(topics_end + number * piecewise.ELEMENT_BYTES):
+            yield
+    flags: dict[str, bool] = {}
+    offset = topics_end
+    for flag in list(fields)[1:]:
+        flags[flag], offset = fields[flag].decode(payload, offset)
+    fields.decode_tags(payload, offset)
+    # Neither a request for all topics nor a topic id creates any.
+    if names_topics and flags.get("allow_auto_topic_creation", True):
+        request.topics_end = topics_end
+    # Version 0 has no null: an empty list means all topics.
+    request.lists_all_topics = count < 0 or count == request.api_version == 0
+    if not request.lists_all_topics and len(topics) <= ELEMENTS_MAX:
+        request.names = Names(frozenset(topics))
+
+
+def _read_body(request: Request) -> Pausing[None]:
+    """Sets the attributes that depend on the body of any other gated read."""
+    api_key, api_version, payload = request.api_key, request.api_version, request.payload
+    shows_shared: set[bool] = set()
 
     def see(element: Any) -> None:
-        nonlocal names_topics
-        if api_key == ApiKey.METADATA:
-            # Version 0 has no null: an empty list means all topics. Neither that nor a topic id creates any.
-            names_topics = names_topics or element["name"] is not None
-            name = element["name"]
-            if len(topics) <= ELEMENTS_MAX:
-                topics.add((Resource.TOPIC, name) if name else (Resource.TOPIC_ID, element.get("topic_id", b"").hex()))
-        elif api_key == ApiKey.DESCRIBE_CONFIGS:
+        if api_key == ApiKey.DESCRIBE_CONFIGS:
             is_broker = element["resource_type"] in BROKER_RESOURCES
             request.pinned = request.pinned or is_broker
             request.effective = request.effective or is_broker
@@ -103,14 +131,7 @@ def _read_body(request: Request) -> Pausing[None]:
             shows_shared.add(element in MANAGED_RESOURCES)
 
     start = request_body_offset(payload)
-    body, _ = yield from read_piecewise(payload, start, request_table(api_key), api_version, see)
-    if names_topics and body.get("allow_auto_topic_creation", True):
-        request.topics_end = body["topics"]
-    if api_key == ApiKey.METADATA:
-        count, _ = fields_of(request_table(api_key), api_version)["topics"].read_count(payload, start)
-        request.lists_all_topics = count < 0 or count == api_version == 0
-        if not request.lists_all_topics and len(topics) <= ELEMENTS_MAX:
-            request.names = Names(frozenset(topics))
+    yield from read_piecewise(payload, start, request_table(api_key), api_version, see)
     if api_key == ApiKey.LIST_CONFIG_RESOURCES and not shows_shared:
         # Version 0 lists client metrics; later versions list all types.
         shows_shared = {True} if api_version == 0 else {True, False}

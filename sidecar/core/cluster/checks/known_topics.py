@@ -61,6 +61,14 @@ class LedPartitions:
         else:
             self.partitions.clear()
 
+    def has_room_for(self, other: "LedPartitions") -> bool:
+        """Returns whether one request can ask for these partitions and the other's."""
+        return self._bytes + other._bytes <= _ASKED_BYTES_MAX
+
+    def __or__(self, other: "LedPartitions") -> "LedPartitions":
+        appeared = self.appeared or other.appeared
+        return LedPartitions(self.partitions | other.partitions, appeared, self._bytes + other._bytes)
+
     def check(self) -> Describe:
         """Returns ListOffsets for them, which a leader takes by the same check as Produce and Fetch."""
         topics = [
@@ -86,13 +94,16 @@ class NewTopics:
 
     Attributes:
         checksum: the same for responses that list the same topics.
+        topics, leaders: without the ``awaited`` topics.
         untracked: the topics that were missing, and that no client of this sidecar has created with CreateTopics.
+        awaited: the topics whose leaders are waited for already, each with the checksum of that earlier response.
     """
 
     checksum: int
     topics: dict[str, KnownTopic]
     leaders: dict[NodeId, LedPartitions]
     untracked: list[str] = field(default_factory=list)
+    awaited: dict[str, int] = field(default_factory=dict)
 
 
 class KnownTopics:
@@ -106,6 +117,7 @@ class KnownTopics:
         self.revision = 0
         self._topics: dict[str, KnownTopic] = {}
         self._names: dict[bytes, str] = {}
+        self._awaited: dict[str, NewTopics] = {}
         self._missing: set[str] = set()
         self._tracked: set[str] = set()
         self._deleted_ms: dict[str, float] = {}
@@ -137,7 +149,11 @@ class KnownTopics:
                 continue
             if topic.error_code in NOT_THERE_YET:
                 self._note_missing(topic.name)
-            elif topic.partition_count > 0 and not self._is_known(topic) and len(new.topics) < TOPICS_MAX:
+            elif topic.partition_count <= 0 or _includes(self._topics.get(topic.name), topic):
+                continue
+            elif (earlier := self._awaited.get(topic.name)) and _includes(earlier.topics[topic.name], topic):
+                new.awaited[topic.name] = earlier.checksum
+            elif len(new.topics) < TOPICS_MAX:
                 new.topics[topic.name] = KnownTopic(topic.topic_id, topic.partition_count)
                 appeared = self._has_appeared(topic)
                 if topic.name in self._missing and topic.name not in self._tracked:
@@ -149,13 +165,23 @@ class KnownTopics:
                     led.appeared |= appeared
                     if pace.is_due(end):
                         yield
-        if new.topics:
+        if new.topics or new.awaited:
             return new
         if len(self._known_lists) >= _LISTS_MAX:
             self._known_lists.clear()
         if self.revision == revision:
             self._known_lists.add(checksum)
         return None
+
+    def wait_begun(self, new: NewTopics) -> None:
+        """Lets later responses with these topics share the wait, so that their partitions are not read again."""
+        self._awaited.update(dict.fromkeys(new.topics, new))
+
+    def wait_ended(self, new: NewTopics) -> None:
+        """Undoes `wait_begun`."""
+        for name in new.topics:
+            if self._awaited.get(name) is new:
+                del self._awaited[name]
 
     def add(self, new: NewTopics) -> None:
         """No response waits for the leaders of these topics again."""
@@ -199,14 +225,6 @@ class KnownTopics:
             self._names.pop(topic.topic_id, None)
         return topic is not None
 
-    def _is_known(self, topic: ListedTopic) -> bool:
-        known = self._topics.get(topic.name)
-        return (
-            known is not None
-            and topic.topic_id in (known.topic_id, b"")
-            and topic.partition_count <= known.partition_count
-        )
-
     def _has_appeared(self, topic: ListedTopic) -> bool:
         known = self._topics.get(topic.name)
         if known is None:
@@ -218,9 +236,18 @@ class KnownTopics:
         if len(self._missing) >= _MISSING_MAX:
             self._tracked.discard(self._missing.pop())
         self._missing.add(name)
+        # A topic that appears after this may be another one of that name, for which the earlier wait proves nothing.
+        self._awaited.pop(name, None)
         if self._forget(name):
             self._revise()
 
     def _revise(self) -> None:
         self.revision += 1
         self._known_lists.clear()
+
+
+def _includes(known: KnownTopic | None, topic: ListedTopic) -> bool:
+    """Returns whether a listed topic is the known one, without further partitions."""
+    return (
+        known is not None and topic.topic_id in (known.topic_id, b"") and topic.partition_count <= known.partition_count
+    )
