@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable, Mapping
 from concurrent import futures
@@ -35,46 +36,80 @@ _CLASSES: Final[Mapping[Library, Mapping[Role, tuple[str, str]]]] = {
     },
 }
 
+_SERIALIZING: Final[Mapping[Role, tuple[str, str]]] = {
+    "producer": ("confluent_kafka", "SerializingProducer"),
+    "consumer": ("confluent_kafka", "DeserializingConsumer"),
+}
+_SERIALIZER_OPTION: Final = re.compile(r"(key|value)\.(de)?serializer(\.builder)?")
+"""The options that confluent-kafka takes only in the classes above."""
+
 _CALLBACK_POSITION: Final = 4
 """The index of ``callback`` among the arguments of confluent-kafka's `produce`."""
 _CHECKED_RECORDS_MAX: Final = 1000
 
 
-def create_client(
-    library: Library, role: Role, bootstrap: str, options: Mapping[str, Any] | None, clients: OpenClients
-) -> Any:
-    """Return a client of a library.
+def client_class(library: Library, role: Role, *, serializes: bool = False) -> Any:
+    """Return a library's class, or whatever the program has put in its place.
 
     Args:
-        bootstrap: `HOST:PORT`.
-        options: the library's own, under the names that it gives them.
-        clients: gets the client, and learns when it is closed or dropped; not for those of aiokafka.
+        serializes: for confluent-kafka, the class that takes serializers or deserializers.
 
     Raises:
         ModuleNotFoundError: the library is not installed; the message has the command that installs it.
-        ValueError: the library is unknown, or the options say where the cluster is.
+        ValueError: the library is unknown.
     """
     if library not in _CLASSES:
         raise ValueError(f"library must be one of {', '.join(_CLASSES)}")
     module, name = _CLASSES[library][role]
+    if serializes and library == "confluent-kafka":
+        module, name = _SERIALIZING.get(role, (module, name))
     try:
-        client = getattr(import_module(module), name)
+        return getattr(import_module(module), name)
     except ModuleNotFoundError as error:
         if error.name is None or not module.startswith(error.name):
             raise
         raise ModuleNotFoundError(f"{library} is not installed: {install_command(library)}", name=error.name) from error
-    key = "bootstrap.servers" if library == "confluent-kafka" else "bootstrap_servers"
+
+
+def with_serializers(
+    library: Library, role: Role, options: Mapping[str, Any] | None, of_key: Any, of_value: Any
+) -> dict[str, Any]:
+    """Return a copy of the options, with the serializers or deserializers that are not None under the library's names.
+
+    Raises:
+        ValueError: the options have another one already.
+    """
     settings = dict(options or {})
-    if key in settings:
-        raise ValueError(f"leave out {key}: the factory knows the cluster, and its clients must not go around it")
-    settings[key] = bootstrap
+    kind = "serializer" if role == "producer" else "deserializer"
+    separator = "." if library == "confluent-kafka" else "_"
+    for part, serializer in (("key", of_key), ("value", of_value)):
+        if serializer is None:
+            continue
+        name = f"{part}{separator}{kind}"
+        if settings.get(name) not in (None, serializer):
+            raise ValueError(f"the options have {name} already: pass it there or as an argument, not both")
+        settings[name] = serializer
+    return settings
+
+
+def create_client(library: Library, role: Role, options: Mapping[str, Any], clients: OpenClients) -> Any:
+    """Return a client of a library; raises as `client_class`, and whatever the library raises.
+
+    Args:
+        options: the library's own, under the names that it gives them.
+        clients: gets the client, and learns when it is closed or dropped; not for those of aiokafka.
+    """
+    settings = dict(options)
+    serializers = {name for name in settings if _SERIALIZER_OPTION.fullmatch(str(name))}
+    client = client_class(library, role, serializes=bool(serializers))
     if library == "aiokafka":
         return client(**settings)
     if not isinstance(client, type):
         # The program has replaced the class by a mock or a function, which cannot have a subclass.
         return client(settings) if library == "confluent-kafka" else client(**settings)
     client = _reporting(client, role)
-    has_callbacks = any(callable(value) or name == "logger" for name, value in settings.items())
+    # A serializer runs in `produce`, never in a `flush`.
+    has_callbacks = any(callable(settings[name]) or name == "logger" for name in settings.keys() - serializers)
     is_polled = library == "confluent-kafka" and role == "producer"
     if is_polled and not has_callbacks:
         client = _noting_callbacks(client)

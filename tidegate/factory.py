@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
-from functools import partial
+from functools import cached_property, partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
 from tidegate import flushing
 from tidegate.arguments import address_mappings, check_security
 from tidegate.child_sidecar import ChildSidecar
-from tidegate.client_libraries import Library, Role, create_client
+from tidegate.client_libraries import Library, Role, client_class, create_client, with_serializers
+from tidegate.client_options.reading import ClientOptions, read_options
+from tidegate.factory_routes import ChildArguments, Direct, Route, ThroughChild, ThroughRunning, start_for
 from tidegate.open_clients import OpenClients
 from tidegate.sidecar_admin import SidecarAdmin
 from tidegate.store import ConsistencyContextStore
@@ -31,37 +34,37 @@ class Factory:
     """Creates Kafka clients of which none reads older metadata than another has read or written.
 
         store = ConsistencyContextStore()
-        with Factory(store, "kafka-1:9092") as factory:
-            admin = factory.admin()
+        with Factory(store) as factory:
+            admin = factory.admin(config)            # was: AdminClient(config)
             admin.create_topics([NewTopic("orders", 3)])["orders"].result()
-            producer = factory.producer({"linger.ms": 5})      # sees the topic
+            producer = factory.producer(config)      # was: Producer(config); it sees the topic
 
     The clients are those of confluent-kafka, kafka-python or aiokafka, unchanged. They connect through a sidecar: one
     that runs already, or a process that lives as long as the factory. The factory closes its open clients with itself.
     An admin client or a producer that the program drops is released once it has no call or record outstanding.
 
+    A factory that is given brokers starts its sidecar at once. Otherwise its first client does, with that client's
+    brokers, and with its TLS and login unless `security` or `command_config` has them.
+
     Args:
         store: what the clients see and have seen; several factories may share one.
         bootstrap: brokers, `HOST:PORT`, separated by commas or as a list; by default the `bootstrap.servers` of
-            `command_config` or `security`.
+            `command_config` or `security`, or else those of the first client.
         sidecar: instead of `bootstrap`, the admin address of a running sidecar: `http://HOST:PORT`.
         sidecar_token: the one in its `admin.token_file`, if it has one.
         command_config: how a sidecar of the factory's own logs in to the brokers: a file with the properties of a Java
             or librdkafka client, or YAML with the section `cluster.security`.
         security: instead of a file, such properties (`{"security.protocol": ...}`), or that section, with `password`,
             `token`, `key_password` and `client_secret` in the place of files.
-        identity: `client`: the clients log in themselves, with their own options, and without TLS. `sidecar`: they need
-            no login, and every process on this machine can use the sidecar's.
+        identity: `client`: each client logs in with the SASL login in its options. `sidecar`: the sidecar logs in for
+            them, as a certificate, Kerberos and IAM require, and every process on this machine can use that login.
         level: `consistency.level` of a sidecar of the factory's own; by default `session`.
         write_barrier: its `consistency.write_barrier`; by default `auto`: when a call that changes metadata
             returns, the change can be used.
         address_map: what it dials instead of advertised addresses, such as `["kafka-1:9092=127.0.0.1:9092"]`.
 
-    Attributes:
-        bootstrap: the address for clients that it does not make, such as a `SerializingProducer`: their
-            `bootstrap.servers`.
-
     Raises:
+        TypeError: the store is missing.
         ValueError: an argument is invalid, or what is in the store belongs to another cluster.
         ConnectionError: the cluster or the sidecar does not respond; the message has the reason.
         TimeoutError: the controllers of the cluster do not respond.
@@ -81,9 +84,10 @@ class Factory:
         write_barrier: Literal["none", "visible", "effective", "on_use", "auto"] | None = None,
         address_map: Iterable[str] = (),
     ) -> None:
+        if store is None or isinstance(store, str | bytes | Mapping | list | tuple):
+            raise TypeError("the store is missing: write Factory(ConsistencyContextStore()), with the brokers after it")
         check_security(security)
-        names_brokers = bootstrap is not None or command_config is not None
-        if names_brokers if sidecar is not None else not (names_brokers or security):
+        if sidecar is not None and (bootstrap is not None or command_config is not None):
             raise ValueError("pass either bootstrap, the brokers, or sidecar, the admin address of a sidecar")
         arguments: dict[str, str | None] = {"level": level, "write_barrier": write_barrier}
         consistency = {key: value for key, value in arguments.items() if value is not None}
@@ -94,33 +98,45 @@ class Factory:
                 f"{name} is for a sidecar that the factory starts: "
                 "a running one has its own configuration, and an empty store has no sidecar"
             )
-        if consistency.get("level") == "eventual":
+        if str(level).lower() == "eventual":
             raise ValueError("at level eventual, clients ignore their store: pass ConsistencyContextStore.empty()")
-        servers = bootstrap if bootstrap is None or isinstance(bootstrap, str) else ",".join(bootstrap)
-        with ExitStack() as resources:
-            if sidecar is not None:
-                admin = SidecarAdmin(sidecar, sidecar_token)
-                self.bootstrap = _bootstrap_of(admin, store)
-            elif store.gates:
-                child = ChildSidecar(
-                    servers,
-                    security,
-                    consistency,
-                    command_config=command_config,
-                    identity=identity,
-                    address_map=mappings,
-                )
-                resources.push(partial(_close_sidecar, child))
-                self.bootstrap, admin = child.bootstrap, SidecarAdmin(child.admin, sidecar_token)
-            else:
-                self.bootstrap = servers or _servers_in(command_config, security)
-            if store.gates:
-                store.add(admin)
-                resources.callback(store.remove, admin)
-            self._is_closed = False
-            self._clients = OpenClients()
-            self._pid = os.getpid()
-            self._resources = resources.pop_all()
+        if sidecar is not None and not store.gates:
+            raise ValueError("clients with an empty store need no sidecar: pass bootstrap, the brokers")
+        self._store = store
+        self._sidecar_token = sidecar_token
+        self._arguments = ChildArguments(
+            security=dict(security) if security else None,
+            command_config=None if command_config is None else os.path.abspath(command_config),
+            identity=identity,
+            consistency=consistency,
+            address_map=mappings,
+        )
+        self._is_closed = False
+        self._clients = OpenClients()
+        self._route: Route | None = None
+        # Both are by process id. A forked process must not end its parent's sidecar, or wait for its parent's threads.
+        self._resources: dict[int, ExitStack] = {}
+        self._locks: dict[int, threading.RLock] = {}
+        if sidecar is not None:
+            admin = SidecarAdmin(sidecar, sidecar_token)
+            self._use(ThroughRunning(admin), admin, ExitStack())
+        elif bootstrap is not None:
+            self._use_brokers(bootstrap if isinstance(bootstrap, str) else ",".join(bootstrap))
+        elif self._arguments.may_name_brokers:
+            try:
+                self._use_brokers(None)
+            except ValueError:
+                if not self._arguments.file_lacks_brokers():
+                    raise
+
+    @cached_property
+    def bootstrap(self) -> str:
+        """The `bootstrap.servers` of clients that the factory does not create.
+
+        Raises:
+            ValueError: the factory has no brokers yet. Afterwards, an attribute of the instance hides this function.
+        """
+        raise ValueError("the factory has no address yet: create a client that names the brokers, or pass bootstrap")
 
     @overload
     def admin(
@@ -137,47 +153,123 @@ class Factory:
     def admin(self, options: Mapping[str, Any] | None = None, *, library: Library = "confluent-kafka") -> Any:
         """Return an admin client.
 
+        The first client of a factory without brokers starts the sidecar, so this call blocks until that is ready. If
+        the call fails, the factory is as it was before.
+
         Args:
-            options: the library's own, such as `{"client.id": "app"}`; for the others `{"client_id": "app"}`.
+            options: the library's own, as for a client that connects to the brokers; the client gets a copy that leads
+                to the sidecar. Once the factory has brokers, the options may leave them out.
             library: `confluent-kafka`, `kafka-python` or `aiokafka`.
 
         Raises:
             ModuleNotFoundError: the library is not installed; the message has the command that installs it.
-            ValueError: the options say where the cluster is, which the factory knows; or the factory is closed.
+            ValueError: the sidecar does not connect as the options ask, such as to other brokers or with other TLS
+                settings; the message names the option. Or the factory is closed.
+            ConnectionError, TimeoutError: as `Factory`, for the client that starts the sidecar.
         """
         return self._create(library, "admin", options)
 
     @overload
     def producer(
-        self, options: Mapping[str, Any] | None = None, *, library: Literal["confluent-kafka"] = "confluent-kafka"
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_serializer: None = None,
+        value_serializer: None = None,
+        *,
+        library: Literal["confluent-kafka"] = "confluent-kafka",
     ) -> confluent_kafka.Producer: ...
     @overload
     def producer(
-        self, options: Mapping[str, Any] | None = None, *, library: Literal["kafka-python"]
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_serializer: Any = None,
+        value_serializer: Any = None,
+        *,
+        library: Literal["confluent-kafka"] = "confluent-kafka",
+    ) -> confluent_kafka.SerializingProducer: ...
+    @overload
+    def producer(
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_serializer: Any = None,
+        value_serializer: Any = None,
+        *,
+        library: Literal["kafka-python"],
     ) -> kafka.KafkaProducer: ...
     @overload
     def producer(
-        self, options: Mapping[str, Any] | None = None, *, library: Literal["aiokafka"]
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_serializer: Any = None,
+        value_serializer: Any = None,
+        *,
+        library: Literal["aiokafka"],
     ) -> aiokafka.AIOKafkaProducer: ...
-    def producer(self, options: Mapping[str, Any] | None = None, *, library: Library = "confluent-kafka") -> Any:
-        """Return a producer; as `admin`."""
-        return self._create(library, "producer", options)
+    def producer(
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_serializer: Any = None,
+        value_serializer: Any = None,
+        *,
+        library: Library = "confluent-kafka",
+    ) -> Any:
+        """Return a producer; as `admin`.
+
+        The serializers are the library's own. With one of them, confluent-kafka's producer is a `SerializingProducer`,
+        whose `produce` takes the key before the value.
+        """
+        return self._create(library, "producer", options, key_serializer, value_serializer)
 
     @overload
     def consumer(
-        self, options: Mapping[str, Any] | None = None, *, library: Literal["confluent-kafka"] = "confluent-kafka"
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_deserializer: None = None,
+        value_deserializer: None = None,
+        *,
+        library: Literal["confluent-kafka"] = "confluent-kafka",
     ) -> confluent_kafka.Consumer: ...
     @overload
     def consumer(
-        self, options: Mapping[str, Any] | None = None, *, library: Literal["kafka-python"]
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_deserializer: Any = None,
+        value_deserializer: Any = None,
+        *,
+        library: Literal["confluent-kafka"] = "confluent-kafka",
+    ) -> confluent_kafka.DeserializingConsumer: ...
+    @overload
+    def consumer(
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_deserializer: Any = None,
+        value_deserializer: Any = None,
+        *,
+        library: Literal["kafka-python"],
     ) -> kafka.KafkaConsumer: ...
     @overload
     def consumer(
-        self, options: Mapping[str, Any] | None = None, *, library: Literal["aiokafka"]
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_deserializer: Any = None,
+        value_deserializer: Any = None,
+        *,
+        library: Literal["aiokafka"],
     ) -> aiokafka.AIOKafkaConsumer: ...
-    def consumer(self, options: Mapping[str, Any] | None = None, *, library: Library = "confluent-kafka") -> Any:
-        """Return a consumer without topics, for `subscribe`; as `admin`."""
-        return self._create(library, "consumer", options)
+    def consumer(
+        self,
+        options: Mapping[str, Any] | None = None,
+        key_deserializer: Any = None,
+        value_deserializer: Any = None,
+        *,
+        library: Library = "confluent-kafka",
+    ) -> Any:
+        """Return a consumer without topics, for `subscribe`; as `admin`.
+
+        The deserializers are the library's own. With one of them, confluent-kafka's consumer is a
+        `DeserializingConsumer`, whose `poll` raises errors instead of returning them, and which has no `consume`.
+        """
+        return self._create(library, "consumer", options, key_deserializer, value_deserializer)
 
     def close(self) -> None:
         """Close the clients, keep in the store what they have seen, and end the factory's own sidecar.
@@ -191,10 +283,70 @@ class Factory:
         """
         self.__exit__(None, None, None)
 
-    def _create(self, library: Library, role: Role, options: Mapping[str, Any] | None) -> Any:
+    def _create(
+        self, library: Library, role: Role, options: Mapping[str, Any] | None, of_key: Any = None, of_value: Any = None
+    ) -> Any:
+        self._check_open()
+        # No sidecar starts for a library that is missing.
+        client_class(library, role)
+        client = read_options(library, with_serializers(library, role, options, of_key, of_value))
+        if self._route is None:
+            with self._lock:
+                self._check_open()
+                if self._route is None:
+                    return self._create_first(library, role, client)
+        return create_client(library, role, self._route.options_for(client, self.bootstrap), self._clients)
+
+    def _create_first(self, library: Library, role: Role, client: ClientOptions) -> Any:
+        """Factory and store only learn of the cluster once the client exists, so a failure leaves nothing behind."""
+        if not self._store.gates:
+            made = create_client(library, role, client.given, self._clients)
+            if client.brokers:
+                self._use(Direct(",".join(client.brokers), were_given=False), None, ExitStack())
+            return made
+        with ExitStack() as resources:
+            child = start_for(client, self._arguments)
+            resources.push(partial(_close_sidecar, child))
+            admin = SidecarAdmin(child.admin, self._sidecar_token)
+            # A client of kafka-python reads metadata in its constructor.
+            self._store.tell(admin)
+            route = ThroughChild(child, self._arguments, client)
+            made = create_client(library, role, route.options_for(client, route.bootstrap), self._clients)
+            self._use(route, admin, resources)
+        if self._is_closed:
+            # A signal handler has closed the factory meanwhile, or a thread that did not wait after Ctrl-C.
+            self.close()
+            self._check_open()
+        return made
+
+    def _use_brokers(self, brokers: str | None) -> None:
+        """Use these brokers, or else those in `command_config` or `security`."""
+        if not self._store.gates:
+            self._use(Direct(brokers or self._arguments.brokers(), were_given=True), None, ExitStack())
+            return
+        with ExitStack() as resources:
+            child = self._arguments.start(brokers)
+            resources.push(partial(_close_sidecar, child))
+            admin = SidecarAdmin(child.admin, self._sidecar_token)
+            self._use(ThroughChild(child, self._arguments, None), admin, resources)
+
+    def _use(self, route: Route, admin: SidecarAdmin | None, resources: ExitStack) -> None:
+        """Send all further clients this way, and take over the resources, which this process then has to close."""
+        if admin is not None:
+            self._store.add(admin)
+            resources.callback(self._store.remove, admin)
+        self._resources.setdefault(os.getpid(), ExitStack()).push(resources.pop_all())
+        self.bootstrap = route.bootstrap
+        self._route = route
+
+    def _check_open(self) -> None:
         if self._is_closed:
             raise ValueError("the factory is closed: create clients before, or within its `with` block")
-        return create_client(library, role, self.bootstrap, options, self._clients)
+
+    @property
+    def _lock(self) -> threading.RLock:
+        """Held while the first client is created. It is reentrant, because a signal handler may close the factory."""
+        return self._locks.setdefault(os.getpid(), threading.RLock())
 
     def __enter__(self) -> Self:
         return self
@@ -203,8 +355,11 @@ class Factory:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._is_closed = True
-        # A forked process must not touch its parent's sidecar and clients, whose sockets it shares.
-        closing = self._resources if os.getpid() == self._pid else ExitStack()
+        interrupted = isinstance(error, KeyboardInterrupt)
+        # Another thread may be starting the sidecar, which takes a bounded time.
+        if self._lock.acquire(timeout=flushing.INTERRUPTED_S if interrupted else -1):
+            self._lock.release()
+        closing = self._resources.get(os.getpid(), ExitStack())
         producers = []
         for client in self._clients.take_all():
             if hasattr(client, "flush"):
@@ -212,43 +367,10 @@ class Factory:
             else:
                 closing.push(client)
         # Producers first: a consumer that closes commits offsets of records whose results they may still hold.
-        closing.callback(flushing.close_producers, producers, interrupted=isinstance(error, KeyboardInterrupt))
+        closing.callback(flushing.close_producers, producers, interrupted=interrupted)
         # Clients are told of an exception: a consumer may then leave the offset of its last record uncommitted.
         closing.__exit__(kind, error, trace)
 
 
 def _close_sidecar(child: ChildSidecar, _kind: object, error: BaseException | None, _trace: object) -> None:
     child.close(flushing.INTERRUPTED_S if isinstance(error, KeyboardInterrupt) else None)
-
-
-def _servers_in(command_config: str | Path | None, security: Mapping[str, Any] | None) -> str:
-    # Imported here: otherwise only the process of the sidecar reads a configuration.
-    from tidegate.config.cluster_arguments import load_cluster
-    from tidegate.config.faults import ConfigError
-
-    try:
-        return ",".join(map(str, load_cluster(None, command_config, security).bootstrap_servers))
-    except ConfigError as error:
-        raise ValueError(str(error)) from None
-
-
-def _bootstrap_of(admin: SidecarAdmin, store: ConsistencyContextStore) -> str:
-    """Return the address for clients of a running sidecar, if its reads wait for what is in a store."""
-    _, config = admin.request("/config")
-    try:
-        listener, consistency = config["listeners"][0], config["consistency"]
-        bound_host, _, port = listener["bind"].rpartition(":")
-        level, scope = consistency["level"], consistency["scope"]
-    except (KeyError, IndexError, TypeError, AttributeError) as error:
-        raise admin.not_a_sidecar_error() from error
-    if not store.gates:
-        raise ValueError("clients with an empty store need no sidecar: pass bootstrap, the brokers")
-    if level == "eventual" or scope != "service":
-        raise ValueError(
-            f"the sidecar at {admin.address} must have the scope service, and a level other than eventual: "
-            "its clients would not see what is in the store"
-        )
-    host = listener["advertised_host"]
-    if host is None:
-        return f"{bound_host}:{port}"
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

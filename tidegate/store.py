@@ -56,7 +56,7 @@ class ConsistencyContextStore:
                 # It refuses what its cluster has never reached, which is how a new one with the old id shows.
                 self._latest = self._later(sidecar.context(merged=self._latest))
             if len(self._sidecars) > 1:
-                self._tell(self._latest)
+                self._tell_all(self._latest)
             return self._latest
 
     def store_latest(self, context: ConsistencyContext) -> None:
@@ -72,8 +72,14 @@ class ConsistencyContextStore:
         if self.gates:
             with self._lock:
                 latest = self._later(context)
-                self._tell(latest)
+                self._tell_all(latest)
                 self._latest = self._later(latest)
+
+    def tell(self, sidecar: SidecarAdmin) -> None:
+        """Hand what is stored to a sidecar that is not included yet; raises as `store_latest`. Called by `Factory`."""
+        with self._lock:
+            if self._latest is not None:
+                sidecar.context(merged=self._latest)
 
     def add(self, sidecar: SidecarAdmin) -> None:
         """Include the clients of a sidecar; raises as `store_latest`. Called by `Factory`."""
@@ -98,6 +104,6 @@ class ConsistencyContextStore:
     def _later(self, context: ConsistencyContext) -> ConsistencyContext:
         return context if self._latest is None else max(self._latest, context)
 
-    def _tell(self, context: ConsistencyContext | None) -> None:
+    def _tell_all(self, context: ConsistencyContext | None) -> None:
         for sidecar in tuple(self._sidecars):
             sidecar.context(merged=context)

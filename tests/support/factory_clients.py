@@ -7,11 +7,13 @@ import asyncio
 import json
 import subprocess
 import sys
+from contextlib import suppress
 from types import TracebackType
 from typing import Final, Self
 
 import aiokafka.admin
 import kafka.admin
+import psutil
 from confluent_kafka.admin import NewTopic
 
 from tidegate import ConsistencyContext, ConsistencyContextStore, Factory
@@ -21,30 +23,40 @@ LIBRARIES: Final[tuple[Library, ...]] = ("confluent-kafka", "kafka-python", "aio
 TIMEOUT_S: Final = 60.0
 
 
-def create_topic(factory: Factory, library: Library, name: str) -> None:
+def create_topic(factory: Factory, library: Library, name: str, options=None) -> None:
     """Creates a topic; returns when it is acknowledged."""
     match library:
         case "confluent-kafka":
-            factory.admin().create_topics([NewTopic(name, 1)])[name].result(TIMEOUT_S)
+            factory.admin(options).create_topics([NewTopic(name, 1)])[name].result(TIMEOUT_S)
         case "kafka-python":
-            factory.admin(library="kafka-python").create_topics([kafka.admin.NewTopic(name, 1, 1)])
+            factory.admin(options, library="kafka-python").create_topics([kafka.admin.NewTopic(name, 1, 1)])
         case "aiokafka":
-            asyncio.run(_create_with_aiokafka(factory, name))
+            asyncio.run(_create_with_aiokafka(factory, name, options))
 
 
-def topics(factory: Factory, library: Library) -> set[str]:
+def topics(factory: Factory, library: Library, options=None) -> set[str]:
     """Returns the topics that an admin client lists."""
     match library:
         case "confluent-kafka":
-            return set(factory.admin().list_topics(timeout=TIMEOUT_S).topics)
+            return set(factory.admin(options).list_topics(timeout=TIMEOUT_S).topics)
         case "kafka-python":
-            return set(factory.admin(library="kafka-python").list_topics())
+            return set(factory.admin(options, library="kafka-python").list_topics())
         case "aiokafka":
-            return asyncio.run(_topics_of_aiokafka(factory))
+            return asyncio.run(_topics_of_aiokafka(factory, options))
 
 
-async def _create_with_aiokafka(factory: Factory, name: str) -> None:
-    admin = factory.admin(library="aiokafka")
+def sidecars(pid: int | None = None) -> list[int]:
+    """Returns the sidecars that are children of this process, or of another."""
+    found = []
+    for child in psutil.Process(pid).children():
+        with suppress(psutil.NoSuchProcess):
+            if "tidegate.child_sidecar" in child.cmdline():
+                found.append(child.pid)
+    return found
+
+
+async def _create_with_aiokafka(factory: Factory, name: str, options) -> None:
+    admin = factory.admin(options, library="aiokafka")
     await admin.start()
     try:
         await admin.create_topics([aiokafka.admin.NewTopic(name, 1, 1)])
@@ -52,8 +64,8 @@ async def _create_with_aiokafka(factory: Factory, name: str) -> None:
         await admin.close()
 
 
-async def _topics_of_aiokafka(factory: Factory) -> set[str]:
-    admin = factory.admin(library="aiokafka")
+async def _topics_of_aiokafka(factory: Factory, options) -> set[str]:
+    admin = factory.admin(options, library="aiokafka")
     await admin.start()
     try:
         return set(await admin.list_topics())

@@ -15,9 +15,11 @@ TIMEOUT_S = 120
 EXPECTED = "b'first'"
 
 
-def code_blocks(topic):
-    """Returns the page's code with this topic, and with the users of the test cluster."""
+def code_blocks(kafka, topic):
+    """Returns the page's code with this topic, and with the brokers, the CA and the users of the test cluster."""
     names = {'"orders"': f'"{topic}"', '"admin': '"alice', '"billing': '"bob', "User:billing": "User:bob"}
+    names |= {"kafka:9092": kafka.bootstrap, "kafka:9093": kafka.sasl_tls_bootstrap}
+    names["ca.pem"] = str(kafka.authority.ca_file)
     code = blocks("python", ROOT / "docs/reference/python.md", "Factory")
     for written, actual in names.items():
         code = [block.replace(written, actual) for block in code]
@@ -32,7 +34,7 @@ def restrict(kafka, topics):
 
 def run(kafka, topic, *, has_sidecar):
     """Runs the example as a program; returns what it prints, or the last line of its traceback."""
-    program = code_blocks(topic)[0].replace("kafka:9092", kafka.sasl_bootstrap)
+    program = code_blocks(kafka, topic)[0]
     if not has_sidecar:
         program = program.replace("ConsistencyContextStore()", "ConsistencyContextStore.empty()")
     command = [sys.executable, "-c", program]
@@ -51,7 +53,7 @@ def main():
         restrict(kafka, topics)
         kafka.lag(LAG_MS)
         say(f"Broker {kafka.lagging_broker} gets each change {LAG_MS} ms late.")
-        say("Each run creates a topic, grants access to it, and at once produces and consumes a record.")
+        say("Each run creates a topic, grants access to it, and at once produces and consumes a record, with SASL_SSL.")
         say("\nWithout the sidecar:")
         for topic in topics[:RUNS]:
             say(f"  {run(kafka, topic, has_sidecar=False)}")

@@ -1,5 +1,6 @@
 """What happens when the process of a factory's sidecar ends."""
 
+import json
 import subprocess
 import threading
 from typing import Any, Final
@@ -9,7 +10,14 @@ import pytest
 from tests.support.waiting import PATIENCE_S
 from tidegate.child_sidecar import ChildSidecar
 
-REPORT: Final = """read settings; echo '{"bootstrap": "127.0.0.1:1", "admin": "127.0.0.1:2"}'"""
+READY: Final = {
+    "bootstrap": "127.0.0.1:1",
+    "admin": "127.0.0.1:2",
+    "brokers": [],
+    "fingerprints": {},
+    "why_no_head": None,
+}
+REPORT: Final = f"read settings; echo '{json.dumps(READY)}'"
 """A sidecar that is ready, and ends at once."""
 
 

@@ -29,7 +29,7 @@ class Client:
         self.ends.append(kind)
 
 
-def create_client(_library, role, _bootstrap, _options, clients):
+def create_client(_library, role, _options, clients):
     client = Client()
     clients.add(client, keep=role == "consumer")
     return client

@@ -37,10 +37,14 @@ class ChildSidecar:
         bootstrap, security, command_config, address_map: as `config.cluster_arguments` takes them.
         identity: that of its listener.
         consistency: the section `consistency` of its configuration.
+        checks_head: the constructor also waits until it is known whether the login may ask for the head.
 
     Attributes:
         bootstrap: the address for clients.
         admin: the address of its admin listener.
+        brokers: its bootstrap servers.
+        fingerprints: of its TLS and login, as `client_options.fingerprints` has them.
+        why_no_head: with `checks_head`, why the brokers refuse the head to its login; otherwise None.
 
     Raises:
         ValueError: an argument is invalid; the message says which.
@@ -56,6 +60,7 @@ class ChildSidecar:
         command_config: str | os.PathLike[str] | None = None,
         identity: str = "client",
         address_map: Sequence[str] = (),
+        checks_head: bool = False,
     ) -> None:
         # A client's options may have callbacks and a logger, which cannot go through a pipe.
         login = {key: value for key, value in (security or {}).items() if not callable(value) and key != "logger"}
@@ -68,6 +73,7 @@ class ChildSidecar:
             "sections": sections,
             "timeout_s": START_TIMEOUT_S,
             "first_port": None,
+            "checks_head": checks_head,
         }
         self._closed = threading.Event()
         self._changing = threading.Lock()
@@ -82,6 +88,9 @@ class ChildSidecar:
             raise (ValueError if report["is_invalid"] else ConnectionError)(report["error"])
         self.bootstrap: str = report["bootstrap"]
         self.admin: str = report["admin"]
+        self.brokers: list[str] = report["brokers"]
+        self.fingerprints: dict[str, list[str]] = report["fingerprints"]
+        self.why_no_head: str | None = report["why_no_head"]
         self._settings["first_port"] = int(self.bootstrap.rpartition(":")[2])
         self._keeper = threading.Thread(target=self._keep_running, name="tidegate sidecar", daemon=True)
         self._keeper.start()

@@ -9,11 +9,13 @@ import os
 import signal
 import sys
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import uvloop
 
-from tidegate.child_sidecar.starting import Addresses, serve_until, start
+from tidegate.child_sidecar.starting import Addresses, serve_until, start, why_no_head
+from tidegate.client_options.fingerprints import fingerprints_of
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.sidecar import SidecarConfig
@@ -44,7 +46,7 @@ def main() -> None:
         _report(error=str(error), is_invalid=True)
         return
     try:
-        uvloop.run(_run(sections, settings["parent"], settings["timeout_s"], settings["first_port"]))
+        uvloop.run(_run(sections, settings))
     except ConfigError as error:
         _report(error=str(error), is_invalid=True)
 
@@ -61,9 +63,12 @@ async def _until_ended(parent: int) -> None:
         loop.remove_reader(0)
 
 
-async def _run(sections: dict[str, Any], parent: int, timeout_s: float, first_port: int | None) -> None:
-    ended = asyncio.create_task(_until_ended(parent))
-    starting = asyncio.create_task(start(lambda free: _config(sections, free), timeout_s, first_port))
+async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
+    # This reads files, so it comes before the event loop has clients.
+    fingerprints = fingerprints_of(sections["cluster"].security)
+    ended = asyncio.create_task(_until_ended(settings["parent"]))
+    configure = partial(_config, sections)
+    starting = asyncio.create_task(start(configure, settings["timeout_s"], settings["first_port"]))
     await asyncio.wait((starting, ended), return_when=asyncio.FIRST_COMPLETED)
     if not starting.done():
         return
@@ -72,7 +77,13 @@ async def _run(sections: dict[str, Any], parent: int, timeout_s: float, first_po
     except (StartError, ConnectionError) as error:
         _report(error=str(error), is_invalid=False)
         return
-    _report(bootstrap=str(app.config.listeners[0].bind), admin=str(app.config.admin.bind))
+    _report(
+        bootstrap=str(app.config.listeners[0].bind),
+        admin=str(app.config.admin.bind),
+        brokers=[str(server) for server in app.config.cluster.bootstrap_servers],
+        fingerprints=fingerprints,
+        why_no_head=await why_no_head(app, running) if settings["checks_head"] else None,
+    )
     await serve_until(ended, app, running, DRAIN_MS)
 
 

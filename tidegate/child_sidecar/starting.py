@@ -9,12 +9,16 @@ from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 from tidegate.free_ports import LOOPBACK, free_ports
 from tidegate.sidecar.app import App, StartError
+from tidegate.sidecar.core.cluster.guarantee import no_head
+from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
 
 PORTS: Final = 101
 """For clients, for the admin listener, and for as many brokers as by default."""
 READY_INTERVAL_S: Final = 0.01
 TRIES: Final = 5
+HEAD_TIMEOUT_S: Final = 10.0
+"""How long the first response to DescribeQuorum is awaited. If it comes later, only the sidecar's log tells of it."""
 
 
 class Addresses(NamedTuple):
@@ -56,6 +60,17 @@ async def start(
         else:
             return app, running
     raise fault
+
+
+async def why_no_head(app: App, running: asyncio.Task[None]) -> str | None:
+    """Returns why the brokers refuse the head to a sidecar that has just started; None if they do not."""
+    cluster = app.driver.core.cluster
+    deadline_s = time.monotonic() + HEAD_TIMEOUT_S
+    while cluster.support is ClusterSupport.UNKNOWN and cluster.view.head is None:
+        if running.done() or time.monotonic() > deadline_s:
+            break
+        await asyncio.wait((running,), timeout=READY_INTERVAL_S)
+    return no_head(cluster.head_tracker.refusals.values()) if cluster.lacks_head else None
 
 
 async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Task[None], drain_ms: int) -> None:

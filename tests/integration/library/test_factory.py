@@ -9,7 +9,6 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +17,7 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.support.backend import BackendThread
-from tests.support.factory_clients import LIBRARIES, Reader, create_topic, topics
+from tests.support.factory_clients import LIBRARIES, Reader, create_topic, sidecars, topics
 from tests.support.leftovers import KAFKA_PYTHON
 from tests.support.sidecar import SidecarProcess
 from tests.support.waiting import PATIENCE_S
@@ -298,7 +297,7 @@ def test_only_text_is_a_password() -> None:
 def test_where_the_cluster_is_the_factory_decides(cluster: BackendThread) -> None:
     with Factory(ConsistencyContextStore.empty(), cluster.bootstrap) as factory:
         assert isinstance(factory.admin({"client.id": "a"}), AdminClient)
-        with pytest.raises(ValueError, match=r"leave out bootstrap\.servers"):
+        with pytest.raises(ValueError, match=r"bootstrap\.servers names none of this factory's brokers"):
             factory.producer({"bootstrap.servers": "kafka:9092"})
         with pytest.raises(ValueError, match="must be one of confluent-kafka, kafka-python, aiokafka"):
             factory.producer(library="pykafka")  # type: ignore[call-overload]  # what is tested
@@ -307,7 +306,7 @@ def test_where_the_cluster_is_the_factory_decides(cluster: BackendThread) -> Non
 def test_a_missing_library_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "aiokafka", None)
     with pytest.raises(ModuleNotFoundError, match="pip install aiokafka"):
-        client_libraries.create_client("aiokafka", "producer", "127.0.0.1:9", None, OpenClients())
+        client_libraries.create_client("aiokafka", "producer", {}, OpenClients())
 
 
 def until(holds: Callable[[], bool]) -> None:
@@ -316,16 +315,6 @@ def until(holds: Callable[[], bool]) -> None:
     while not holds():
         assert time.monotonic() < deadline_s
         time.sleep(0.05)
-
-
-def sidecars(pid: int | None = None) -> list[int]:
-    """The sidecars that are children of this process, or of another."""
-    found = []
-    for child in psutil.Process(pid).children():
-        with suppress(psutil.NoSuchProcess):
-            if "tidegate.child_sidecar" in child.cmdline():
-                found.append(child.pid)
-    return found
 
 
 def is_running(pid: int) -> bool:

@@ -48,13 +48,16 @@ func main() {
 def test_python_clients_produce_and_consume_at_once(kafka: KafkaCluster, topic_name: str) -> None:
     factory_example.restrict(kafka, [topic_name])
     kafka.lag(factory_example.LAG_MS)
-    first, text, second = factory_example.code_blocks(topic_name)
+    first, with_aiokafka, text, second = factory_example.code_blocks(kafka, topic_name)
     shown: list[Any] = []
     variables: dict[str, Any] = {"print": shown.append}
-    exec(first.replace("kafka:9092", kafka.sasl_bootstrap) + text, variables)  # noqa: S102 - the page is ours
-    program = f"text = {variables['text']!r}\n{second.replace('kafka:9092', kafka.bootstrap)}"
+    exec(first + text, variables)  # noqa: S102 - the page is ours
+    program = f"text = {variables['text']!r}\n{second}"
     other = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, text=True, check=True)
-    assert (shown, other.stdout) == ([b"first"], "b'second'\n")
+    assert shown == [b"first"]
+    assert other.stdout == "b'second'\n"
+    third = subprocess.run([sys.executable, "-c", with_aiokafka], stdout=subprocess.PIPE, text=True, check=True)
+    assert third.stdout == f"{topic_name}\n"
 
 
 def test_example_needs_the_sidecar(kafka, topic_name):
@@ -69,8 +72,8 @@ def test_example_needs_the_sidecar(kafka, topic_name):
 
 def test_example_fails_on_backend():
     with BackendThread() as backend:
-        program = blocks("python", PAGE, "Factory")[0].replace("kafka:9092", backend.bootstrap)
-        program = program.replace("SASL_PLAINTEXT", "PLAINTEXT")
+        program = blocks("python", PAGE, "Factory")[0].replace("kafka:9093", backend.bootstrap)
+        program = program.replace("SASL_SSL", "PLAINTEXT")
         ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stdout) == (1, "")
     assert "POLICY_VIOLATION" in ended.stderr

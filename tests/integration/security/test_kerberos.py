@@ -168,6 +168,19 @@ def test_lag_and_a_factory(kerberized):
         assert factory.admin().list_topics(timeout=PATIENCE_S).cluster_id == kerberized.cluster_id
 
 
+def test_factory_takes_a_clients_kerberos(kerberized):
+    config = {
+        "bootstrap.servers": kerberized.sasl_bootstrap.replace("127.0.0.1", "localhost"),
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.kerberos.keytab": "app.keytab",
+        "sasl.kerberos.principal": "app",
+    }
+    with tidegate.Factory(tidegate.ConsistencyContextStore(), identity="sidecar") as factory:
+        assert factory.admin(config).list_topics(timeout=PATIENCE_S).cluster_id == kerberized.cluster_id
+        with pytest.raises(ValueError, match=r"sasl\.kerberos\.principal differs"):
+            factory.admin(config | {"sasl.kerberos.principal": "other"})
+
+
 def test_a_ticket_for_another_service_is_refused(kdc, kerberized):
     kdc.add("other/localhost")
     file = write(OF_THE_PAGE.replace("service.name=kafka", "service.name=other"), kerberized)

@@ -1,0 +1,96 @@
+"""What each client library calls its brokers, its TLS and its login. Only tables.
+
+They follow librdkafka 2.16, kafka-python 3.0 and aiokafka 0.14. A test compares them with the installed libraries.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from tidegate.client_libraries import Library
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Dialect:
+    """The names of one library.
+
+    Attributes:
+        brokers: the usual name, and then its aliases.
+        tls, login: match all such options, also those that a later version of the library adds.
+        lookup: options that say how the brokers' names are resolved. The sidecar's address needs no lookup.
+        proxies: options that send connections through a proxy.
+        properties: librdkafka's name for each option that the sidecar can follow; None if the names are librdkafka's.
+    """
+
+    brokers: tuple[str, ...]
+    protocol: str
+    default_mechanism: str
+    tls: re.Pattern[str]
+    login: re.Pattern[str]
+    lookup: tuple[str, ...] = ()
+    proxies: tuple[str, ...] = ()
+    properties: Mapping[str, str] | None = None
+
+
+MECHANISM: Final = "sasl.mechanism"
+HOSTNAME_CHECK: Final = "ssl.endpoint.identification.algorithm"
+DNS_LOOKUP: Final = "client.dns.lookup"
+CERTIFICATES: Final = ("ssl.certificate.location", "ssl.certificate.pem", "ssl.keystore.location")
+ALIASES: Final = {"sasl.mechanisms": MECHANISM}
+CONTEXT: Final = "ssl_context"
+ONLY_FOR_MECHANISM: Final = {
+    "oauth_cb": "OAUTHBEARER",
+    "oauthbearer_token_refresh_cb": "OAUTHBEARER",
+    "sasl_oauth_token_provider": "OAUTHBEARER",
+    "sasl_kerberos_name": "GSSAPI",
+    "sasl_kerberos_domain_name": "GSSAPI",
+}
+"""Options that the sidecar cannot follow, and that the libraries ignore with any other mechanism."""
+
+_PYTHON_LOGIN: Final = {
+    "sasl_mechanism": MECHANISM,
+    "sasl_plain_username": "sasl.username",
+    "sasl_plain_password": "sasl.password",
+    "sasl_kerberos_service_name": "sasl.kerberos.service.name",
+}
+
+DIALECTS: Final[Mapping[Library, Dialect]] = {
+    "confluent-kafka": Dialect(
+        brokers=("bootstrap.servers", "metadata.broker.list"),
+        protocol="security.protocol",
+        default_mechanism="GSSAPI",
+        tls=re.compile(r"(enable\.)?ssl[._]"),
+        # `https.` is for the issuer of tokens, which the client goes on asking itself.
+        login=re.compile(r"(enable\.)?sasl\.|https\.|oauth_cb$|oauthbearer_"),
+        lookup=(DNS_LOOKUP, "broker.address.family"),
+    ),
+    "kafka-python": Dialect(
+        brokers=("bootstrap_servers",),
+        protocol="security_protocol",
+        default_mechanism="",
+        tls=re.compile("ssl_"),
+        login=re.compile("sasl_"),
+        lookup=("client_dns_lookup",),
+        proxies=("proxy_url", "socks5_proxy"),
+        properties={
+            "client_dns_lookup": DNS_LOOKUP,
+            "ssl_check_hostname": HOSTNAME_CHECK,
+            "ssl_cafile": "ssl.ca.location",
+            "ssl_certfile": "ssl.certificate.location",
+            "ssl_keyfile": "ssl.key.location",
+            "ssl_password": "ssl.key.password",
+            "ssl_crlfile": "ssl.crl.location",
+            "ssl_ciphers": "ssl.cipher.suites",
+            **_PYTHON_LOGIN,
+        },
+    ),
+    "aiokafka": Dialect(
+        brokers=("bootstrap_servers",),
+        protocol="security_protocol",
+        default_mechanism="PLAIN",
+        tls=re.compile("ssl_"),
+        login=re.compile("sasl_"),
+        properties=_PYTHON_LOGIN,
+    ),
+}

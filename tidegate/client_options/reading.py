@@ -1,0 +1,186 @@
+"""Finds the brokers, the TLS and the login in a client's options, and writes the copy that leads to a sidecar.
+
+Refuses nothing, and knows no sidecar: `rules` decides whether a client may have the copy.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from tidegate.client_libraries import Library
+from tidegate.client_options import dialects
+from tidegate.client_options.dialects import DIALECTS, Dialect
+
+
+class Settings(NamedTuple):
+    """A client's TLS, or its login.
+
+    Attributes:
+        properties: what another process can be told, under librdkafka's names.
+        local: the names of the other options, such as objects and callbacks.
+    """
+
+    properties: Mapping[str, str]
+    local: tuple[str, ...]
+
+
+_UNUSED: Final = Settings({}, ())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class ClientOptions:
+    """What a client's options say about its connections.
+
+    Attributes:
+        given: the options, as the program wrote them.
+        brokers: as they are written; empty if the client names none.
+        brokers_option: the option that names them, or else its usual name.
+        protocol: in upper case; None if the client leaves it to the library's default.
+        tls, login: empty unless the protocol uses them.
+    """
+
+    given: Mapping[str, Any]
+    dialect: Dialect
+    brokers: tuple[str, ...]
+    brokers_option: str
+    protocol: str | None
+    tls: Settings
+    login: Settings
+
+    @property
+    def uses_tls(self) -> bool:
+        """Whether the client would encrypt its connections."""
+        return uses_tls(self.protocol)
+
+    @property
+    def uses_sasl(self) -> bool:
+        """Whether the client would log in with SASL."""
+        return _uses_sasl(self.protocol)
+
+    @property
+    def mechanism(self) -> str:
+        """The SASL mechanism; empty without SASL."""
+        return self.login.properties.get(dialects.MECHANISM, "")
+
+    @property
+    def certificate_option(self) -> str | None:
+        """The option with the client's certificate, if it has one."""
+        return next((self.name_of(name) for name in dialects.CERTIFICATES if name in self.tls.properties), None)
+
+    @property
+    def properties(self) -> dict[str, str]:
+        """The `security` of a sidecar that connects as this client would."""
+        names = self.dialect.properties or {}
+        lookup = {names.get(name, name): str(self.given[name]) for name in self.dialect.lookup if name in self.given}
+        protocol = {"security.protocol": self.protocol or "PLAINTEXT"}
+        return {**protocol, **lookup, **self.tls.properties, **self.login.properties}
+
+    def name_of(self, *properties: str) -> str:
+        """Return the library's name for one of librdkafka's properties: the first that is set, or else the first."""
+        known = {**self.tls.properties, **self.login.properties}
+        name = next((each for each in properties if each in known), properties[0])
+        names = {"security.protocol": self.dialect.protocol}
+        names |= {theirs: own for own, theirs in (self.dialect.properties or {}).items()}
+        names |= {theirs: alias for alias, theirs in dialects.ALIASES.items() if alias in self.given}
+        return names.get(name, name)
+
+    def with_brokers(self, bootstrap: str) -> dict[str, Any]:
+        """Return a copy in which only the brokers are replaced."""
+        others = {name: value for name, value in self.given.items() if name not in self.dialect.brokers}
+        return {**others, self.dialect.brokers[0]: bootstrap}
+
+    def for_child(self, bootstrap: str, *, keeps_login: bool) -> dict[str, Any]:
+        """Return a copy for a sidecar on loopback that does the TLS, and unless `keeps_login` also the login."""
+        dialect = self.dialect
+        options = self.with_brokers(bootstrap)
+        removed = [*dialect.lookup, *_matching(options, dialect.tls)]
+        if not keeps_login:
+            removed += _matching(options, dialect.login)
+        for name in removed:
+            options.pop(name, None)
+        if self.uses_tls or self.uses_sasl:
+            options[dialect.protocol] = "SASL_PLAINTEXT" if self.uses_sasl and keeps_login else "PLAINTEXT"
+        return options
+
+
+def read_options(library: Library, options: Mapping[str, Any]) -> ClientOptions:
+    """Return what the options of a library say."""
+    dialect = DIALECTS[library]
+    # Of an option and its alias, librdkafka takes the later.
+    named = [name for name in options if name in dialect.brokers and options[name]]
+    brokers_option = named[-1] if named else dialect.brokers[0]
+    written = options.get(dialect.protocol)
+    protocol = _text(written).strip().upper() if written else None
+    return ClientOptions(
+        given=options,
+        dialect=dialect,
+        brokers=split_brokers(options.get(brokers_option) or ()),
+        brokers_option=brokers_option,
+        protocol=protocol,
+        tls=_tls(dialect, options) if uses_tls(protocol) else _UNUSED,
+        login=_login(dialect, options) if _uses_sasl(protocol) else _UNUSED,
+    )
+
+
+def split_brokers(brokers: Any) -> tuple[str, ...]:
+    """Return the addresses in a text or a list. librdkafka also takes blanks between them."""
+    is_list = isinstance(brokers, Iterable) and not isinstance(brokers, str | bytes)
+    texts = map(_text, brokers if is_list else [brokers])
+    return tuple(",".join(texts).replace(",", " ").split())
+
+
+def uses_tls(protocol: str | None) -> bool:
+    """Whether a security protocol encrypts."""
+    return protocol in ("SSL", "SASL_SSL")
+
+
+def _uses_sasl(protocol: str | None) -> bool:
+    return protocol in ("SASL_PLAINTEXT", "SASL_SSL")
+
+
+def _tls(dialect: Dialect, options: Mapping[str, Any]) -> Settings:
+    if options.get(dialects.CONTEXT) is not None:
+        # With a context, kafka-python ignores its other TLS options.
+        return Settings({}, (dialects.CONTEXT,))
+    own = {name: options[name] for name in _matching(options, dialect.tls)}
+    if "ssl_check_hostname" in own:
+        own["ssl_check_hostname"] = "https" if own["ssl_check_hostname"] else "none"
+    if not own.get("ssl_certfile"):
+        # kafka-python only reads them for a certificate.
+        own.pop("ssl_keyfile", None)
+        own.pop("ssl_password", None)
+    return _settings(dialect, own)
+
+
+def _login(dialect: Dialect, options: Mapping[str, Any]) -> Settings:
+    own = {name: options[name] for name in _matching(options, dialect.login)}
+    properties, local = _settings(dialect, own)
+    mechanism = properties.get(dialects.MECHANISM, dialect.default_mechanism).upper()
+    used = tuple(name for name in local if dialects.ONLY_FOR_MECHANISM.get(name, mechanism) == mechanism)
+    return Settings({**properties, dialects.MECHANISM: mechanism}, used)
+
+
+def _settings(dialect: Dialect, options: Mapping[str, Any]) -> Settings:
+    properties, local = {}, []
+    for name, value in options.items():
+        if value is None or value == "":
+            continue
+        known = dialects.ALIASES.get(name, name) if dialect.properties is None else dialect.properties.get(name)
+        # All that librdkafka takes as text has a dot in its name.
+        if known is None or "." not in known or callable(value):
+            local.append(name)
+        else:
+            properties[known] = _text(value)
+    return Settings(properties, tuple(local))
+
+
+def _matching(options: Mapping[str, Any], pattern: re.Pattern[str]) -> list[str]:
+    return [name for name in options if pattern.match(str(name))]
+
+
+def _text(value: object) -> str:
+    if isinstance(value, bytearray):
+        value = bytes(value)
+    return os.fsdecode(value) if isinstance(value, bytes | os.PathLike) else str(value)

@@ -1,0 +1,255 @@
+"""The three ways on which a factory's clients reach the cluster, and the options that a client gets for each.
+
+Knows neither the store nor the clients that were created. `options_for` raises `ValueError` for a client that does not
+fit the route.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, TypeAlias, final
+
+from tidegate.child_sidecar import ChildSidecar
+from tidegate.client_options import rules
+from tidegate.client_options.brokers import check_brokers
+from tidegate.client_options.dialects import DIALECTS
+from tidegate.client_options.reading import ClientOptions, split_brokers, uses_tls
+from tidegate.sidecar_admin import SidecarAdmin
+
+log = logging.getLogger("tidegate.factory")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class ChildArguments:
+    """The arguments of `Factory` for a sidecar of its own, apart from the brokers."""
+
+    security: Mapping[str, Any] | None
+    command_config: str | None
+    identity: str
+    consistency: Mapping[str, str]
+    address_map: Sequence[str]
+
+    @property
+    def is_explicit(self) -> bool:
+        """Whether they have the sidecar's TLS and login."""
+        return bool(self.security) or self.command_config is not None
+
+    @property
+    def lends_identity(self) -> bool:
+        """Whether the sidecar logs in for its clients."""
+        return self.identity.lower() == "sidecar"
+
+    @property
+    def may_name_brokers(self) -> bool:
+        """Whether they have brokers, as far as that can be told without reading a file."""
+        names = DIALECTS["confluent-kafka"].brokers
+        return self.command_config is not None or any(map((self.security or {}).get, names))
+
+    def file_lacks_brokers(self) -> bool:
+        """Whether `command_config` is valid, and leaves the brokers to the first client."""
+        # Imported here and below: otherwise only the process of the sidecar reads a configuration.
+        from tidegate.config.faults import ConfigError
+        from tidegate.config.load import read_command_config
+
+        # A pipe cannot be read again.
+        if self.security or self.command_config is None or not os.path.isfile(self.command_config):
+            return False
+        try:
+            return "bootstrap_servers" not in read_command_config(self.command_config, needs_servers=False)
+        except ConfigError:
+            return False
+
+    def brokers(self) -> str:
+        """Return the brokers in `command_config` or `security`; raises `ValueError` if there are none."""
+        from tidegate.config.cluster_arguments import load_cluster
+        from tidegate.config.faults import ConfigError
+
+        try:
+            return ",".join(map(str, load_cluster(None, self.command_config, self.security).bootstrap_servers))
+        except ConfigError as error:
+            raise ValueError(str(error)) from None
+
+    def start(self, brokers: str | None, borrowed: Mapping[str, str] | None = None) -> ChildSidecar:
+        """Start the sidecar, with a client's properties if there are `borrowed` ones; raises as `ChildSidecar`."""
+        try:
+            return ChildSidecar(
+                brokers,
+                borrowed or self.security,
+                self.consistency,
+                command_config=self.command_config,
+                identity=self.identity,
+                address_map=self.address_map,
+                checks_head=borrowed is not None,
+            )
+        except ValueError as error:
+            if "identity: must be sidecar" in str(error):
+                raise ValueError(f"{error}; {rules.LEND_IDENTITY}") from None
+            raise
+
+
+@final
+class Direct:
+    """No sidecar, for an empty store: clients keep their options, and get the brokers if they name none.
+
+    Args:
+        were_given: the brokers are from the factory's arguments, so a client must not name others.
+    """
+
+    def __init__(self, bootstrap: str, *, were_given: bool) -> None:
+        self.bootstrap = bootstrap
+        self._were_given = were_given
+
+    def options_for(self, client: ClientOptions, bootstrap: str) -> dict[str, Any]:
+        """Return the client's copy."""
+        known = split_brokers(self.bootstrap) if self._were_given else client.brokers
+        names_brokers = check_brokers(client, known, were_given=self._were_given)
+        return dict(client.given) if names_brokers else client.with_brokers(bootstrap)
+
+
+@final
+class ThroughRunning:
+    """A sidecar that runs already. It may be on another machine, so clients keep their TLS and their login.
+
+    Raises:
+        ValueError: the sidecar's reads would not wait for what is in a store.
+        ConnectionError: the sidecar does not respond.
+    """
+
+    def __init__(self, admin: SidecarAdmin) -> None:
+        _, config = admin.request("/config")
+        try:
+            listener = config["listeners"][0]
+            bound_host, _, port = listener["bind"].rpartition(":")
+            level = config["consistency"]["level"]
+            scope = config["consistency"]["scope"]
+            brokers = config["cluster"]["bootstrap_servers"]
+            self._takes_tls = uses_tls(listener["security"]["protocol"])
+        except (KeyError, IndexError, TypeError, AttributeError) as error:
+            raise admin.not_a_sidecar_error() from error
+        if level == "eventual" or scope != "service":
+            raise ValueError(
+                f"the sidecar at {admin.address} must have the scope service, and a level other than eventual: "
+                "its clients would not see what is in the store"
+            )
+        host = listener["advertised_host"]
+        if host is None:
+            self.bootstrap = f"{bound_host}:{port}"
+        else:
+            self.bootstrap = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        self._known = (*split_brokers(brokers), self.bootstrap)
+
+    def options_for(self, client: ClientOptions, bootstrap: str) -> dict[str, Any]:
+        """Return the client's copy."""
+        if check_brokers(client, self._known, were_given=True) and client.uses_tls and not self._takes_tls:
+            raise ValueError(
+                f"{client.dialect.protocol} asks for TLS, but the running sidecar takes clients without TLS; "
+                "give its listener a certificate, or turn TLS off in this client"
+            )
+        return client.with_brokers(bootstrap)
+
+
+@final
+class ThroughChild:
+    """The factory's own sidecar, on loopback. It does the TLS for its clients, and with `identity` also the login.
+
+    Args:
+        first: the client for which the sidecar was started; None if the factory was given its brokers.
+    """
+
+    def __init__(self, child: ChildSidecar, arguments: ChildArguments, first: ClientOptions | None) -> None:
+        self.bootstrap = child.bootstrap
+        self._known = (*child.brokers, *(first.brokers if first else ()), child.bootstrap)
+        self._fingerprints = child.fingerprints
+        self._arguments = arguments
+        # The first client's callbacks are not kept: they may refer to that client, which the program could not drop.
+        self._first = first and replace(first, given={name: first.given[name] for name in first.tls.local})
+
+    def options_for(self, client: ClientOptions, bootstrap: str) -> dict[str, Any]:
+        """Return the client's copy."""
+        lends_identity = self._arguments.lends_identity
+        names_brokers = check_brokers(client, self._known, were_given=self._first is None)
+        names_usual_option = names_brokers and client.dialect.brokers[0] in client.given
+        is_meant_for_brokers = names_usual_option or client.uses_tls or (client.uses_sasl and lends_identity)
+        if self._first is None and not is_meant_for_brokers:
+            # These options were written for the way to the sidecar.
+            return client.with_brokers(bootstrap)
+        rules.check_usable(client, lends_identity=lends_identity)
+        if not self._connects_as_first(client):
+            self._check_security(client)
+        return client.for_child(bootstrap, keeps_login=not lends_identity)
+
+    def _connects_as_first(self, client: ClientOptions) -> bool:
+        """Whether the checks of the first client hold for this client too."""
+        first = self._first
+        if first is None or (client.protocol, client.tls) != (first.protocol, first.tls):
+            return False
+        if any(client.given[name] is not first.given[name] for name in client.tls.local):
+            return False
+        return client.login == first.login or not self._arguments.lends_identity
+
+    def _check_security(self, client: ClientOptions) -> None:
+        rules.check_protocol(client, self._fingerprints)
+        option = rules.other_tls(client, self._fingerprints, is_explicit=self._arguments.is_explicit)
+        is_meant_for_sidecar = client.brokers == (self.bootstrap,) and not client.uses_tls
+        if option is not None and not is_meant_for_sidecar:
+            raise ValueError(
+                f"{option} differs from the TLS settings with which this factory's sidecar reaches the brokers; "
+                "give all clients the sidecar's settings, or use another factory"
+            )
+        if self._arguments.lends_identity:
+            rules.check_login(client, self._fingerprints)
+
+
+Route: TypeAlias = Direct | ThroughRunning | ThroughChild
+
+
+def start_for(first: ClientOptions, arguments: ChildArguments) -> ChildSidecar:
+    """Start a sidecar for a factory's first client. Nothing connects before the client has passed all checks.
+
+    Raises:
+        ValueError: the client names no brokers, or the sidecar cannot connect as the client asks to.
+        ConnectionError: as `ChildSidecar`.
+    """
+    if not first.brokers:
+        raise ValueError(_lacks_brokers(first))
+    rules.check_usable(first, lends_identity=arguments.lends_identity)
+    brokers = ",".join(first.brokers)
+    if arguments.is_explicit:
+        _check_against_explicit(first, arguments)
+        return arguments.start(brokers)
+    rules.check_transferable(first)
+    try:
+        child = arguments.start(brokers, first.properties)
+    except ValueError as error:
+        raise rules.in_clients_words(first, error) from None
+    if child.why_no_head is not None:
+        log.warning(
+            "the sidecar has the login of the factory's first client, which gets only a part of the guarantee: %s. "
+            "Or give the sidecar a login of its own, with Describe on the cluster and on the topics: "
+            "Factory(store, security=...)",
+            child.why_no_head,
+        )
+    return child
+
+
+def _check_against_explicit(first: ClientOptions, arguments: ChildArguments) -> None:
+    from tidegate.client_options.fingerprints import load_fingerprints
+
+    sidecar = load_fingerprints(arguments.command_config, arguments.security)
+    rules.check_protocol(first, sidecar)
+    option = rules.other_tls(first, sidecar, is_explicit=True)
+    if arguments.lends_identity:
+        rules.check_login(first, sidecar)
+    if option is not None and first.uses_tls:
+        winner = "security" if arguments.security else "command_config"
+        log.warning("%s differs from the TLS settings in the factory's %s, which are used instead", option, winner)
+
+
+def _lacks_brokers(first: ClientOptions) -> str:
+    message = f"the first client of a factory must name the brokers, in {first.brokers_option}"
+    if first.given.get("bootstrap_servers"):
+        return f'{message}; for bootstrap_servers, pass library="kafka-python" or library="aiokafka"'
+    return f"{message}; or pass them to Factory"
