@@ -220,7 +220,7 @@ def start_for(first: ClientOptions, arguments: ChildArguments) -> ChildSidecar:
     if arguments.is_explicit:
         _check_against_explicit(first, arguments)
         return arguments.start(brokers)
-    rules.check_transferable(first)
+    rules.check_transferable(first, lends_identity=arguments.lends_identity)
     try:
         child = arguments.start(brokers, first.properties)
     except ValueError as error:

@@ -74,6 +74,15 @@ def test_mechanism_is_the_librarys(library, options, mechanism):
     assert sidecars_security(library, options).sasl.mechanism == mechanism
 
 
+def test_oidc_is_translated():
+    oidc = {"method": "oidc", "token.endpoint.url": "https://127.0.0.1:9/", "client.id": "app", "client.secret": SECRET}
+    options = {f"sasl.oauthbearer.{name}": value for name, value in oidc.items()}
+    options |= {"sasl.mechanism": "OAUTHBEARER", "https.ca.location": "issuer.pem"}
+    login = sidecars_security("confluent-kafka", CONFLUENT | options).sasl
+    assert login.client_id == "app"
+    assert login.token_endpoint_ca_file == Path("issuer.pem")
+
+
 def test_unused_options_are_ignored():
     without_protocol = {name: value for name, value in CONFLUENT.items() if name != "security.protocol"}
     assert sidecars_security("confluent-kafka", without_protocol).protocol == "PLAINTEXT"
@@ -184,6 +193,17 @@ def test_tls_is_not_dropped_for_a_plaintext_sidecar():
 )
 def test_security_does_not_hide_an_unfollowed_option(library, options, fault):
     assert fault in refusal(library, options, security=security("ca.pem"))
+
+
+def test_advice_leads_to_a_working_call():
+    assert refusal("aiokafka", PYTHON).endswith("leave it out")
+    kerberos = PYTHON | {"sasl_mechanism": "GSSAPI", "sasl_kerberos_domain_name": "kafka.test"}
+    assert "Leave the login out" in refusal("kafka-python", kerberos, identity="sidecar")
+
+
+@pytest.mark.ci
+def test_misspelt_protocol_gets_no_plaintext_example():
+    assert "security=" not in refusal("confluent-kafka", CONFLUENT | {"security.protocol": "SASL-SSL"})
 
 
 def test_first_client_needs_brokers():

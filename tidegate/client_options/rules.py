@@ -66,6 +66,7 @@ _LOGIN_EXAMPLES: Final[Mapping[str, Mapping[str, str]]] = {
     "GSSAPI": {"sasl.kerberos.service.name": "<service>"},
     "AWS_MSK_IAM": {},
 }
+_KEEP: Final = "Keep the option"
 _SOURCE: Final = re.compile(r"^security: ", re.MULTILINE)
 """How the faults of `tidegate.config` begin, if they are about a property that `security` has."""
 
@@ -87,10 +88,15 @@ def check_usable(client: ClientOptions, *, lends_identity: bool) -> None:
         raise ValueError(f"{option}: a client cannot log in with {kind} through the sidecar; {LEND_IDENTITY}")
 
 
-def check_transferable(client: ClientOptions) -> None:
+def check_transferable(client: ClientOptions, *, lends_identity: bool) -> None:
     """Refuse a first client whose TLS or login the sidecar's process cannot take over."""
-    if local := (*client.tls.local, *client.login.local):
-        raise _needs_security(client, local[0])
+    _check_tls_is_known(client)
+    if client.login.local:
+        # A lent login must be compared with the client's, which this option prevents.
+        advice = "Leave the login out of the client's options" if lends_identity else _KEEP
+        raise _needs_security(client, client.login.local[0], advice)
+    if client.tls.local:
+        raise _needs_security(client, client.tls.local[0], _KEEP)
 
 
 def check_protocol(client: ClientOptions, sidecar: Fingerprints) -> None:
@@ -115,11 +121,9 @@ def other_tls(client: ClientOptions, sidecar: Fingerprints, *, is_explicit: bool
         # Without brokers, the protocol is meant for the way to the sidecar.
         asks_for_plaintext = client.brokers and client.protocol is not None
         return client.dialect.protocol if asks_for_plaintext and uses_tls(sidecar["protocol"][0]) else None
-    for name in client.tls.local:
-        if name != dialects.CONTEXT and not callable(client.given[name]):
-            raise ValueError(f"{name} is a TLS option that the sidecar does not know; leave it out")
-        if not is_explicit:
-            raise _needs_security(client, name)
+    _check_tls_is_known(client)
+    if client.tls.local and not is_explicit:
+        raise _needs_security(client, client.tls.local[0], _KEEP)
     if dialects.CONTEXT in client.tls.local:
         return dialects.CONTEXT if _is_stricter(client.given[dialects.CONTEXT], sidecar) else None
     own = _fingerprints(client, {"security.protocol": "SSL", **client.tls.properties})
@@ -143,16 +147,23 @@ def in_clients_words(client: ClientOptions, error: ValueError) -> ValueError:
     if not _SOURCE.search(str(error)):
         return error
     faults = re.sub(r"\b(ssl|sasl|security)(\.[a-z]+)+", lambda it: client.name_of(it[0]), _SOURCE.sub("", str(error)))
-    return ValueError(
-        f"the sidecar cannot follow this client's options: {faults}\n"
-        f"Change them, or give the sidecar settings of its own: {_example(client)}"
-    )
+    message = f"the sidecar cannot follow this client's options: {faults}"
+    # For a misspelt protocol, the example would turn security off.
+    if client.uses_tls or client.uses_sasl:
+        message += f"\nChange them, or give the sidecar settings of its own: {_example(client)}"
+    return ValueError(message)
 
 
-def _needs_security(client: ClientOptions, option: str) -> ValueError:
+def _check_tls_is_known(client: ClientOptions) -> None:
+    for name in client.tls.local:
+        if name != dialects.CONTEXT and not callable(client.given[name]):
+            raise ValueError(f"{name} is a TLS option that the sidecar does not know for this library; leave it out")
+
+
+def _needs_security(client: ClientOptions, option: str, advice: str) -> ValueError:
     message = (
         f"{option} cannot be handed to the sidecar, which is another process. "
-        f"Keep the option, and give the sidecar settings of its own: {_example(client)}"
+        f"{advice}, and give the sidecar settings of its own: {_example(client)}"
     )
     if option == dialects.CONTEXT:
         message += (
