@@ -27,6 +27,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.guarantee import Guarantee
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, UNLISTED, NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.lateness.delays import BUCKETS_MS
+from tidegate.sidecar.core.cluster.lateness.reported_lag import reported_lag
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection
 from tidegate.sidecar.core.routing.writes.write_barrier import Cause
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
@@ -105,7 +106,7 @@ class SidecarCollector(Collector):
             for node_id, broker in sorted(cluster.view.brokers.items())
             if not is_bootstrap(node_id)
         }
-        lags = {node: cluster.lag(broker) for node, broker in brokers.items()}
+        lags = {node: reported_lag(cluster, broker, now_ms) for node, broker in brokers.items()}
         yield _by_node(
             "broker_visible_offset",
             "Offset of the broker's published metadata image.",
@@ -123,7 +124,7 @@ class SidecarCollector(Collector):
         )
         yield _by_node(
             "broker_lag_seconds",
-            "Time for which the broker lacked a committed record when last measured; absent if unknown.",
+            "Time that the broker takes to show a committed record; absent if unknown.",
             {node: lag.ms / 1000 for node, lag in lags.items() if lag.records is not None},
         )
         yield _gauge(

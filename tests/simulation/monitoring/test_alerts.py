@@ -36,6 +36,7 @@ SLIGHTLY_LATE = {"BrokerLate 3": 28}
 """Release 0.6.0 takes longer for 300 ms; `test_older_release.py` compares the two."""
 
 EXPECTED = {
+    "late-0.7s-busy": Expected(LATE_UNTIL, LATE),
     "late-2s": Expected(LATE_UNTIL, LATE),
     "late-8s": Expected(LATE_UNTIL, LATE),
     "late-30s": Expected(LATE_UNTIL, LATE | BEHIND),

@@ -24,6 +24,14 @@ RECOVERIES = dict.fromkeys([*DELAYS_S, "all-late"], LATE_UNTIL) | {
     "down": 12,
     "no-controller": 12,
 }
+STEADY = {
+    "late-0.7s": (0.7, LATE_UNTIL),
+    "late-0.7s-busy": (0.7, LATE_UNTIL),
+    "long-late-0.3s": (0.3, 40),
+    "long-late-0.6s": (0.6, 40),
+    "long-late-1s": (1, 40),
+} | {name: (delay_s, LATE_UNTIL) for name, delay_s in DELAYS_S.items() if "3.9" not in name}
+"""The true delay, and the minute of the recovery. Healthy brokers of Kafka 3.9 have a true lag, so 3.9 is left out."""
 NOTICE = 2
 """The minutes that a sidecar may take to notice a change."""
 
@@ -72,6 +80,36 @@ def test_steady_delay(name):
         delays_s = {node_id: (row["delay_ms"] or 0) / 1000 for node_id, row in scrape.rows.items()}
         assert DELAYS_S[name] / 2 <= delays_s.pop(VICTIM) <= DELAYS_S[name] * 2
         assert max(delays_s.values()) <= 0.1
+
+
+@pytest.mark.parametrize("name", STEADY)
+def test_lag_is_at_least_delay(name):
+    delay_s, until = STEADY[name]
+    known = [scrape for scrape in between(name, BEGIN + NOTICE, until) if scrape.rows[VICTIM]["delay_ms"]]
+    assert len(known) >= 10
+    for scrape in known:
+        row = scrape.rows[VICTIM]
+        assert scrape.gauge("typical_delay_seconds", VICTIM) <= scrape.gauge("lag_seconds", VICTIM), scrape.minute
+        assert row["delay_ms"] <= row["lag_ms"] <= 1000 * (delay_s + 0.25), scrape.minute
+
+
+@pytest.mark.parametrize("name", STEADY)
+def test_healthy_brokers_show_no_lag(name):
+    for scrape in between(name, NOTICE):
+        assert max(scrape.gauge("lag_seconds", node_id) for node_id in (1, 2)) < 0.1, scrape.minute
+
+
+@pytest.mark.parametrize("name", STEADY)
+def test_lag_ends_with_next_round(name):
+    """Rounds are at most 68 s apart."""
+    for scrape in between(name, STEADY[name][1] + 1.25):
+        assert scrape.gauge("lag_seconds", VICTIM) < 0.1, scrape.minute
+
+
+def test_lag_falls_before_delay():
+    scrapes = between("less-late-busy", 4.25)
+    assert scrapes[0].gauge("typical_delay_seconds", VICTIM) > 2
+    assert max(scrape.gauge("lag_seconds", VICTIM) for scrape in scrapes) < 1
 
 
 @pytest.mark.parametrize("name", RECOVERIES)

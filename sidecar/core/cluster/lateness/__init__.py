@@ -7,5 +7,5 @@
 
 A broker that is *late* has a delay, and is still waited for. One that lacks what it should have had
 ``wait_timeout_ms`` ago is *overdue*; `routing.writes.given_up_brokers` acts on that. The first three only report.
-`timeline` records when offsets became known.
+`timeline` records when offsets became known, and `reported_lag` keeps the reported lag from contradicting the delay.
 """

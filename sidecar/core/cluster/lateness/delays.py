@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections import deque
 from dataclasses import dataclass
 from itertools import accumulate
-from math import prod
+from math import inf, prod
 from typing import Final
 
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
@@ -88,11 +88,16 @@ class Delay:
 
 @dataclass(slots=True)
 class _Seen:
-    """The position of a process, and when the last request was sent that found no more."""
+    """The position of a process, and when the last request was sent that found no more.
+
+    Attributes:
+        at_most_ms: how soon after the last write's acknowledgement the process was found with that write.
+    """
 
     incarnation: int
     offset: Offset
     sent_ms: float
+    at_most_ms: float = inf
 
 
 class Delays:
@@ -115,6 +120,11 @@ class Delays:
         """Returns the samples of a broker."""
         return self._delays.get(node_id) or Delay()
 
+    def at_most_ms(self, node_id: NodeId) -> float:
+        """Returns the longest delay that the last write allows; infinite if a later sample was longer."""
+        seen = self._seen.get(node_id)
+        return inf if seen is None else seen.at_most_ms
+
     def forget(self, node_id: NodeId) -> None:
         """Removes a broker."""
         self._delays.pop(node_id, None)
@@ -125,6 +135,10 @@ class Delays:
         """A write was acknowledged, and the log has ended at this offset since."""
         if offset > self._written.offset:
             self._written = Mark(offset, acknowledged_ms)
+            # The position of a prompt broker often arrives before the write's offset is known.
+            for seen in self._seen.values():
+                if seen.offset >= offset:
+                    seen.at_most_ms = max(0.0, seen.sent_ms - acknowledged_ms)
 
     def position(self, broker: Broker, sent_ms: float, now_ms: float) -> None:
         """Takes a broker as it is known after the response to a request that was sent at ``sent_ms``."""
@@ -148,6 +162,10 @@ class Delays:
         else:
             if (delay_ms := self._sample(seen, offset, sent_ms, now_ms)) is not None:
                 self._delays.setdefault(node_id, self.of(node_id)).add(delay_ms, now_ms)
+                if delay_ms > max(LATE_MS, seen.at_most_ms):
+                    seen.at_most_ms = inf
+            if seen.offset < self._written.offset <= offset:
+                seen.at_most_ms = max(0.0, sent_ms - self._written.known_ms)
             seen.offset, seen.sent_ms = offset, sent_ms
 
     def _is_fresh(self, offset: Offset, now_ms: float) -> bool:

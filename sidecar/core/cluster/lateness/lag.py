@@ -49,6 +49,8 @@ class Progress:
         lacked: the oldest mark above that position. The timeline would lose the mark after a while.
         measured: the last measurement.
         followed: the head whose arrival at the broker is being timed.
+        shown_within_ms: how soon the broker was found with a followed head. The shortest such time is kept until a
+            head takes longer, because a long gap between two probes says nothing about the broker.
         surge: a head at which the broker lacked many more records than before, perhaps of one large write.
         is_expected: a round has ordered a probe, and no position has measured the lag since.
     """
@@ -60,6 +62,7 @@ class Progress:
     lacked: Mark | None = None
     measured: Lag = Lag()  # noqa: RUF009 - a Lag is immutable
     followed: Mark | None = None
+    shown_within_ms: float = inf
     surge: Mark | None = None
     is_expected: bool = False
 
@@ -167,6 +170,17 @@ class Lags:
             return measured
         return Lag(max(bound.records, measured.records or 0), max(bound.ms, measured.ms))
 
+    def at_most_ms(self, broker: Broker) -> float:
+        """Returns the longest lag that the last measurements allow; infinite if the lag is unknown.
+
+        Even an idle log grows, so each record that the broker lacks stands for `NOOP_MS` at most, and a head is at
+        most that old when it arrives.
+        """
+        records = self.of(broker).records
+        if records is None:
+            return inf
+        return min(records * NOOP_MS, self.progress[broker.node_id].shown_within_ms) + NOOP_MS
+
     def _update_bound(self, progress: Progress) -> None:
         # Against a later head, a healthy broker would be behind whenever the log has grown since its probe.
         # A probe can be sent in the very turn in which a head arrives.
@@ -214,6 +228,8 @@ class Lags:
             lag_ms = max(at_least_ms, former_ms)
         progress.measured = Lag(records, lag_ms)
         progress.followed = None
+        if not at_least_ms <= progress.shown_within_ms <= at_most_ms:
+            progress.shown_within_ms = at_most_ms
         has_risen = lag_ms > max(LARGE_MS, 2 * former_ms)
         has_fallen = former_ms > max(LARGE_MS, 1.5 * at_most_ms)
         if has_risen or has_fallen:
