@@ -107,9 +107,6 @@ class Upstream(asyncio.Protocol):
         self._finishing = False
         self._aborting: asyncio.TimerHandle | None = None
         self._cause = "ours"
-        # Copies of the client's properties, because the requests in flight are forgotten after `close`.
-        self._repeats_records = False
-        self._has_abandoned_requests = False
 
         # What the end means for the client. A reset is passed on as a reset. Requests that had not reached the broker
         # are reported as dropped; `_is_settled` says that nothing is left to report.
@@ -141,9 +138,6 @@ class Upstream(asyncio.Protocol):
     def close(self) -> None:
         """Closes the connection once written data is sent. A connection that is still opening sends that data too."""
         delivers = not self._side.ended and self._client.relies_on_delivery
-        if delivers:
-            self._repeats_records |= self._client.repeats_records
-            self._has_abandoned_requests |= self._client.has_abandoned_requests
         if self._is_lent or (self._transport is None and self._side.unsent_bytes):
             self._finishing = True
             self._hurry_setup()
@@ -185,7 +179,7 @@ class Upstream(asyncio.Protocol):
         # What is sent from now on, a FIN or the close_notify of TLS, must not count as the client's requests.
         self._is_settled = True
         transport.close()
-        if self._has_abandoned_requests and transport.get_extra_info("ssl_object") is not None:
+        if self._client.has_abandoned_requests and transport.get_extra_info("ssl_object") is not None:
             # TLS would discard responses until the broker closes too, so the broker would go on with the requests.
             transport.abort()
 
@@ -490,15 +484,15 @@ class Upstream(asyncio.Protocol):
         self._client.update_reading()
 
     def data_received(self, data: bytes) -> None:
-        """Resets the connection at a response for a producer that has left, as the producer's own kernel would.
+        """Resets the connection at a response for a producer that has timed out, as the producer's own kernel would.
 
-        A producer that has timed out repeats its unanswered requests on a new connection, so each request that the
-        broker still got here would be a duplicate. Records with `acks=0` are never repeated, and are all delivered.
+        The producer repeats its unanswered requests on a new connection, so each request that the broker still got
+        here would be a duplicate.
 
         Until `_end`, the relay's method replaces this one.
         """
         is_delivering = self in self._driver.deliveries and not self._is_settled
-        if self._transport is None or not is_delivering or not self._repeats_records:
+        if self._transport is None or not is_delivering or not self._client.has_abandoned_requests:
             return
         self._driver.deliveries.remove(self)
         self._is_settled = True

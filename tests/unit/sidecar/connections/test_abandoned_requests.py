@@ -1,6 +1,10 @@
-"""A broker soon learns that a producer has left with unanswered requests, which that producer repeats elsewhere."""
+"""A producer leaves with unanswered requests: after a timeout its broker soon learns that, and otherwise gets them all.
+
+`tests/unit/sidecar/net/clients/test_departure.py` tests the time that tells the two apart.
+"""
 
 import asyncio
+import math
 import socket
 import ssl
 
@@ -11,10 +15,23 @@ from tests.unit.sidecar.connections.delivery import produce, scene
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES, frame
+from tidegate.sidecar.core.exchanges import lifecycle
 
 pytestmark = pytest.mark.ci
 
 REQUESTS = 100
+
+
+@pytest.fixture
+def timed_out(monkeypatch):
+    """A producer that leaves has waited long enough for a timeout."""
+    monkeypatch.setattr(lifecycle, "TIMED_OUT_MS", 0)
+
+
+@pytest.fixture
+def quick_exit(monkeypatch):
+    """A producer leaves too soon for a timeout, however slow the machine is."""
+    monkeypatch.setattr(lifecycle, "TIMED_OUT_MS", math.inf)
 
 
 def acknowledged(size):
@@ -63,7 +80,7 @@ async def leave(at, requests, *, after_flush=False):
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
 @pytest.mark.parametrize("after_flush", [False, True])
-async def test_backlog_is_discarded(tmp_path, tls, after_flush):
+async def test_backlog_is_discarded(tmp_path, timed_out, tls, after_flush):
     async with scene(tmp_path, tls) as at:
         taken = respond_slowly(at)
         await leave(at, acknowledged(15_000) * REQUESTS, after_flush=after_flush)
@@ -71,31 +88,50 @@ async def test_backlog_is_discarded(tmp_path, tls, after_flush):
 
 
 @pytest.mark.parametrize("tls", ["", "listener"])
-async def test_response_does_not_discard_acks_zero(tmp_path, tls):
+async def test_response_does_not_discard_acks_zero(tmp_path, timed_out, tls):
     async with scene(tmp_path, tls) as at:
         taken = respond_slowly(at)
         await leave(at, acknowledged(10) * 5 + produce(0, 15_000) * REQUESTS)
         assert taken.count(0) == REQUESTS
 
 
-@pytest.mark.parametrize("tls", ["", "listener"])
-async def test_requests_above_limit_are_discarded(tmp_path, tls):
-    async with scene(tmp_path, tls, limits={"in_flight_per_connection": 20, "drain_timeout_ms": 0}) as at:
+@pytest.mark.parametrize("tls", ["", "broker", "listener"])
+@pytest.mark.parametrize("size", [10, 15_000], ids=["broker has received all", "sidecar has a backlog"])
+async def test_quick_exit_is_delivered(tmp_path, quick_exit, tls, size):
+    async with scene(tmp_path, tls) as at:
+        taken = respond_slowly(at)
+        await leave(at, acknowledged(size) * REQUESTS)
+        assert len(taken) == REQUESTS
+
+
+async def leave_above_limit(folder, tls):
+    """Returns how many requests the broker takes of a producer that leaves with more than may be in flight."""
+    async with scene(folder, tls, limits={"in_flight_per_connection": 20, "drain_timeout_ms": 0}) as at:
         taken = respond_slowly(at)
         with await asyncio.to_thread(at.connect) as client:
             # The event loop is blocked meanwhile, and reads the requests together with the close of TLS.
             client.sendall(acknowledged(10) * REQUESTS)
-            if tls:
+            if tls == "listener":
                 client.setblocking(False)
                 with pytest.raises(ssl.SSLWantReadError):
                     client.unwrap()
         await until(lambda: taken and at.number not in at.broker._writers)
-        assert len(taken) < 10
+        return len(taken)
+
+
+@pytest.mark.parametrize("tls", ["", "listener"])
+async def test_requests_above_limit_are_discarded(tmp_path, timed_out, tls):
+    assert await leave_above_limit(tmp_path, tls) < 10
+
+
+@pytest.mark.parametrize("tls", ["", "broker", "listener"])
+async def test_quick_exit_above_limit_is_delivered(tmp_path, quick_exit, tls):
+    assert await leave_above_limit(tmp_path, tls) == REQUESTS
 
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
 @pytest.mark.parametrize("after_flush", [False, True])
-async def test_commits_are_delivered(tmp_path, tls, after_flush):
+async def test_commits_are_delivered(tmp_path, timed_out, tls, after_flush):
     async with scene(tmp_path, tls) as at:
         respond_slowly(at)
         taken = respond_slowly(at, ApiKey.OFFSET_COMMIT)

@@ -4,7 +4,7 @@ The client has up to three requests in flight at first, and writes one more. It,
 anything at any time. The invariants:
 
     input       what was handed over is delivered, or else logged and counted as dropped
-    duplicates  nothing more is forwarded for a client that has abandoned two requests at its broker
+    duplicates  nothing more is forwarded for a producer that has timed out with two requests at its broker
     responses   a response that has arrived is delivered
     changes     a close that we choose waits for the broker's response to each change
     ending      the client meets the ending that its broker gave: a close or a reset
@@ -34,6 +34,7 @@ class World(NamedTuple):
 
     Attributes:
         sends_changes: its requests change something.
+        times_out: if it leaves with several requests in flight, it repeats them.
         request: is "unwritten", "unread" in our socket, "waiting" in the sidecar, or "forwarded".
         transport: is "open", "told" to end, or "gone".
         met: the first ending that the client could notice: "close" or "reset".
@@ -46,6 +47,8 @@ class World(NamedTuple):
     sends_changes: bool
     in_flight: int
     has_responded: bool
+    sent_records: bool = False
+    times_out: bool = False
     state: State = State.OPEN
     origin: Event | None = None
     request: str = "unwritten"
@@ -62,7 +65,11 @@ class World(NamedTuple):
     is_half_read = is_revoked = holds_write = False
     awaits_change = property(lambda it: it.sends_changes and it.in_flight and it.can_forward and not it.has_left)
     has_waiting_input = property(lambda it: it.request == "waiting")
-    has_abandoned_requests = property(lambda it: it.has_ended and it.in_flight > 1 and not it.sent_acks_zero)
+    is_departed = property(lambda it: it.has_ended or it.transport == "gone")
+    has_records_at_broker = property(
+        lambda it: it.is_departed and it.sent_records and it.in_flight > 1 and it.can_forward
+    )
+    has_abandoned_requests = property(lambda it: it.is_departed and it.times_out)
     has_begun = property(lambda it: it.request in ("waiting", "forwarded"))
     is_idle = property(lambda it: not it.in_flight and not it.has_waiting_input)
     needs_no_response = is_failed_read_next = property(lambda it: not it.in_flight)
@@ -75,11 +82,12 @@ def explore(table):
     clients = [(software, acks_0, False, False) for software in Software for acks_0 in (False, True)]
     clients += [(Software.OTHER, acks_0, False, True) for acks_0 in (False, True)]
     todo = deque(
-        World(*client, in_flight, has_responded)
+        World(*client, in_flight, has_responded, sent_records=client[1])
         for client in (*clients, (Software.OTHER, False, True, False))
         for in_flight, has_responded in ((1, False), (1, True))
     )
-    todo.append(World(Software.OTHER, False, False, True, in_flight=3, has_responded=True))
+    producer = World(Software.OTHER, False, False, True, in_flight=3, has_responded=True, sent_records=True)
+    todo += [producer, producer._replace(times_out=True)]
     seen, used = set(todo), set()
     while todo:
         world = todo.popleft()
@@ -109,8 +117,9 @@ def _moves(it):
     if is_open:
         yield it._replace(has_left=True), None
         # What is still in the socket is read before the table hears of the reset.
-        request = "waiting" if it.request == "unread" and relays and it.sent_acks_zero else it.request
-        gave_up = it.gave_up or not it.sent_acks_zero
+        repeats_nothing = it.sent_records and not it.times_out
+        request = "waiting" if it.request == "unread" and relays and repeats_nothing else it.request
+        gave_up = it.gave_up or not repeats_nothing
         yield it._replace(transport="gone", request=request, gave_up=gave_up), Event.CLIENT_RESET
     if is_open and it.has_left and it.request != "unread" and not it.has_ended:
         yield it._replace(has_ended=True), Event.CLIENT_EOF
@@ -169,8 +178,8 @@ def _execute(it, action):
 def _check(before, event, it):
     if it.state is State.CLOSED:
         _require(it.is_counted == (it.sent_acks_zero and it.has_input), "input", "dropped is not counted", it)
-    if before.state in RELAYING and it.state not in RELAYING and it.has_input:
-        is_handed_over = it.sent_acks_zero or (it.has_left and not it.has_abandoned_requests)
+    if before.state in RELAYING and it.state not in RELAYING and (it.has_input or it.has_records_at_broker):
+        is_handed_over = it.sent_acks_zero or ((it.has_left or it.is_departed) and not it.has_abandoned_requests)
         _require(not is_handed_over or it.gave_up or not it.can_forward, "input", "it could be delivered", it)
     if it.state is State.FORWARDING and event is Event.PROGRESS and before.state is State.FORWARDING:
         _require(not it.has_abandoned_requests, "duplicates", "the client repeats the waiting request elsewhere", it)
