@@ -2,4 +2,5 @@
 
 Only reports: no route, port or open connection depends on the result. `broker_health` hears of connections, and has two
 parts: `trials` for new connections that fail, and `certificates` for the brokers' certificates that end.
+Trials that log in wait in `login_turns`.
 """

@@ -4,16 +4,17 @@ import asyncio
 import contextlib
 import logging
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from functools import partial
 from typing import Final, final
 
 from tidegate.sidecar.core.cluster.ids import NodeId, broker_name
-from tidegate.sidecar.core.cluster.new_connections import CLOSED_EARLY, PAUSE_S_MAX, Fault, TrialSchedule
+from tidegate.sidecar.core.cluster.new_connections import CLOSED_EARLY, Fault, TrialSchedule
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, in_time
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
-from tidegate.sidecar.net.credentials.sasl import TrialLogin
+from tidegate.sidecar.net.credentials.sasl import Login, TrialLogin
+from tidegate.sidecar.net.health.login_turns import LoginTurns, is_rejection
 
 log = logging.getLogger("tidegate.links")
 
@@ -36,8 +37,7 @@ class Trials:
         self._loop = asyncio.get_running_loop()
         self._schedules: defaultdict[NodeId, TrialSchedule] = defaultdict(TrialSchedule)
         self._tasks: dict[NodeId, asyncio.Task[None]] = {}
-        self._login_turn = asyncio.Lock()
-        self._next_login_s = self._loop.time()
+        self._login_turns = LoginTurns()
 
     @property
     def faults(self) -> dict[NodeId, Fault]:
@@ -55,6 +55,7 @@ class Trials:
     def reloaded(self, broker: BrokerProbe) -> None:
         """Begins a trial, in place of a running trial that may have the former settings."""
         self._schedules[broker.node_id].reloaded(self._loop.time())
+        self._login_turns.reloaded()
         self._restart(broker)
 
     def probe_opened(self, node_id: NodeId) -> None:
@@ -78,23 +79,13 @@ class Trials:
 
     async def _run(self, broker: BrokerProbe) -> None:
         schedule = self._schedules[broker.node_id]
-        repeats_login = False
         while schedule.due_s is not None:
             await asyncio.sleep(schedule.due_s - self._loop.time())
             try:
-                async with self._turn_for_login() if repeats_login else contextlib.nullcontext():
-                    self._record(broker.node_id, await self._trial(broker))
+                self._record(broker.node_id, await self._trial(broker))
             except BrokerUnavailable:
                 schedule.inconclusive(self._loop.time())
-            repeats_login = schedule.fault is not None and schedule.fault.is_login
         del self._tasks[broker.node_id]
-
-    @contextlib.asynccontextmanager
-    async def _turn_for_login(self) -> AsyncIterator[None]:
-        """All brokers share the pause after a failed login, because their rejections count against one account."""
-        async with self._login_turn:
-            await asyncio.sleep(self._next_login_s - self._loop.time())
-            yield
 
     async def _trial(self, broker: BrokerProbe) -> Fault | None:
         """Returns why a new connection fails although the probe connection responds before and after; else None.
@@ -102,16 +93,28 @@ class Trials:
         Raises:
             BrokerUnavailable: the probe connection does no better.
         """
-        timeout_ms = self._monitor.connector.timeout_ms
+        # The probes are outside the turn for the login, so that a broker which hangs delays no other broker's trial.
         before_ms = await self._probe_ms(broker)
+        connect = partial(self._connect, broker)
+        login = broker.login
+        error = await (connect(None) if login is None else self._login_turns.take(broker, login, connect))
+        if error is None:
+            return None
+        after_ms = await self._probe_ms(broker)
+        if error.cause == "timeout" and max(before_ms, after_ms) > SLOW_SHARE * self._monitor.connector.timeout_ms:
+            raise error
+        return self._fault_of(error, broker)
+
+    async def _connect(self, broker: BrokerProbe, login: Login | None) -> BrokerUnavailable | None:
+        """Asks for a response on a new connection, after the login if there is one; returns why none has come."""
         try:
             async with self._slots:
-                await _connect(broker, timeout_ms)
+                connection = await broker.connect(None if login is None else TrialLogin(login))
+                with contextlib.closing(connection):
+                    async with in_time(self._monitor.connector.timeout_ms):
+                        await connection.api_versions()
         except BrokerUnavailable as error:
-            after_ms = await self._probe_ms(broker)
-            if error.cause == "timeout" and max(before_ms, after_ms) > SLOW_SHARE * timeout_ms:
-                raise
-            return self._fault_of(error, broker)
+            return error
         return None
 
     async def _probe_ms(self, broker: BrokerProbe) -> float:
@@ -126,8 +129,7 @@ class Trials:
         server = broker.address.server
         dialled = self._monitor.connector.hosts.mapped(server) or server
         cause = text.replace(str(dialled), "").replace(server.host, "")
-        # Some servers reject a login by closing the connection.
-        is_login = broker.login is not None and error.cause in ("login", "closed") and not error.is_early_close
+        is_login = broker.login is not None and is_rejection(error)
         return Fault(text=text, cause=cause, is_login=is_login)
 
     def _record(self, node_id: NodeId, fault: Fault | None) -> None:
@@ -136,18 +138,8 @@ class Trials:
         subject = f"new connections to {broker_name(node_id)}"
         if fault is not None:
             schedule.failed(fault, self._loop.time())
-            if fault.is_login:
-                self._next_login_s = self._loop.time() + PAUSE_S_MAX
             self._throttle.log_state(log, logging.WARNING, subject, f"fail, although its probe works: {fault.text}")
             return
         schedule.succeeded(self._loop.time())
         if former is not None:
             self._throttle.log_state(log, logging.INFO, subject, "work again")
-
-
-async def _connect(broker: BrokerProbe, timeout_ms: int) -> None:
-    """Gets a response on a new connection, after the sidecar's login if there is one; raises `BrokerUnavailable`."""
-    login = None if broker.login is None else TrialLogin(broker.login)
-    with contextlib.closing(await broker.connect(login)) as connection:
-        async with in_time(timeout_ms):
-            await connection.api_versions()

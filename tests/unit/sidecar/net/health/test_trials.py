@@ -6,16 +6,20 @@ from itertools import pairwise
 
 import pytest
 
-from tests.support.simulated_time import in_simulated_time
+from tests.support.simulated_time import elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import SILENCE, ignore, logged, wait
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import METADATA, VERSIONS, simulated, with_logins
 from tidegate.codec.api_keys import ApiKey
+from tidegate.codec.error_codes import ErrorCode
+from tidegate.config.files import Inline
 from tidegate.sidecar.reloading import SecurityFiles
 
 FIRST = "127.0.0.1", 9001
 REFUSED = OSError(errno.ECONNREFUSED, "Connection refused")
 REJECTED_REQUEST = request(ApiKey.LIST_GROUPS, 0, 1, {})
+CONNECTED_S = 100
+"""By then an idle sidecar has its connection for DescribeQuorum, so all further logins are trials."""
 
 
 class WebServer(asyncio.Protocol):
@@ -34,11 +38,39 @@ async def fail_once(sidecar, first=VERSIONS, patience_s=2):
     client.close()
 
 
-async def reload(sidecar):
+async def reload(sidecar, password=None, wait_s=2):
     """Simulated time would not wait for the thread of a real reload."""
-    config = sidecar.app.config
-    sidecar.app.reconfigure(config, SecurityFiles(config, config))
-    await wait(2)
+    former = config = sidecar.app.config
+    if password is not None:
+        sasl = config.cluster.security.sasl.model_copy(update={"password_file": Inline("the test", password)})
+        security = config.cluster.security.model_copy(update={"sasl": sasl})
+        config = config.model_copy(update={"cluster": config.cluster.model_copy(update={"security": security})})
+    sidecar.app.reconfigure(config, SecurityFiles(config, former))
+    await wait(wait_s)
+
+
+def reject_logins(sidecar, node_ids, response_s=0.0):
+    """Lets these brokers reject every login; returns a list that gets the time of each."""
+    times_s = []
+
+    async def reject(asked):
+        times_s.append(elapsed_s())
+        await wait(response_s)
+        return {"error_code": ErrorCode.SASL_AUTHENTICATION_FAILED}
+
+    for node_id in node_ids:
+        sidecar.brokers[node_id].handlers[ApiKey.SASL_AUTHENTICATE] = reject
+    return times_s
+
+
+def tried_at(sidecar, password):
+    """Returns the broker of each login with this password."""
+    return [
+        node_id
+        for node_id, broker in sidecar.brokers.items()
+        for asked in broker.asked_for(ApiKey.SASL_AUTHENTICATE)
+        if asked.body["auth_bytes"].endswith(password.encode())
+    ]
 
 
 def reasons(sidecar):
@@ -131,12 +163,12 @@ async def test_rejected_login(network):
         options["sasl"].passwords["alice"] = "replaced"
         await reload(sidecar)
         (reason,) = reasons(sidecar)
-        assert reason.startswith("new connections to brokers 1, 2 fail: SASL PLAIN login as 'alice' failed")
+        assert reason.startswith("new connections to broker 1 fail: SASL PLAIN login as 'alice' failed")
         for _ in range(5):
             await fail_once(sidecar, REJECTED_REQUEST, 10)
-        assert logins(sidecar) - before == 2
-        options["sasl"].passwords["alice"] = "secret"
-        await reload(sidecar)
+        assert logins(sidecar) - before == 1
+        assert reasons(sidecar)[0].startswith("new connections to brokers 1, 2 fail")
+        await reload(sidecar, password="replaced")
         assert reasons(sidecar) == ()
 
 
@@ -158,6 +190,69 @@ async def test_brokers_share_pause_after_rejection(network):
         options["sasl"].passwords["alice"] = "secret"
         await wait(31)
         assert reasons(sidecar) == ()
+
+
+@in_simulated_time
+async def test_early_password_is_rejected_once(network):
+    options = with_logins()
+    async with simulated(network, broker_count=4, **options) as sidecar:
+        await wait(CONNECTED_S)
+        await reload(sidecar, "rotated", wait_s=0.1)
+        assert tried_at(sidecar, "rotated") == [1]
+        options["sasl"].passwords["alice"] = "rotated"
+        await wait(29)
+        assert tried_at(sidecar, "rotated") == [1]
+        await wait(1)
+        assert tried_at(sidecar, "rotated") == [1, 1, 2, 3, 4]
+        assert reasons(sidecar) == ()
+
+
+@in_simulated_time
+async def test_changed_password_is_tried_at_once(network):
+    options = with_logins()
+    async with simulated(network, broker_count=4, **options) as sidecar:
+        await wait(CONNECTED_S)
+        options["sasl"].passwords["alice"] = "rotated"
+        await reload(sidecar, "mistyped")
+        await reload(sidecar, "rotated", wait_s=0.1)
+        assert tried_at(sidecar, "mistyped") == [1]
+        assert tried_at(sidecar, "rotated") == [1, 2, 3, 4]
+        assert reasons(sidecar) == ()
+
+
+@pytest.mark.parametrize("passwords", [["rotated"], ["rotated", "other"]], ids=["same", "alternating"])
+@pytest.mark.parametrize("gap_s", [0.1, 2], ids=["during the login", "after the login"])
+@in_simulated_time
+async def test_reloads_do_not_repeat_rejection(network, passwords, gap_s):
+    async with simulated(network, broker_count=4, **with_logins()) as sidecar:
+        await wait(CONNECTED_S)
+        reject_logins(sidecar, sidecar.brokers, response_s=0.25)
+        for password in passwords * 5:
+            await reload(sidecar, password, gap_s)
+        await wait(5)
+        assert len(tried_at(sidecar, "rotated")) == 1
+
+
+@in_simulated_time
+async def test_partly_accepted_password_keeps_pause(network):
+    async with simulated(network, broker_count=4, **with_logins()) as sidecar:
+        await wait(CONNECTED_S)
+        rejected_s = reject_logins(sidecar, [2, 3, 4])
+        await reload(sidecar, wait_s=100)
+        assert [round(later - earlier) for earlier, later in pairwise(rejected_s)] == [30, 30, 30]
+        assert reasons(sidecar)[0].startswith("new connections to brokers 2, 3, 4 fail")
+
+
+@pytest.mark.parametrize(
+    ("silent_at", "passes_after_s"), [(ApiKey.API_VERSIONS, 0.1), (ApiKey.SASL_HANDSHAKE, 10.1)], ids=["probe", "login"]
+)
+@in_simulated_time
+async def test_silent_broker_passes_its_turn(network, silent_at, passes_after_s):
+    async with simulated(network, broker_count=4, **with_logins()) as sidecar:
+        await wait(CONNECTED_S)
+        ignore(sidecar.brokers[1], silent_at)
+        await reload(sidecar, "rotated", passes_after_s)
+        assert tried_at(sidecar, "rotated") == [2]
 
 
 @in_simulated_time
