@@ -3,9 +3,10 @@
     serving    wait for slow requests, and for brokers that are slow with changes; refuse after `POSTPONE_S`
     paused     new connections queue at the ports, and `quiet_closer` ends the others; if that fails, back to serving
 
-Nothing that a client has handed over is dropped for an upgrade. No connection is closed while its client waits for the
-response to a change (`postponement`), such as a Produce, a commit or a metadata write. At a broker that hangs for good,
-that wait ends when the client gives up its request.
+Nothing that a client has handed over is dropped for an upgrade, except a held metadata write that its client has given
+up (`quiet_closer`). No connection is closed while its client waits for the response to a change (`postponement`), such
+as a Produce, a commit or a metadata write. At a broker that hangs for good, that wait ends when the client gives up its
+request.
 """
 
 import asyncio

@@ -3,6 +3,10 @@
     served     the connection is closed once it is quiet, so that no request is cut
     stopped    no further request is forwarded; the connection is closed once the earlier requests have their responses
 
+A stopped client may leave while its requests are held. If that is a quick exit, the requests are forwarded at once.
+After a longer wait, the client has timed out and repeats its metadata write elsewhere, so the write is dropped. Its
+records and commits are still forwarded.
+
 `hand_over` decides how long each step may take. This module knows neither ports nor deadlines.
 """
 
@@ -13,16 +17,19 @@ from typing import Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.software import Software
+from tidegate.sidecar.core.exchanges.lifecycle import TIMED_OUT_MS
 from tidegate.sidecar.net.clients.postponement import unacknowledged_change
 from tidegate.sidecar.net.closing import unread_bytes
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
+from tidegate.sidecar.net.tcp import has_left
 
 QUIET_S: Final = 0.1
 """A connection is quiet if nothing but a Fetch has been in flight for so long."""
 KAFKA_PYTHON_QUIET_S: Final = 0.4
 """kafka-python discards a response that it reads together with the close, and then writes those records again.
 A busy Python process can take longer than `QUIET_S` to read a response."""
+_WATCH_S: Final = 0.05
 
 
 class _Silence(NamedTuple):
@@ -41,6 +48,9 @@ class QuietCloser:
         self._silences: dict[ClientHandle, _Silence] = {}
         # The clients whose further requests are held back, each with its usual limit of requests in flight.
         self._held: dict[ClientHandle, int] = {}
+        # Since when input of these clients has waited. Their sockets are not read, so only a timer notices that.
+        self._waiting_since_ms: dict[ClientHandle, float] = {}
+        self._watching: asyncio.TimerHandle | None = None
         # The clients that have had a change in flight during the pause.
         self._writers: set[ClientHandle] = set()
 
@@ -55,15 +65,38 @@ class QuietCloser:
         for client in clients:
             if client.sent_acks_zero or client.first_request_id is None:
                 client.drain("drained")
-            elif client not in self._held and client.is_open:
+            elif client not in self._held and client.is_open and not has_left(client.transport):
                 self._held[client] = client.connection.in_flight_max
                 client.connection.in_flight_max = 0
                 # The relay asks the connection for its limit only while the connection has exchanges.
                 client.connection.track_all_exchanges()
                 client.update_reading()
+        if self._held and self._watching is None:
+            self._watch()
+
+    def _watch(self) -> None:
+        self._release_departed()
+        self._watching = asyncio.get_running_loop().call_later(_WATCH_S, self._watch) if self._held else None
+
+    def _release_departed(self) -> None:
+        """Notes which held clients have input waiting, and ends the hold of those that have left."""
+        now_ms = self._driver.now_ms()
+        for client in list(self._held):
+            if not (client.is_open and (client.half_read or unread_bytes(client.transport))):
+                continue
+            waited_ms = now_ms - self._waiting_since_ms.setdefault(client, now_ms)
+            if not has_left(client.transport):
+                continue
+            if waited_ms > TIMED_OUT_MS:
+                # A client that gets no responses has its gated requests dropped, and all others forwarded.
+                self._close(client, "client_closed")
+            else:
+                self._restore_limit(client)
+                client.update_reading()
 
     def close_quiet(self) -> None:
         """Closes the connections that have been idle at every call for `QUIET_S`."""
+        self._release_departed()
         now_s = self._now_s()
         for client in self._driver.clients:
             if client.closing() or client.gets_no_responses:
@@ -95,6 +128,10 @@ class QuietCloser:
 
     def resume(self) -> None:
         """Forwards the requests of the held clients again."""
+        if self._watching is not None:
+            self._watching.cancel()
+            self._watching = None
+        self._release_departed()
         self._silences.clear()
         self._writers.clear()
         for client in list(self._held):
@@ -112,6 +149,7 @@ class QuietCloser:
         if client not in self._held:
             return False
         client.connection.in_flight_max = self._held.pop(client)
+        self._waiting_since_ms.pop(client, None)
         return True
 
     def _is_idle(self, client: ClientHandle) -> bool:
