@@ -125,6 +125,7 @@ async def test_expired_session(scene):
     assert await scene.read(expires) is None
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("has_channel", [False, True])
 @scripted
 async def test_reload_to_another_user(scene, has_channel):
@@ -140,6 +141,7 @@ async def test_reload_to_another_user(scene, has_channel):
     assert await scene.read(await scene.connect("alice")) is None
 
 
+@pytest.mark.ci
 @scripted
 async def test_channel_keeps_its_user_when_it_logs_in_again(scene):
     await start(scene, session_lifetime_ms=20_000)
