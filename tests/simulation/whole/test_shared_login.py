@@ -152,6 +152,7 @@ async def test_channel_keeps_its_user_when_it_logs_in_again(scene):
     assert await scene.read(alice) == "User:alice"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("is_reloaded", "principal"), [(True, "User:alice"), (False, None)])
 @scripted
 async def test_new_password(scene, is_reloaded, principal):
@@ -165,6 +166,7 @@ async def test_new_password(scene, is_reloaded, principal):
     assert not [line for line in scene.log if "secret" in line]
 
 
+@pytest.mark.ci
 @scripted
 async def test_new_client_after_rotation(scene):
     await start(scene)
