@@ -63,7 +63,7 @@ class LateRelay:
                     to_node.close()
                 await withheld.released.wait()
                 to_controller.write(request)
-                await _read_frame(from_controller)
+                to_node.write(await _read_frame(from_controller))
                 withheld.answered.set()
 
     def _take(self, request):
