@@ -42,7 +42,12 @@ class Cell:
 
         With a TLS listener also the one with TLS, like itself. That alone would not do: a broker that has just started
         is slow at handshakes, so clients of its TLS port miss the moment in which it drops records with `acks=0`.
+
+        kafkajs with `acks=0` writes as soon as it has a connection, so a hung broker's TLS handshake would protect the
+        direct client. Its baseline speaks plaintext, as kafkajs does to the sidecar.
         """
+        if (self.library, self.mode, self.tls) == ("kafkajs", ACKS_0, TLS_TO_BROKERS):
+            return (replace(self, tls=NO_TLS, direct=True),)
         sides = (NO_TLS, TLS_TO_BROKERS) if self.tls == TLS_LISTENER else (self.tls,)
         return tuple(replace(self, tls=side, direct=True) for side in sides)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.comparison.records import run
-from tests.comparison.records.cells import ACKS_ALL, NO_TLS, TLS_LISTENER, TLS_TO_BROKERS, Cell, cells
+from tests.comparison.records.cells import ACKS_0, ACKS_ALL, NO_TLS, TLS_LISTENER, TLS_TO_BROKERS, Cell, cells
 from tests.comparison.records.counts import HARMS, Counts, excesses
 from tests.comparison.records.events import EVENTS
 from tests.comparison.records.run import Run, judge
@@ -80,6 +80,14 @@ def test_the_margin_of_chance(harm: str, direct: list[int], sidecar: list[int], 
 def test_a_cell_is_compared_with_the_direct_client_of_the_same_port_and_of_the_same_protocol() -> None:
     baselines = {cell.tls: [each.tls for each in cell.baselines if each.direct] for cell in cells(["java"], [ACKS_ALL])}
     assert baselines == {NO_TLS: [NO_TLS], TLS_TO_BROKERS: [TLS_TO_BROKERS], TLS_LISTENER: [NO_TLS, TLS_TO_BROKERS]}
+
+
+@pytest.mark.parametrize(
+    ("library", "mode", "tls"),
+    [("kafkajs", ACKS_0, NO_TLS), ("kafkajs", ACKS_ALL, TLS_TO_BROKERS), ("java", ACKS_0, TLS_TO_BROKERS)],
+)
+def test_only_kafkajs_without_acks_has_a_plaintext_baseline(library, mode, tls):
+    assert Cell(library, mode, TLS_TO_BROKERS).baselines == (Cell(library, mode, tls, direct=True),)
 
 
 @pytest.mark.parametrize(("plain", "tls", "worse"), [(0, 0, True), (25, 0, False), (0, 25, False)])
