@@ -18,7 +18,7 @@ from typing import Any
 from confluent_kafka import Consumer as KafkaConsumer
 from confluent_kafka import Producer as KafkaProducer
 
-from tests.support.steady_tally import PATIENCE_S, Tally
+from tests.support.steady_tally import CATCH_UP_S, PATIENCE_S, Tally
 
 PACE_S = 0.002
 CONNECT = re.compile(r"Connecting to ipv4#[\d.]+:(\d+) ")
@@ -76,7 +76,7 @@ def main() -> None:
         take(PACE_S)
     if left := producer.flush(PATIENCE_S):
         tally.errors.append(f"producer: {left} records were not sent")
-    deadline_s = time.monotonic() + PATIENCE_S
+    deadline_s = time.monotonic() + CATCH_UP_S
     while not tally.complete and time.monotonic() < deadline_s:
         take(0.1)
     consumer.close()

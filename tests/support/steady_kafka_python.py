@@ -5,9 +5,9 @@ import time
 from functools import partial
 
 from kafka import KafkaConsumer, KafkaProducer
-from kafka.errors import KafkaError
+from kafka.errors import KafkaConnectionError, KafkaError
 
-from tests.support.steady_tally import PATIENCE_S, Tally
+from tests.support.steady_tally import CATCH_UP_S, PATIENCE_S, Tally
 
 PACE_MS = 10
 
@@ -25,7 +25,12 @@ def main() -> None:
     consumer.partitions_for_topic(topic)
 
     def take(timeout_ms: int) -> None:
-        for messages in consumer.poll(timeout_ms=timeout_ms).values():
+        try:
+            polled = consumer.poll(timeout_ms=timeout_ms)
+        except KafkaConnectionError:
+            # Raised while any proxy is down. Applications have to poll again (docs/reference/client-libraries.md).
+            return
+        for messages in polled.values():
             for message in messages:
                 tally.take(message.value)
 
@@ -40,7 +45,7 @@ def main() -> None:
         producer.flush(PATIENCE_S)
     except KafkaError as error:
         tally.errors.append(f"producer: {error!r}")
-    deadline_s = time.monotonic() + PATIENCE_S
+    deadline_s = time.monotonic() + CATCH_UP_S
     while not tally.complete and time.monotonic() < deadline_s:
         take(100)
     tally.report()

@@ -8,7 +8,10 @@ from typing import Any, Final
 
 REPORT_EVERY: Final = 100
 PATIENCE_S: Final = 30.0
-"""Timeout for producing and for consuming the remaining records after the end of standard input."""
+"""Timeout for producing the remaining records after the end of standard input."""
+CATCH_UP_S: Final = 120.0
+"""Timeout for consuming them. A member that could not leave its group keeps its partitions for its session timeout of
+45 s, and the group then has to rebalance."""
 
 
 class Tally:

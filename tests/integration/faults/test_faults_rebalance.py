@@ -1,7 +1,8 @@
 """A group rebalances continuously while a broker, then the sidecar restarts.
 
 Other members join the client's group, get partitions, commit nothing and leave, so the client must read all records
-itself. The same runs directly at the same time.
+itself. The same runs directly at the same time. A member that leaves while the sidecar is down stays in the group until
+its session expires, as behind any proxy; the clients wait longer than that for their last records.
 """
 
 import threading

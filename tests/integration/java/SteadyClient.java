@@ -21,7 +21,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public final class SteadyClient {
     private static final Duration PACE = Duration.ofMillis(2);
     private static final int REPORT_EVERY = 100;
-    private static final long PATIENCE_NS = Duration.ofSeconds(30).toNanos();
+    /** Outlasts the session of 45 s of a member that could not leave the group. */
+    private static final long CATCH_UP_NS = Duration.ofSeconds(120).toNanos();
 
     private static volatile boolean stop;
 
@@ -62,7 +63,7 @@ public final class SteadyClient {
             }
             producer.flush();
             long start = System.nanoTime();
-            while (new HashSet<>(client.seen).size() < sent && System.nanoTime() - start < PATIENCE_NS) {
+            while (new HashSet<>(client.seen).size() < sent && System.nanoTime() - start < CATCH_UP_NS) {
                 client.take(Duration.ofMillis(100));
             }
             seen = client.seen;
