@@ -15,8 +15,9 @@ def blocking_read(connection: ClientConnection) -> Exchange | None:
 
     None while the order does not allow it to be sent: then an earlier request is what blocks.
     """
+    upstream = set(connection.upstream_in_flight)
     for exchange in connection.exchanges:
-        if exchange.kind is Kind.READ and exchange.state is not READY and exchange not in connection.upstream_in_flight:
+        if exchange not in upstream and exchange.kind is Kind.READ and exchange.state is not READY:
             if exchange.channel is not None:
                 return exchange
             eligible = connection.eligible()
