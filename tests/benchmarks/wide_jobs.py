@@ -33,14 +33,14 @@ BOB = {
 
 def begin():
     """Reports that the client is connected, and waits for the order to start; returns the time."""
-    print("ready", flush=True)  # noqa: T201
+    print("ready", flush=True)  # noqa: T201 - the benchmark reads this line
     sys.stdin.readline()
     return time.perf_counter()
 
 
 def end(**seconds):
     """Reports the result. The client stays open, so that its close is not counted."""
-    print(json.dumps(seconds), flush=True)  # noqa: T201
+    print(json.dumps(seconds), flush=True)  # noqa: T201 - the benchmark reads this line
     sys.stdin.read()
 
 

@@ -52,7 +52,14 @@ def discards(caplog):
     return [line for line in logged(caplog) if "discarded" in line[1]]
 
 
-@pytest.mark.parametrize(("waits_s", "has_timed_out"), [(0.1, False), (0.99, False), (1.01, True)])
+@pytest.mark.parametrize(
+    ("waits_s", "has_timed_out"),
+    [
+        (0.1, False),
+        (0.99, False),
+        pytest.param(1.01, True, marks=pytest.mark.logs("its remaining requests are discarded")),
+    ],
+)
 @in_simulated_time
 async def test_discard_needs_a_second(network, caplog, waits_s, has_timed_out):
     """The broker needs a minute for all, so every request is old before its response comes."""

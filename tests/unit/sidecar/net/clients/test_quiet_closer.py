@@ -76,6 +76,7 @@ in_each_hold = pytest.mark.parametrize("hold", [held_job, paused])
 
 
 @in_each_hold
+@pytest.mark.logs("request is not forwarded")
 @in_simulated_time
 async def test_timed_out_write_is_dropped(network, caplog, hold):
     async with hold(network) as (sidecar, client):
