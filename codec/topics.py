@@ -49,7 +49,8 @@ def listed_topics(payload: bytes, api_version: int, body_offset: int) -> Iterato
         CodecError: While iterating: the response is malformed, or the version is unknown.
     """
     for start, _, fields in _decode_topics(_topics(api_version), payload, body_offset, _decode_listed):
-        yield ListedTopic(start, *fields)
+        # The constructor of a named tuple is interpreted, and would take longer than the rest.
+        yield tuple.__new__(ListedTopic, (start, *fields))
 
 
 def requested_topics(payload: bytes, api_version: int, body_offset: int) -> Iterator[tuple[int, str | None, bytes]]:

@@ -149,6 +149,8 @@ def brokers_named(payload: bytes, api_key: int, api_version: int) -> Pausing[tup
         found.extend(node_endpoints(payload, api_key, api_version, start).endpoints)
     elif api_key == ApiKey.FIND_COORDINATOR:
         yield from replace_coordinators(payload, api_version, start, collect)
+    elif api_key == ApiKey.METADATA:
+        found = response_fields(api_key, api_version)["brokers"].read(payload, start)
     elif api_key in _ID_FIELDS:
         id_field = _ID_FIELDS[ApiKey(api_key)]
         replace_brokers(payload, api_key, api_version, start, collect)
