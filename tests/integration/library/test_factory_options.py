@@ -225,6 +225,13 @@ def test_context_after_a_first_client_needs_security(config, cluster, authority)
         assert "security=" in refusal(factory, sasl_ssl("aiokafka", cluster.bootstrap, authority.ca_file), "aiokafka")
 
 
+def test_security_in_python_names_is_explained():
+    options = {"security_protocol": "SASL_PLAINTEXT", "sasl_plain_password": "hunter2"}
+    with pytest.raises(ValueError, match="names of librdkafka or Java") as raised:
+        Factory(ConsistencyContextStore(), security=options)
+    assert "hunter2" not in str(raised.value)
+
+
 def test_stricter_context_is_refused(cluster, authority):
     lax = security(authority.ca_file) | {"ssl.endpoint.identification.algorithm": "none"}
     options = sasl_ssl("aiokafka", cluster.bootstrap, authority.ca_file)
