@@ -9,8 +9,9 @@ sidecar may not describe either, the response waits until the topic is effective
 
 A late broker finds no coordinator at all, and some clients retry only twice. The sidecar therefore repeats the request,
 for at most `REPEAT_MS_MAX`: on a single broker with the default replication factor, the topic is never created.
-The repeats end at the stall limit if other responses wait behind them, because a consumer that only assigns partitions
-looks for a coordinator without needing one.
+There the repeats end at the stall limit if other responses wait behind them, because a consumer that only assigns
+partitions looks for a coordinator without needing one. With several brokers they go on: the client's broker may be
+late, and a client that keeps reading metadata would use up its retries before that broker has the topic.
 
 A topic counts as new for `NEW_MS` after a response without a coordinator. A client outside the sidecar may have got
 that response, so the first response after the sidecar's start is checked too. A topic is new only once per cluster:
@@ -227,9 +228,12 @@ class HeldCoordinators(HeldResponse):
 
 
 def _stall_end_ms(purgatory: Purgatory, exchange: Exchange) -> float:
-    """Returns when a response of another API will have waited behind this FindCoordinator for the stall limit."""
+    """Returns when a response of another API will have waited behind this FindCoordinator for the stall limit.
+
+    Returns `NEVER_MS` if the repeats go on regardless.
+    """
     limit_ms = purgatory.settings.stall_limit_ms
-    if limit_ms is None:
+    if limit_ms is None or len(purgatory.cluster.view.brokers) > 1:
         return NEVER_MS
     exchanges = exchange.connection.exchanges
     waiting_since_ms = (

@@ -165,7 +165,7 @@ async def test_a_request_that_finds_nobody_is_repeated_for_a_while_and_only_in_t
     monkeypatch.setattr(coordinator_waits, "REPEAT_AFTER_MS", 1)
     nobody, broker = {"node_id": -1, "error_code": ErrorCode.COORDINATOR_NOT_AVAILABLE}, cluster.brokers[1]
     broker.handlers[ApiKey.FIND_COORDINATOR] = lambda request: {"coordinators": [nobody]}
-    async with clients_of(cluster, 1, stall_limit_ms=None) as (driver, client):
+    async with clients_of(cluster, 1) as (driver, client):
         await client.send(ApiKey.FIND_COORDINATOR, 4, {"coordinator_keys": ["app"]})
         await client.send(ApiKey.LIST_OFFSETS, 7, ORDERS)
         await until(lambda: len(broker.asked_for(ApiKey.FIND_COORDINATOR)) > 2)

@@ -15,18 +15,19 @@ NOBODY = {"key": "app", "node_id": -1, "error_code": ErrorCode.COORDINATOR_NOT_A
 
 
 @pytest.mark.parametrize(
-    ("behind", "after_s", "consistency", "expected_s"),
+    ("behind", "after_s", "settings", "expected_s"),
     [
         pytest.param(METADATA, 0, {}, 0.1, id="metadata"),
         pytest.param(LIST_OFFSETS, 0.55, {}, 0.1, id="offsets, in a pause"),
-        pytest.param(METADATA, 0, {"stall_limit_ms": 450}, 0.45, id="longer limit"),
-        pytest.param(METADATA, 0, {"stall_limit_ms": None}, 2.9, id="no limit"),
+        pytest.param(METADATA, 0, {"consistency": {"stall_limit_ms": 450}}, 0.45, id="longer limit"),
+        pytest.param(METADATA, 0, {"consistency": {"stall_limit_ms": None}}, 2.9, id="no limit"),
         pytest.param(FIND_OTHER, 0, {}, 2.9, id="only another search"),
+        pytest.param(METADATA, 0, {"broker_count": 2}, 2.9, id="a broker that may be late"),
     ],
 )
 @in_simulated_time
-async def test_repeats_end_at_the_stall_limit(network, behind, after_s, consistency, expected_s):
-    async with simulated(network, consistency=consistency) as sidecar:
+async def test_repeats_end_at_the_stall_limit(network, behind, after_s, settings, expected_s):
+    async with simulated(network, **{"broker_count": 1} | settings) as sidecar:
         handlers = sidecar.brokers[1].handlers
         handlers[ApiKey.FIND_COORDINATOR] = lambda _request: {"coordinators": [NOBODY]}
         handlers[ApiKey.LIST_OFFSETS] = lambda _request: {}
