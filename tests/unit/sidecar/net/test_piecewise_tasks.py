@@ -99,7 +99,7 @@ async def test_a_long_response_is_read_in_pieces(harness: Harness, version: int)
     await ask(harness, request(ApiKey.HEARTBEAT, 4, 8, None))
     read, _ = harness.requests
     _, asked, _ = peek_request(read)
-    assert asked == max(version, 4), "an older one could not say that it creates nothing"
+    assert asked == version
     came = response(asked, 7)
     harness.broker_sends(frame(came) + frame(b"\0\0\0\x08\0heartbeat"))
     assert await turn_until_rest(harness) >= len(came) // PAUSE_BYTES - 4

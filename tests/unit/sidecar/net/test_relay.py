@@ -66,9 +66,12 @@ async def test_a_read_is_known_only_if_all_bytes_repeat(wire):
         assert wire.is_new(frame(other))
 
 
-async def test_what_is_known_is_bounded(wire):
+async def test_long_requests_are_not_remembered(wire):
     for long in (produce(9, 1, client_id="c" * 600), frame(metadata("o" * DECISIVE_BYTES_MAX))):
         assert [wire.is_new(long), wire.is_new(long)] == [True, True]
+
+
+async def test_what_is_known_is_bounded(wire):
     requests = [request(999, version, 1, None) for version in range(TEMPLATES_MAX)]
     wire.is_new(b"".join(requests))
     assert [wire.is_new(each) for each in requests[-2:]] == [False, True]

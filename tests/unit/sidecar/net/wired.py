@@ -53,6 +53,9 @@ def wired(warm=True):
             wire.ask(OPAQUE)
             wire.answer(response(OPAQUE))
         yield wire
+        if wire.client.sent_records:
+            # Otherwise the sidecar would go on delivering the departed producer's unanswered requests.
+            wire.broker_ends()
         wire.leaves()
         assert {load.in_flight for load in wire.driver.core.cluster.loads.values()} == {0}
 
