@@ -354,7 +354,7 @@ def _answered_followers(patch: Patch) -> None:
     patch.setattr(ClientConnection, "requeue", keep_responses)
 
 
-@bug("own", "a read of log directories need not show the writes of its session in effect", Kind.CALM)
+@bug("own", "a read of log directories need not show the writes of its session in effect", Kind.CALM, first_seed=4768)
 def _writes_only_shown(patch: Patch) -> None:
     patch.setattr(bounds, "_ONLY_SHOWN", bounds._ONLY_SHOWN | {bounds.WaitReason.OWN_WRITE})
     patch.setattr(bounds.Bound, "written", property(lambda _: -1, lambda *_: None))
