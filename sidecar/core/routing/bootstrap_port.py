@@ -7,7 +7,9 @@ sidecar has only one address, and some libraries try each address only once. So 
    shed its clients, so the least loaded broker would get every new client, and every retry.
 2. A broker gets a client only if the broker has just responded. Otherwise the broker is probed, and the client waits in
    the port's queue. A broker whose response is late keeps its turn, and the next brokers are probed.
-3. When no broker is left to wait for, the client gets the best broker that is live.
+3. If all brokers are silent, they may hang, and not all may return. The client waits for the first that responds, for
+   ``overdue_limit_ms`` at most. Brokers that are known to be slow are not awaited for so long.
+4. When no broker is left to wait for, the client gets the best broker that is live.
 
 Knows nothing of sessions: which session a client belongs to shows only in its first request.
 """
@@ -94,13 +96,9 @@ class BootstrapPort:
         }
         conditions = self._conditions(now_ms)
         in_turn = sorted(live, key=lambda node_id: (conditions[node_id], self._place(node_id)))
-        for _, group in groupby(in_turn if len(live) > 1 else (), conditions.__getitem__):
-            equals = list(group)
-            if self._awaits_one_of(equals, now_ms):
-                self._told_to_wait_ms = now_ms
-                return True
-            if not all(self._is_silent(node_id, self._arrived_ms) for node_id in equals):
-                break
+        if len(live) > 1 and self._awaits_a_broker(in_turn, conditions, now_ms):
+            self._told_to_wait_ms = now_ms
+            return True
         self._told_to_wait_ms = -inf
         self._admitted_ms = now_ms
         self._admitted_arrival_ms = self._arrived_ms
@@ -128,6 +126,19 @@ class BootstrapPort:
         """Drops a broker that has left."""
         self._last_client.pop(node_id, None)
         self._needed.pop(node_id, None)
+
+    def _awaits_a_broker(self, in_turn: list[NodeId], conditions: dict[NodeId, Condition], now_ms: float) -> bool:
+        """Probes the brokers of one condition after the other; returns whether a response is worth waiting for."""
+        for _, group in groupby(in_turn, conditions.__getitem__):
+            equals = list(group)
+            if self._awaits_one_of(equals, now_ms):
+                return True
+            if not all(self._is_silent(node_id, self._arrived_ms) for node_id in equals):
+                return False
+        # All brokers are silent.
+        if any(map(self._cluster.position_probes.stays_slow, in_turn)):
+            return False
+        return now_ms < min(self._asked_ms.values()) + self._cluster.probe_settings.overdue_limit_ms
 
     def _awaits_one_of(self, in_turn: list[NodeId], now_ms: float) -> bool:
         """Probes the brokers whose turn has come; returns whether a response is worth waiting for."""

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from functools import partial
 
 import pytest
 
@@ -18,7 +19,7 @@ async def admitted(sidecar, poll_s=0.001):
     since_s = elapsed_s()
     while sidecar.app.driver.bootstrap_must_wait():
         await wait(poll_s)
-        assert elapsed_s() < since_s + 5
+        assert elapsed_s() < since_s + 15
     return elapsed_s() - since_s
 
 
@@ -166,8 +167,27 @@ async def test_wait_is_bounded_if_all_hang(network):
         await wait(3)
         for broker in sidecar.brokers.values():
             hang(network, broker)
-        assert await admitted(sidecar) < 1.11
+        assert await admitted(sidecar, poll_s=0.01) < 10.11
         assert await admitted(sidecar) == pytest.approx(0, abs=1e-6)
+
+
+@pytest.mark.parametrize("still_hung", [1, 2, 3])
+@in_simulated_time
+async def test_waits_for_first_broker_that_returns(network, still_hung):
+    async with simulated(network, broker_count=3) as sidecar:
+        await wait(3)
+        returned = asyncio.Event()
+
+        async def suspended(respond, node_id, request):
+            await (asyncio.Event() if node_id == still_hung else returned).wait()
+            return respond(request)
+
+        for node_id, broker in sidecar.brokers.items():
+            broker.handlers[ApiKey.API_VERSIONS] = partial(suspended, broker.handlers[ApiKey.API_VERSIONS], node_id)
+        asyncio.get_running_loop().call_later(2.5, returned.set)
+        node_id, waited_s = await start_client(sidecar)
+        assert node_id != still_hung
+        assert 2.5 <= waited_s < 2.61
 
 
 @pytest.mark.parametrize("response_s", [0.03, 0.08, 0.3, 0.9])
