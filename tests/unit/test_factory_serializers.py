@@ -9,7 +9,8 @@ from confluent_kafka.serialization import IntegerDeserializer, IntegerSerializer
 from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContextStore, Factory
 
-GROUP = {"group.id": "orders"}
+QUIET = {"log_level": 0}
+GROUP = QUIET | {"group.id": "orders"}
 
 
 @pytest.fixture
@@ -19,13 +20,14 @@ def factory():
 
 
 def test_plain_classes_without_serializers(factory):
-    assert not isinstance(factory.producer({}, None, None), confluent_kafka.SerializingProducer)
+    assert not isinstance(factory.producer(QUIET, None, None), confluent_kafka.SerializingProducer)
     assert not isinstance(factory.consumer(GROUP, None, None), confluent_kafka.DeserializingConsumer)
 
 
 def test_one_serializer_selects_the_class(factory):
-    assert isinstance(factory.producer({}, StringSerializer()), confluent_kafka.SerializingProducer)
-    assert isinstance(factory.producer({"value.serializer": StringSerializer()}), confluent_kafka.SerializingProducer)
+    assert isinstance(factory.producer(QUIET, StringSerializer()), confluent_kafka.SerializingProducer)
+    options = QUIET | {"value.serializer": StringSerializer()}
+    assert isinstance(factory.producer(options), confluent_kafka.SerializingProducer)
     assert isinstance(factory.consumer(GROUP, None, StringDeserializer()), confluent_kafka.DeserializingConsumer)
 
 
