@@ -16,8 +16,8 @@ The rules:
 - no read follows a read that is `overtaken`, so that a burst of reads is repeated together, and not read by read;
 - a write never overtakes a gated read that came before it: the read would see the future. So a write does not follow a
   read that may be sent again;
-- anything else overtakes a held read; its response waits in line. A client has at most `OVERTAKING_MAX` such requests
-  for records at its broker, because the read may yet be sent behind them, and their responses then wait for the last;
+- anything else overtakes a held read; its response waits in line. A producer or consumer has at most `OVERTAKING_MAX`
+  such requests at its broker, because the read may yet be sent behind them, and their responses then wait for the last;
 - nothing overtakes a write: while one waits, `room` is 0, and the driver does not read later requests.
 
 All rules are in one file, because each depends on the others. It knows nothing of positions, bounds or bytes:
