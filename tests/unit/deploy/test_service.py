@@ -6,7 +6,9 @@ import re
 import socket
 import subprocess
 import sys
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, closing, contextmanager
+from http import HTTPStatus
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Final
 
@@ -122,6 +124,16 @@ def activated(sockets, options):
             sidecar.kill()
 
 
+def is_live(admin):
+    with closing(HTTPConnection(admin, timeout=PATIENCE_S)) as connection:
+        try:
+            connection.request("GET", "/livez")
+        except ConnectionRefusedError:
+            return False
+        with connection.getresponse() as response:
+            return response.status == HTTPStatus.OK
+
+
 async def test_later_units_start_while_kafka_is_down(notifications, stored, monkeypatch):
     monkeypatch.setattr(systemd, "START_TIMEOUT_S", 0.01)
     nobody, listen, admin = (f"{HOST}:{port}" for port in free_ports(3))
@@ -130,6 +142,10 @@ async def test_later_units_start_while_kafka_is_down(notifications, stored, monk
     )
     try:
         assert await asyncio.to_thread(until_ready, notifications, stored) == b"READY=1\nSTATUS=waiting for Kafka"
+        # On a slow machine the admin port opens later, and asyncio leaks the socket if it is cancelled meanwhile.
+        async with asyncio.timeout(PATIENCE_S):
+            while not await asyncio.to_thread(is_live, admin):
+                pass
     finally:
         serving.cancel()
         await asyncio.wait([serving])
