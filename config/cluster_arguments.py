@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from tidegate.config.faults import ConfigError, Fault, KeyPath, dotted
 from tidegate.config.files import Inline, file_error
@@ -13,6 +13,12 @@ from tidegate.config.redaction import shown_key
 from tidegate.config.sidecar import Cluster
 from tidegate.config.validation import SECRETS, validate
 from tidegate.config.values import AddressMapping, HostPort, parse_servers
+
+_NOT_PYTHON_NAMES: Final = (
+    "takes the names of librdkafka or Java, whichever library the clients use, such as "
+    '{"security.protocol": "SASL_SSL", "ssl.ca.location": "<file>", "sasl.mechanism": "PLAIN", '
+    '"sasl.username": "<user>", "sasl.password": "<password>"}'
+)
 
 
 def load_cluster(
@@ -65,6 +71,9 @@ def _name(path: KeyPath) -> str:
 
 def _keys_of(security: Mapping[str, Any]) -> dict[str, Any]:
     if not any("." in key for key in security) or not {"protocol", "ssl", "sasl"}.isdisjoint(security):
+        if security.get("security_protocol") is not None:
+            # The options of kafka-python or aiokafka. Validation would list each of them as an unknown key.
+            raise ConfigError([Fault(name="security", reason=_NOT_PYTHON_NAMES)])
         return {"security": _with_inline_secrets(security)}
     from tidegate.config.clients.client_settings import cluster_keys
     from tidegate.config.clients.properties import Property

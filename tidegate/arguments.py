@@ -4,18 +4,9 @@ from collections.abc import Iterable, Mapping
 
 
 def check_security(security: object) -> None:
-    """Raises `TypeError` unless it is a mapping, or empty, and `ValueError` if the names are a Python library's.
-
-    The messages omit the values, which may have a secret.
-    """
+    """Raises `TypeError` unless it is a mapping, or empty. The message omits the value, which may have a secret."""
     if security and not isinstance(security, Mapping):
         raise TypeError(f"security must be a dict, not {type(security).__name__}; pass a file as command_config")
-    if isinstance(security, Mapping) and "security_protocol" in security:
-        raise ValueError(
-            "security takes the names of librdkafka or Java, whichever library the clients use, such as "
-            '{"security.protocol": "SASL_SSL", "ssl.ca.location": "<file>", "sasl.mechanism": "PLAIN", '
-            '"sasl.username": "<user>", "sasl.password": "<password>"}'
-        )
 
 
 def address_mappings(address_map: Iterable[str]) -> list[str]:

@@ -228,8 +228,14 @@ def test_context_after_a_first_client_needs_security(config, cluster, authority)
 def test_security_in_python_names_is_explained():
     options = {"security_protocol": "SASL_PLAINTEXT", "sasl_plain_password": "hunter2"}
     with pytest.raises(ValueError, match="names of librdkafka or Java") as raised:
-        Factory(ConsistencyContextStore(), security=options)
+        Factory(ConsistencyContextStore(), "127.0.0.1:9", security=options)
     assert "hunter2" not in str(raised.value)
+
+
+def test_python_name_beside_properties_is_ignored(cluster, authority):
+    both = security(authority.ca_file) | {"security_protocol": "SASL_SSL"}
+    with Factory(ConsistencyContextStore(), cluster.bootstrap, security=both) as factory:
+        assert factory.bootstrap
 
 
 def test_stricter_context_is_refused(cluster, authority):
