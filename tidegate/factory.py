@@ -116,7 +116,7 @@ class Factory:
         self._route: Route | None = None
         # Both are by process id. A forked process must not end its parent's sidecar, or wait for its parent's threads.
         self._resources: dict[int, ExitStack] = {}
-        self._locks: dict[int, threading.RLock] = {}
+        self._first_client_locks: dict[int, threading.RLock] = {}
         if sidecar is not None:
             admin = SidecarAdmin(sidecar, sidecar_token)
             self._use(ThroughRunning(admin), admin, ExitStack())
@@ -291,7 +291,8 @@ class Factory:
         client_class(library, role)
         client = read_options(library, with_serializers(library, role, options, of_key, of_value))
         if self._route is None:
-            with self._lock:
+            # The lock is reentrant, because a signal handler may close the factory.
+            with self._first_client_locks.setdefault(os.getpid(), threading.RLock()):
                 self._check_open()
                 if self._route is None:
                     return self._create_first(library, role, client)
@@ -343,11 +344,6 @@ class Factory:
         if self._is_closed:
             raise ValueError("the factory is closed: create clients before, or within its `with` block")
 
-    @property
-    def _lock(self) -> threading.RLock:
-        """Held while the first client is created. It is reentrant, because a signal handler may close the factory."""
-        return self._locks.setdefault(os.getpid(), threading.RLock())
-
     def __enter__(self) -> Self:
         return self
 
@@ -357,8 +353,9 @@ class Factory:
         self._is_closed = True
         interrupted = isinstance(error, KeyboardInterrupt)
         # Another thread may be starting the sidecar, which takes a bounded time.
-        if self._lock.acquire(timeout=flushing.INTERRUPTED_S if interrupted else -1):
-            self._lock.release()
+        lock = self._first_client_locks.get(os.getpid())
+        if lock is not None and lock.acquire(timeout=flushing.INTERRUPTED_S if interrupted else -1):
+            lock.release()
         closing = self._resources.get(os.getpid(), ExitStack())
         producers = []
         for client in self._clients.take_all():

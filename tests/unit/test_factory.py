@@ -2,6 +2,8 @@
 
 import gc
 import os
+import pickle
+import threading
 import weakref
 from collections.abc import Iterator
 from types import TracebackType
@@ -48,6 +50,28 @@ def test_clients_learn_of_the_exception_that_ends_them(factory: Any) -> None:
     with pytest.raises(KeyError), factory:
         raise KeyError
     assert client.ends == [KeyError]
+
+
+def test_unused_security_is_not_judged():
+    security = {"security_protocol": "PLAINTEXT"}
+    with Factory(ConsistencyContextStore.empty(), "127.0.0.1:9", security=security) as factory:
+        assert factory.bootstrap == "127.0.0.1:9"
+
+
+def test_subclass_may_have_a_lock():
+    class Guarded(Factory):
+        def __init__(self):
+            self._lock = threading.Lock()
+            super().__init__(ConsistencyContextStore.empty(), "127.0.0.1:9")
+
+    with Guarded() as factory:
+        assert not factory._lock.locked()
+
+
+def test_closed_direct_factory_can_be_pickled():
+    factory = Factory(ConsistencyContextStore.empty(), "127.0.0.1:9")
+    factory.close()
+    assert pickle.loads(pickle.dumps(factory)).bootstrap == "127.0.0.1:9"  # noqa: S301 - our own bytes
 
 
 def test_a_closed_factory_creates_no_clients(factory: Any) -> None:
