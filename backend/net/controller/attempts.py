@@ -11,6 +11,9 @@ So each of these requests names its `Attempt`, which `Attempts` issues in the br
     the repetition went to the same leader     the copy has a lower generation
     the broker has been restarted              the copy has a registration offset below the new broker epoch
 
+A new generation must not stop the broker's other requests: a large write on a slow link would never arrive between two
+timeouts of other clients. So an attempt also lists the attempts of earlier generations that the broker still awaits.
+
 A refused request has changed nothing. If the broker still waits for the response, it repeats the request with a new
 attempt. Nothing is stored, because a controller refuses all attempts from before its own epoch.
 """
@@ -18,13 +21,17 @@ attempt. Nothing is stored, because a controller refuses all attempts from befor
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import count
 from typing import Final, NamedTuple, final
 
 from tidegate.codec import CodecError
 
 ATTEMPT_TAG: Final = 10_000
 """The tagged field of the request header; far above the tags that Kafka assigns."""
-_FIELDS: Final = struct.Struct(">iqq")
+AWAITED_MAX: Final = 64
+"""As many as a broker has connections to a controller. Further requests are refused, and repeated."""
+_FIELDS: Final = struct.Struct(">iqqqB")
+_ID: Final = struct.Struct(">q")
 
 
 @final
@@ -46,10 +53,17 @@ _FIRST: Final = SequenceNumber(-1, 0)
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Attempt:
-    """One transmission of a request, which only the leader of `leader_epoch` may process."""
+    """One transmission of a request, which only the leader of `leader_epoch` may process.
+
+    Attributes:
+        id: Unique within the broker's process.
+        awaited: The ids of attempts from earlier generations that the broker has not given up.
+    """
 
     leader_epoch: int
     sequence: SequenceNumber
+    id: int
+    awaited: tuple[int, ...]
 
 
 @final
@@ -58,19 +72,37 @@ class Attempts:
 
     def __init__(self) -> None:
         self._sequence = _FIRST
+        self._ids = count()
+        self._in_flight: set[int] = set()
+        self._awaited: list[int] = []
 
     def begin(self, leader_epoch: int) -> Attempt:
-        """The attempt of a request that is sent now."""
-        return Attempt(leader_epoch=leader_epoch, sequence=self._sequence)
+        """The attempt of a request that is sent now; it ends with `finish` or `give_up`."""
+        attempt = Attempt(
+            leader_epoch=leader_epoch, sequence=self._sequence, id=next(self._ids), awaited=tuple(self._awaited)
+        )
+        self._in_flight.add(attempt.id)
+        return attempt
+
+    def finish(self, attempt: Attempt) -> None:
+        """Forget an attempt that the controller has processed."""
+        self._in_flight.discard(attempt.id)
+        if attempt.id in self._awaited:
+            self._awaited.remove(attempt.id)
 
     def give_up(self, attempt: Attempt) -> None:
         """Let all further attempts supersede this attempt."""
-        registration_offset, generation = attempt.sequence
-        self._sequence = max(self._sequence, SequenceNumber(registration_offset, generation + 1))
+        self._in_flight.discard(attempt.id)
+        if attempt.sequence == self._sequence or attempt.id in self._awaited:
+            self._sequence = self._sequence._replace(generation=self._sequence.generation + 1)
+            self._awaited = sorted(self._in_flight)[:AWAITED_MAX]
 
     def advance_to(self, registration_offset: int) -> None:
         """Let all further attempts supersede the attempts with a lower registration offset."""
-        self._sequence = max(self._sequence, SequenceNumber(registration_offset, 0))
+        if registration_offset > self._sequence.registration_offset:
+            self._sequence = SequenceNumber(registration_offset, 0)
+            self._in_flight.clear()
+            self._awaited.clear()
 
 
 @final
@@ -79,7 +111,7 @@ class LateCopies:
 
     def __init__(self, leader_epoch: int) -> None:
         self._leader_epoch = leader_epoch
-        self._latest: dict[int, SequenceNumber] = {}
+        self._latest: dict[int, tuple[SequenceNumber, tuple[int, ...]]] = {}
 
     def admit(self, broker_id: int, attempt: Attempt | None, highest_offset: int) -> bool:
         """Record an attempt unless it is late; returns whether its request may be processed.
@@ -94,19 +126,22 @@ class LateCopies:
             return True
         if attempt.leader_epoch != self._leader_epoch or attempt.sequence.registration_offset > highest_offset:
             return False
-        if attempt.sequence < self._latest.get(broker_id, _FIRST):
-            return False
-        self._latest[broker_id] = attempt.sequence
+        latest, awaited = self._latest.get(broker_id, (_FIRST, ()))
+        if attempt.sequence < latest:
+            # Another registration offset can mean another process, which has its own ids.
+            return attempt.sequence.registration_offset == latest.registration_offset and attempt.id in awaited
+        self._latest[broker_id] = (attempt.sequence, attempt.awaited)
         return True
 
     def record_registration(self, broker_id: int, broker_epoch: int) -> None:
         """Make all attempts from before a new registration late."""
-        self._latest[broker_id] = SequenceNumber(broker_epoch, 0)
+        self._latest[broker_id] = (SequenceNumber(broker_epoch, 0), ())
 
 
 def attempt_tags(attempt: Attempt) -> dict[int, bytes]:
     """The tagged fields of a request header that names the attempt."""
-    return {ATTEMPT_TAG: _FIELDS.pack(attempt.leader_epoch, *attempt.sequence)}
+    fields = _FIELDS.pack(attempt.leader_epoch, *attempt.sequence, attempt.id, len(attempt.awaited))
+    return {ATTEMPT_TAG: fields + b"".join(map(_ID.pack, attempt.awaited))}
 
 
 def read_attempt(tags: Mapping[int, bytes]) -> Attempt | None:
@@ -118,7 +153,10 @@ def read_attempt(tags: Mapping[int, bytes]) -> Attempt | None:
     content = tags.get(ATTEMPT_TAG)
     if content is None:
         return None
-    if len(content) < _FIELDS.size:
-        raise CodecError(0, "request_header.attempt", f"{_FIELDS.size} bytes wanted, {len(content)} there")
-    leader_epoch, registration_offset, generation = _FIELDS.unpack_from(content)
-    return Attempt(leader_epoch=leader_epoch, sequence=SequenceNumber(registration_offset, generation))
+    try:
+        leader_epoch, registration_offset, generation, attempt_id, awaited_count = _FIELDS.unpack_from(content)
+        awaited = struct.unpack_from(f">{awaited_count}q", content, _FIELDS.size)
+    except struct.error:
+        raise CodecError(0, "request_header.attempt", f"{len(content)} bytes are too few") from None
+    sequence = SequenceNumber(registration_offset, generation)
+    return Attempt(leader_epoch=leader_epoch, sequence=sequence, id=attempt_id, awaited=awaited)

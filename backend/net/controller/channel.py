@@ -103,10 +103,12 @@ class ControllerChannel:
         """Send a request once. Whatever ends the wait without a result gives the request up, also a cancellation."""
         attempt = self._attempts.begin(self._log.leader_epoch)
         try:
-            return await self._response(leader_id, call(self._controllers.controller(leader_id, attempt)))
+            result = await self._response(leader_id, call(self._controllers.controller(leader_id, attempt)))
         except BaseException:
             self._attempts.give_up(attempt)
             raise
+        self._attempts.finish(attempt)
+        return result
 
     async def _response(self, leader_id: int, calling: Awaitable[T]) -> T:
         """Wait for the response of a leader, even of a slow one: a repeated write would find its change already made.

@@ -147,15 +147,17 @@ async def test_next_write_supersedes_a_timed_out_one(nodes):
     assert "orders" in (await nodes.image()).topics.by_name
 
 
-async def test_overtaken_write_is_applied_once(nodes):
+async def test_overtaken_write_is_sent_once(nodes):
     await nodes.start(1)
     await nodes.create()
     overtaken = nodes.relay.withhold(ApiKey.ENVELOPE, closes=False)
     deleting = asyncio.create_task(nodes.delete())
     await overtaken.taken.wait()
     await repeated(nodes, ApiKey.ENVELOPE, nodes.retain(2000), fails_over=False)
+    repetition = nodes.relay.withhold(ApiKey.ENVELOPE, closes=False)
     await overtaken.deliver()
     assert await deleting == {0}
+    assert not repetition.taken.is_set()
     assert "orders" not in (await nodes.image()).topics.by_name
 
 

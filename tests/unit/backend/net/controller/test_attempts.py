@@ -1,8 +1,17 @@
 """Which attempts a controller admits, and their field in the request header."""
 
+import random
+
 import pytest
 
-from tidegate.backend.net.controller.attempts import ATTEMPT_TAG, Attempts, LateCopies, attempt_tags, read_attempt
+from tidegate.backend.net.controller.attempts import (
+    ATTEMPT_TAG,
+    AWAITED_MAX,
+    Attempts,
+    LateCopies,
+    attempt_tags,
+    read_attempt,
+)
 from tidegate.codec import CodecError
 
 EPOCH = 7
@@ -33,12 +42,50 @@ def test_copy_is_late_after_its_repetition():
 
 def test_refused_request_supersedes_no_other():
     attempts = registered(30)
-    lost = attempts.begin(EPOCH)
-    refused = attempts.begin(EPOCH)
+    lost, *_, refused = (attempts.begin(EPOCH) for _ in range(AWAITED_MAX + 2))
     attempts.give_up(lost)
     repetition = attempts.begin(EPOCH)
     attempts.give_up(refused)
-    assert attempts.begin(EPOCH) == repetition
+    assert len(repetition.awaited) == AWAITED_MAX
+    assert attempts.begin(EPOCH).sequence == repetition.sequence
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_refuses_exactly_the_superseded_copies(seed):
+    chance = random.Random(seed)
+    copies = LateCopies(EPOCH)
+    attempts = registered(30)
+    waiting = []
+    given_up = []
+    superseded = set()
+    # Each copy in the network, with the attempts that were given up before it was sent.
+    network = []
+    for _ in range(300):
+        step = chance.choice(["send", "give up", "arrive"])
+        if step == "send":
+            waiting.append(attempts.begin(EPOCH))
+            network.append((waiting[-1], tuple(given_up)))
+        elif step == "give up" and waiting:
+            given_up.append(waiting.pop(chance.randrange(len(waiting))))
+            attempts.give_up(given_up[-1])
+        elif step == "arrive" and network:
+            attempt, earlier = network.pop(chance.randrange(len(network)))
+            assert copies.admit(1, read_attempt(attempt_tags(attempt)), LOG_END) == (attempt not in superseded)
+            superseded.update(earlier)
+            if attempt in waiting:
+                waiting.remove(attempt)
+                attempts.finish(attempt)
+    assert superseded
+
+
+def test_awaited_id_of_a_former_process_is_late():
+    copies = LateCopies(EPOCH)
+    former = registered(30).begin(EPOCH)
+    attempts = registered(31)
+    assert attempts.begin(EPOCH).id == former.id
+    attempts.give_up(attempts.begin(EPOCH))
+    assert copies.admit(1, attempts.begin(EPOCH), LOG_END)
+    assert not copies.admit(1, former, LOG_END)
 
 
 def test_registration_supersedes_the_former_process():
@@ -75,9 +122,10 @@ def test_older_broker_is_admitted():
 
 def test_field():
     attempts = registered(30)
+    attempts.begin(EPOCH)
     attempts.give_up(attempts.begin(EPOCH))
     attempt = attempts.begin(EPOCH)
-    content = bytes.fromhex("00000007 000000000000001e 0000000000000001")
+    content = bytes.fromhex("00000007 000000000000001e 0000000000000001 0000000000000002 01 0000000000000000")
     assert attempt_tags(attempt) == {10_000: content}
     assert read_attempt({ATTEMPT_TAG: content + b"later"}) == attempt
     with pytest.raises(CodecError):
