@@ -164,6 +164,7 @@ class ThroughChild:
         self._known = (*child.brokers, *(first.brokers if first else ()), child.bootstrap)
         self._fingerprints = child.fingerprints
         self._arguments = arguments
+        self._has_warned_of_context = False
         # The first client's callbacks are not kept: they may refer to that client, which the program could not drop.
         self._first = first and replace(first, given={name: first.given[name] for name in first.tls.local})
 
@@ -179,6 +180,12 @@ class ThroughChild:
         rules.check_usable(client, lends_identity=lends_identity)
         if not self._connects_as_first(client):
             self._check_security(client)
+        if lends_identity and client.may_hide_certificate and not self._has_warned_of_context:
+            self._has_warned_of_context = True
+            log.warning(
+                'ssl_context is not used: with identity="sidecar", this client has the permissions of the '
+                "sidecar's login, whichever certificate is in the context; another principal needs another factory"
+            )
         return client.for_child(bootstrap, keeps_login=not lends_identity)
 
     def _connects_as_first(self, client: ClientOptions) -> bool:

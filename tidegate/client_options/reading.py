@@ -70,6 +70,11 @@ class ClientOptions:
         return next((self.name_of(name) for name in dialects.CERTIFICATES if name in self.tls.properties), None)
 
     @property
+    def may_hide_certificate(self) -> bool:
+        """Whether the client's principal may be a certificate in an `ssl_context`, which cannot be read back."""
+        return dialects.CONTEXT in self.tls.local and not self.uses_sasl
+
+    @property
     def properties(self) -> dict[str, str]:
         """The `security` of a sidecar that connects as this client would."""
         names = self.dialect.properties or {}

@@ -295,6 +295,23 @@ def test_certificate_is_lent(authority):
             assert "differs" in refusal(factory, {"security.protocol": "SASL_PLAINTEXT", **BOBS_LOGIN})
 
 
+def test_certificate_in_a_context_warns_once(authority, caplog):
+    context = ssl.create_default_context(cafile=authority.ca_file)
+    context.load_cert_chain(authority.sign("other").both_file)
+    own = authority.sign("app")
+    lent = {"protocol": "SSL", "ssl": {"ca_file": authority.ca_file, "cert_file": own.both_file}}
+    with (
+        secured(authority, "SSL") as cluster,
+        Factory(ConsistencyContextStore(), cluster.bootstrap, security=lent, identity="sidecar") as factory,
+    ):
+        copy_of(factory, {}, "aiokafka")
+        assert not warnings(caplog)
+        for _ in range(2):
+            copy_of(factory, {"security_protocol": "SSL", "ssl_context": context}, "aiokafka")
+        (warning,) = warnings(caplog)
+    assert "permissions of the sidecar's login" in warning
+
+
 def test_lent_password_must_be_the_same(config, cluster, authority):
     with Factory(ConsistencyContextStore(), identity="sidecar") as factory:
         assert copy_of(factory, config) == {"bootstrap.servers": factory.bootstrap, "security.protocol": "PLAINTEXT"}
