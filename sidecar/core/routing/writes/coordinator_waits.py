@@ -9,9 +9,6 @@ sidecar may not describe either, the response waits until the topic is effective
 
 A late broker finds no coordinator at all, and some clients retry only twice. The sidecar therefore repeats the request,
 for at most `REPEAT_MS_MAX`: on a single broker with the default replication factor, the topic is never created.
-There the repeats end at the stall limit if other responses wait behind them, because a consumer that only assigns
-partitions looks for a coordinator without needing one. With several brokers they go on: the client's broker may be
-late, and a client that keeps reading metadata would use up its retries before that broker has the topic.
 
 A topic counts as new for `NEW_MS` after a response without a coordinator. A client outside the sidecar may have got
 that response, so the first response after the sidecar's start is checked too. A topic is new only once per cluster:
@@ -33,7 +30,7 @@ from tidegate.sidecar.core.cluster.checks.write_checks import Check, CheckResult
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.view import Broker, View
 from tidegate.sidecar.core.exchanges.actions import Outcome, Send
-from tidegate.sidecar.core.exchanges.exchange import READY, Exchange
+from tidegate.sidecar.core.exchanges.exchange import Exchange
 from tidegate.sidecar.core.messages.requests import request_body
 from tidegate.sidecar.core.routing.held_responses import HeldResponse
 from tidegate.sidecar.core.routing.purgatory import NEVER_MS, NOTHING, Purgatory, awaited_at
@@ -131,8 +128,6 @@ class CoordinatorWaits:
         end_ms = exchange.arrived_ms + min(REPEAT_MS_MAX, purgatory.settings.wait_timeout_ms)
         if exchange.stalled or purgatory.turn.now_ms + REPEAT_AFTER_MS > min(end_ms, topic.repeats_until_ms):
             return False
-        if _stall_end_ms(purgatory, exchange) <= purgatory.turn.now_ms:
-            return False
         return purgatory.add(MissingCoordinator(purgatory, exchange, payload), NOTHING)
 
 
@@ -141,7 +136,7 @@ class MissingCoordinator(HeldResponse):
 
     def __init__(self, purgatory: Purgatory, exchange: Exchange, payload: bytes) -> None:
         super().__init__(purgatory, WaitReason.NEW_COORDINATOR, exchange, payload)
-        self.deadline_ms = min(self.since_ms + REPEAT_AFTER_MS, _stall_end_ms(purgatory, exchange))
+        self.deadline_ms = self.since_ms + REPEAT_AFTER_MS
 
     def try_complete(self, woken_by: View) -> None:
         """Does nothing, because only the end of the pause ends this wait."""
@@ -151,9 +146,6 @@ class MissingCoordinator(HeldResponse):
         exchange = self.exchange
         turn = self._purgatory.turn
         upstream = exchange.connection.upstream
-        if _stall_end_ms(self._purgatory, exchange) <= turn.now_ms:
-            self.on_stall()
-            return
         if upstream is None or not exchange.connection.forward_again(exchange, turn.now_ms):
             super().on_expiration()
             return
@@ -225,23 +217,6 @@ class HeldCoordinators(HeldResponse):
         # Breaks the reference cycle between the verifiers and this object.
         self._asking.clear()
         self._purgatory.respond(self.exchange, payload)
-
-
-def _stall_end_ms(purgatory: Purgatory, exchange: Exchange) -> float:
-    """Returns when a response of another API will have waited behind this FindCoordinator for the stall limit.
-
-    Returns `NEVER_MS` if the repeats go on regardless.
-    """
-    limit_ms = purgatory.settings.stall_limit_ms
-    if limit_ms is None or len(purgatory.cluster.view.brokers) > 1:
-        return NEVER_MS
-    exchanges = exchange.connection.exchanges
-    waiting_since_ms = (
-        later.blocked_since_ms
-        for later in exchanges[exchanges.index(exchange) :]
-        if later.state is READY and later.request.api_key != ApiKey.FIND_COORDINATOR
-    )
-    return min(waiting_since_ms, default=NEVER_MS) + limit_ms
 
 
 def _without(node_ids: set[NodeId], coordinators: list[dict[str, Any]]) -> list[dict[str, Any]]:
