@@ -58,6 +58,7 @@ class World(NamedTuple):
     has_unsent_output: bool = False
     can_forward: bool = True
     is_broker_slow: bool = False
+    is_broker_down: bool = False
     met: str = ""
     is_counted: bool = False
     gave_up: bool = False
@@ -128,7 +129,10 @@ def _moves(it):
     if relays:
         yield it._replace(is_broker_slow=not it.is_broker_slow), None
         yield from ((it._replace(can_forward=False, is_broker_slow=False), event) for event in BY_BROKER)
-        yield from ((it, event) for event in (*CHOSEN, Event.FORCED))
+        yield from ((it._replace(is_broker_down=False), event) for event in (*CHOSEN, Event.FORCED))
+        if it.has_records_at_broker:
+            # A deadline gives up what a broker that is down has received, but nothing that waits in the sidecar.
+            yield it._replace(is_broker_down=True, gave_up=it.gave_up or not it.has_input), Event.FORCED
         yield it._replace(gave_up=True), Event.REJECTED
         if it.has_left and it.has_input and not it.is_broker_slow:
             yield it._replace(gave_up=True), Event.CLIENT_STUCK

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.support.simulated_time import elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.brokers.network import delay, logged, wait
+from tests.unit.sidecar.net.brokers.network import delay, ignore, logged, wait
 from tests.unit.sidecar.net.simulated_sidecar import (
     ACKS_ONE,
     ACKS_ZERO,
@@ -132,6 +132,20 @@ async def test_shutdown_waits_for_delivery(network):
         sidecar.app.stop()
         await sidecar.running
         assert len(taken) == REQUESTS
+
+
+@in_simulated_time
+async def test_shutdown_gives_up_a_down_broker(network):
+    """The manual advises a grace period of ten seconds more than the drain timeout."""
+    async with simulated(network, limits={"drain_timeout_ms": 30_000}) as sidecar:
+        producer = await sidecar.connect()
+        for api_key in (ApiKey.PRODUCE, ApiKey.METADATA, ApiKey.API_VERSIONS, ApiKey.FETCH):
+            ignore(sidecar.brokers[1], api_key)
+        await producer.send(ACKS_ONE * 3)
+        producer.close()
+        sidecar.app.stop()
+        await sidecar.running
+        assert 30 < elapsed_s() < 40
 
 
 @in_simulated_time
