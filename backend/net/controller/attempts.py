@@ -53,7 +53,7 @@ _FIRST: Final = SequenceNumber(-1, 0)
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Attempt:
-    """One transmission of a request, which only the leader of `leader_epoch` may process.
+    """One transmission of a broker's request. Only the controller that leads in `leader_epoch` may process it.
 
     Attributes:
         id: Unique within the broker's process.
@@ -77,7 +77,7 @@ class Attempts:
         self._awaited: list[int] = []
 
     def begin(self, leader_epoch: int) -> Attempt:
-        """The attempt of a request that is sent now; it ends with `finish` or `give_up`."""
+        """Issue an attempt for a request that is sent now. The caller must pass it to `finish` or `give_up` later."""
         attempt = Attempt(
             leader_epoch=leader_epoch, sequence=self._sequence, id=next(self._ids), awaited=tuple(self._awaited)
         )
@@ -128,7 +128,8 @@ class LateCopies:
             return False
         latest, awaited = self._latest.get(broker_id, (_FIRST, ()))
         if attempt.sequence < latest:
-            # Another registration offset can mean another process, which has its own ids.
+            # Each process of a broker numbers its attempts from 0. An attempt with a lower registration offset may be
+            # from the former process, so its id says nothing about what the current process awaits.
             return attempt.sequence.registration_offset == latest.registration_offset and attempt.id in awaited
         self._latest[broker_id] = (attempt.sequence, attempt.awaited)
         return True

@@ -128,7 +128,11 @@ class BootstrapPort:
         self._needed.pop(node_id, None)
 
     def _awaits_a_broker(self, in_turn: list[NodeId], conditions: dict[NodeId, Condition], now_ms: float) -> bool:
-        """Probes the brokers of one condition after the other; returns whether a response is worth waiting for."""
+        """Returns whether the next client should wait for a broker's response to a probe.
+
+        The brokers in the best `Condition` are probed first. Brokers in a worse one are probed only if all better
+        brokers are silent.
+        """
         for _, group in groupby(in_turn, conditions.__getitem__):
             equals = list(group)
             if self._awaits_one_of(equals, now_ms):

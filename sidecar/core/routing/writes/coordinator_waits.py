@@ -9,6 +9,8 @@ sidecar may not describe either, the response waits until the topic is effective
 
 A late broker finds no coordinator at all, and some clients retry only twice. The sidecar therefore repeats the request,
 for at most `REPEAT_MS_MAX`: on a single broker with the default replication factor, the topic is never created.
+The repeats outlast the stall limit, although other responses wait behind them. Otherwise a client that keeps reading
+metadata would use up its retries before a late broker has the topic.
 
 A topic counts as new for `NEW_MS` after a response without a coordinator. A client outside the sidecar may have got
 that response, so the first response after the sidecar's start is checked too. A topic is new only once per cluster:
