@@ -56,7 +56,11 @@ def with_records():
 
 
 def thread_ids():
-    return {thread.id for thread in psutil.Process().threads()}
+    """Lists until two listings agree, because Linux can skip a running thread if another thread ends meanwhile."""
+    previous = None
+    while (listed := {thread.id for thread in psutil.Process().threads()}) != previous:
+        previous = listed
+    return listed
 
 
 def until(holds):
