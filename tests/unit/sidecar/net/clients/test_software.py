@@ -66,7 +66,16 @@ async def test_others_see_their_connection_close() -> None:
         (3, None, Software.OTHER),
         (2, {}, Software.UNNAMED),
     ],
-    ids=["franz-go", "sarama", "librdkafka", "confluent Go", "confluent Python", "another", "cut off", "before KIP-511"],
+    ids=[
+        "franz-go",
+        "sarama",
+        "librdkafka",
+        "confluent Go",
+        "confluent Python",
+        "another",
+        "cut off",
+        "before KIP-511",
+    ],
 )
 def test_the_name_is_read(version: int, body: dict[str, str] | None, found: Software) -> None:
     header = RequestHeader(api_key=ApiKey.API_VERSIONS, api_version=version, correlation_id=1, client_id="app")
