@@ -21,14 +21,11 @@ class Software(Enum):
     FRANZ_GO = "kgo"
     SARAMA = "sarama"
     KAFKA_PYTHON = "kafka-python"
-    LIBRDKAFKA = "librdkafka"
-    """Also the confluent-kafka packages, which replace the library's name with their own."""
     OTHER = "other"
     """Any other name."""
 
 
-_NAMED: Final = {each.value: each for each in Software if each not in (Software.UNNAMED, Software.OTHER)}
-_CONFLUENT_PREFIX: Final = "confluent-kafka-"
+_NAMED: Final = {each.value: each for each in (Software.FRANZ_GO, Software.SARAMA, Software.KAFKA_PYTHON)}
 
 
 def software_of(payload: bytes) -> Software:
@@ -36,12 +33,11 @@ def software_of(payload: bytes) -> Software:
     _, api_version, _ = peek_request(payload)
     if api_version < _FIRST_VERSION_WITH_NAME:
         return Software.UNNAMED
-    if not any(name.encode() in payload for name in (*_NAMED, _CONFLUENT_PREFIX)):
+    if not any(name.encode() in payload for name in _NAMED):
         # Every connection begins with this request, and decoding takes longer.
         return Software.OTHER
     try:
         body = decode_request(ApiKey.API_VERSIONS, api_version, payload, request_body_offset(payload))
     except CodecError:
         return Software.OTHER
-    name = body["client_software_name"]
-    return Software.LIBRDKAFKA if name.startswith(_CONFLUENT_PREFIX) else _NAMED.get(name, Software.OTHER)
+    return _NAMED.get(body["client_software_name"], Software.OTHER)

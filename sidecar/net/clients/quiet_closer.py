@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.software import Software
-from tidegate.sidecar.core.exchanges.departure import TIMED_OUT_MS
+from tidegate.sidecar.core.exchanges.lifecycle import TIMED_OUT_MS
 from tidegate.sidecar.net.clients.postponement import unacknowledged_change
 from tidegate.sidecar.net.closing import unread_bytes
 from tidegate.sidecar.net.driver import Driver

@@ -1,11 +1,7 @@
-"""A slow broker gets little of a producer's backlog after a timeout or an exit, directly and through the sidecar."""
+"""A producer that times out at a slow broker duplicates only a few requests, directly and through the sidecar."""
 
-import json
-import subprocess
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 
 import pytest
 from confluent_kafka import Producer
@@ -23,21 +19,6 @@ RECORDS = 300
 DUPLICATES_MAX = 12
 """Each side of the sidecar learns of the close from a failed write, which takes two requests of one or two records."""
 SLOW_FOLLOWERS = {"replica.fetch.min.bytes": 1_000_000, "replica.fetch.wait.max.ms": 25}
-EXITS_WITHOUT_FLUSH = """
-import json, os, sys, time
-from confluent_kafka import Producer
-
-settings, topic, count = json.loads(sys.argv[1])
-producer = Producer(settings | {"linger.ms": 0, "batch.num.messages": 1})
-producer.produce(topic, "0")
-producer.flush()
-# The application runs for longer than the sidecar counts a hold of its first Metadata request.
-time.sleep(2)
-for number in range(1, count):
-    producer.produce(topic, str(number))
-producer.flush(0.2)
-os._exit(0)
-"""
 
 
 @pytest.fixture(scope="module")
@@ -57,9 +38,10 @@ def produce(settings, topic, size):
     assert producer.flush(PATIENCE_S) == 0
 
 
-@contextmanager
-def both_routes(kafka, tls, label):
-    """Yields a new topic for the direct route and one for a sidecar, each with its producer's settings."""
+@pytest.mark.parametrize("size", [10, 2000], ids=["broker has received all", "sidecar has a backlog"])
+@pytest.mark.parametrize("tls", ["none", "broker", "listener"])
+def test_few_duplicates(slow_kafka, tls, size):
+    kafka = slow_kafka
     client_tls = {"security.protocol": "SSL", "ssl.ca.location": str(kafka.authority.ca_file)}
     direct = {"bootstrap.servers": kafka.bootstrap}
     options = {}
@@ -69,42 +51,17 @@ def both_routes(kafka, tls, label):
     elif tls == "listener":
         options["listener"] = secured(kafka.authority.sign("listener"))
 
-    with SidecarProcess(direct["bootstrap.servers"], **options) as sidecar:
+    with SidecarProcess(direct["bootstrap.servers"], **options) as sidecar, ThreadPoolExecutor() as pool:
         through = {"bootstrap.servers": str(sidecar.bootstrap), **(client_tls if tls == "listener" else {})}
-        routes = {f"direct-{tls}-{label}": direct, f"sidecar-{tls}-{label}": through}
+        routes = {f"direct-{tls}-{size}": direct, f"sidecar-{tls}-{size}": through}
         for topic in routes:
             raw_topics.create(kafka.brokers[1], topic, [1, 2])
         kafka.wait_caught_up(effective=True)
-        yield routes
-
-
-@pytest.mark.parametrize("size", [10, 2000], ids=["broker has received all", "sidecar has a backlog"])
-@pytest.mark.parametrize("tls", ["none", "broker", "listener"])
-def test_few_duplicates(slow_kafka, tls, size):
-    with both_routes(slow_kafka, tls, size) as routes, ThreadPoolExecutor() as pool:
         list(pool.map(lambda topic: produce(routes[topic], topic, size), routes))
 
         # The abandoned requests reach the log late. No such record exists, so this reads until the logs stop growing.
-        logs = read_logs(slow_kafka, {topic: {RECORDS} for topic in routes}, quiet_s=1)
+        logs = read_logs(kafka, {topic: {RECORDS} for topic in routes}, quiet_s=1)
 
     assert all(set(log) == set(range(RECORDS)) for log in logs.values())
     duplicates = {topic: len(log) - RECORDS for topic, log in logs.items()}
     assert all(0 < count <= DUPLICATES_MAX for count in duplicates.values()), duplicates
-
-
-@pytest.mark.parametrize("tls", ["none", "broker", "listener"])
-def test_successor_writes_last(slow_kafka, tls):
-    """The broker would need 7 s for the backlog of the first producer."""
-    with both_routes(slow_kafka, tls, "exit") as routes:
-        for topic, settings in routes.items():
-            arguments = json.dumps([settings, topic, RECORDS])
-            subprocess.run([sys.executable, "-c", EXITS_WITHOUT_FLUSH, arguments], timeout=PATIENCE_S, check=True)
-            time.sleep(1)  # The time that a supervisor takes to restart the application.
-            successor = Producer(settings)
-            successor.produce(topic, str(RECORDS))
-            assert successor.flush(PATIENCE_S) == 0
-
-        # No such record exists, so this reads until the logs stop growing.
-        logs = read_logs(slow_kafka, {topic: {RECORDS + 1} for topic in routes}, quiet_s=1)
-
-    assert {topic: log[-1] for topic, log in logs.items()} == dict.fromkeys(routes, RECORDS)

@@ -484,9 +484,10 @@ class Upstream(asyncio.Protocol):
         self._client.update_reading()
 
     def data_received(self, data: bytes) -> None:
-        """Resets the connection at a response to abandoned requests, as the producer's own kernel would.
+        """Resets the connection at a response for a producer that has timed out, as the producer's own kernel would.
 
-        Each request that the broker still got here would be a duplicate, or could land behind newer records.
+        The producer repeats its unanswered requests on a new connection, so each request that the broker still got
+        here would be a duplicate.
 
         Until `_end`, the relay's method replaces this one.
         """

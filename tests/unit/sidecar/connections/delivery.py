@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from dataclasses import replace
 
 from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
@@ -27,7 +26,7 @@ class Scene:
     def __init__(self, broker):
         self.received, self.pause_s, self.reads = [], 0.0, asyncio.Event()
         self.reads.set()
-        self.sidecar = self.cluster = self.context = self.number = None
+        self.sidecar = self.context = self.number = None
         self.broker = broker
         broker.handlers[ApiKey.PRODUCE] = self._take
 
@@ -42,12 +41,12 @@ class Scene:
         await self.reads.wait()
         await asyncio.sleep(self.pause_s)
 
-    def connect(self, software=API_VERSIONS.client_software_name):
+    def connect(self):
         """Returns the socket of a client that has had its first response; blocks."""
         client = socket.create_connection(self.sidecar.nodes[1], PATIENCE_S)
         if self.context is not None:
             client = self.context.wrap_socket(client, server_hostname="127.0.0.1")
-        client.sendall(encode_request(replace(API_VERSIONS, client_software_name=software), 1))
+        client.sendall(encode_request(API_VERSIONS, 1))
         with client.makefile("rb") as responses:
             responses.read(int.from_bytes(responses.read(4)))
         return client
@@ -83,7 +82,6 @@ async def scene(folder, tls="", **sections):
         sections["cluster"] = to_cluster(authority)
     async with FakeCluster(1, tls=server) as cluster:
         at = Scene(cluster.brokers[1])
-        at.cluster = cluster
         at.context = trusting(authority) if tls == "listener" else None
         async with serving(str(at.broker.address), listener=at.context and secured(own), **sections) as at.sidecar:
             try:

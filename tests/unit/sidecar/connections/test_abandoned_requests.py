@@ -1,6 +1,6 @@
-"""A producer leaves with unanswered requests: its broker soon learns that, or gets them all.
+"""A producer leaves with unanswered requests: after a timeout its broker soon learns that, and otherwise gets them all.
 
-`tests/unit/sidecar/net/clients/test_departure.py` tests the times that tell the two apart.
+`tests/unit/sidecar/net/clients/test_departure.py` tests the time that tells the two apart.
 """
 
 import asyncio
@@ -12,11 +12,10 @@ import pytest
 
 from tests.support.waiting import until
 from tests.unit.sidecar.connections.delivery import produce, scene
-from tests.unit.sidecar.net.simulated_sidecar import CREATE, METADATA, NO_BARRIER, ORDERS
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES, frame
-from tidegate.sidecar.core.exchanges import departure
+from tidegate.sidecar.core.exchanges import lifecycle
 
 pytestmark = pytest.mark.ci
 
@@ -26,37 +25,13 @@ REQUESTS = 100
 @pytest.fixture
 def timed_out(monkeypatch):
     """A producer that leaves has waited long enough for a timeout."""
-    monkeypatch.setattr(departure, "TIMED_OUT_MS", 0)
+    monkeypatch.setattr(lifecycle, "TIMED_OUT_MS", 0)
 
 
 @pytest.fixture
 def quick_exit(monkeypatch):
     """A producer leaves too soon for a timeout, however slow the machine is."""
-    monkeypatch.setattr(departure, "TIMED_OUT_MS", math.inf)
-
-
-@pytest.fixture
-def lasting_holds(monkeypatch):
-    """A hold counts for the rest of the test, however slow the machine is."""
-    monkeypatch.setattr(departure, "HOLD_FACTOR", 1e12)
-    monkeypatch.setattr(departure, "HOLDS_COUNT_MS_MAX", math.inf)
-
-
-async def hold_a_read(at):
-    """Has the sidecar hold a Metadata request of another connection; needs `NO_BARRIER`."""
-
-    def create(_ask):
-        at.cluster.commit(seen_by=())
-        return ORDERS
-
-    at.broker.handlers[ApiKey.CREATE_TOPICS] = create
-    with await asyncio.to_thread(at.connect) as admin:
-        await asyncio.to_thread(admin.sendall, CREATE)
-        assert await asyncio.to_thread(admin.recv, 4096)
-        await asyncio.to_thread(admin.sendall, METADATA)
-        await until(lambda: at.sidecar.app.driver.core.gate.purgatory.held)
-        at.cluster.commit()
-        assert await asyncio.to_thread(admin.recv, 4096)
+    monkeypatch.setattr(lifecycle, "TIMED_OUT_MS", math.inf)
 
 
 def acknowledged(size):
@@ -86,10 +61,10 @@ def respond_slowly(at, api_key=ApiKey.PRODUCE):
     return taken
 
 
-async def leave(at, requests, *, after_flush=False, software="raw-client"):
+async def leave(at, requests, *, after_flush=False):
     """A client closes once the sidecar has read `requests`, before any response to these requests."""
     driver = at.sidecar.app.driver
-    with await asyncio.to_thread(at.connect, software) as client:
+    with await asyncio.to_thread(at.connect) as client:
         if after_flush:
             await asyncio.to_thread(client.sendall, acknowledged(10))
             assert await asyncio.to_thread(client.recv, 4096)
@@ -122,33 +97,16 @@ async def test_response_does_not_discard_acks_zero(tmp_path, timed_out, tls):
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
 @pytest.mark.parametrize("size", [10, 15_000], ids=["broker has received all", "sidecar has a backlog"])
-async def test_exit_after_a_hold_is_delivered(tmp_path, quick_exit, lasting_holds, tls, size):
-    async with scene(tmp_path, tls, consistency=NO_BARRIER) as at:
-        await hold_a_read(at)
+async def test_quick_exit_is_delivered(tmp_path, quick_exit, tls, size):
+    async with scene(tmp_path, tls) as at:
         taken = respond_slowly(at)
-        await leave(at, acknowledged(size) * REQUESTS, software="librdkafka")
+        await leave(at, acknowledged(size) * REQUESTS)
         assert len(taken) == REQUESTS
 
 
-@pytest.mark.parametrize("tls", ["", "broker", "listener"])
-@pytest.mark.parametrize("size", [10, 15_000], ids=["broker has received all", "sidecar has a backlog"])
-async def test_exit_without_a_hold_is_discarded(tmp_path, quick_exit, tls, size):
-    async with scene(tmp_path, tls) as at:
-        taken = respond_slowly(at)
-        await leave(at, acknowledged(size) * REQUESTS, software="librdkafka")
-        assert 0 < len(taken) < REQUESTS / 2
-
-
-async def test_half_close_behind_tls_is_delivered(tmp_path, quick_exit):
-    assert await leave_above_limit(tmp_path, "listener") == REQUESTS
-
-
-async def leave_above_limit(folder, tls, *, after_hold=False):
+async def leave_above_limit(folder, tls):
     """Returns how many requests the broker takes of a producer that leaves with more than may be in flight."""
-    limits = {"in_flight_per_connection": 20, "drain_timeout_ms": 0}
-    async with scene(folder, tls, limits=limits, consistency=NO_BARRIER) as at:
-        if after_hold:
-            await hold_a_read(at)
+    async with scene(folder, tls, limits={"in_flight_per_connection": 20, "drain_timeout_ms": 0}) as at:
         taken = respond_slowly(at)
         with await asyncio.to_thread(at.connect) as client:
             # The event loop is blocked meanwhile, and reads the requests together with the close of TLS.
@@ -167,8 +125,8 @@ async def test_requests_above_limit_are_discarded(tmp_path, timed_out, tls):
 
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
-async def test_exit_above_limit_is_delivered(tmp_path, quick_exit, lasting_holds, tls):
-    assert await leave_above_limit(tmp_path, tls, after_hold=True) == REQUESTS
+async def test_quick_exit_above_limit_is_delivered(tmp_path, quick_exit, tls):
+    assert await leave_above_limit(tmp_path, tls) == REQUESTS
 
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])

@@ -59,23 +59,11 @@ async def test_others_see_their_connection_close() -> None:
     [
         (3, {"client_software_name": "kgo", "client_software_version": "1"}, Software.FRANZ_GO),
         (3, {"client_software_name": "sarama", "client_software_version": "1"}, Software.SARAMA),
-        (3, {"client_software_name": "librdkafka", "client_software_version": "1"}, Software.LIBRDKAFKA),
-        (3, {"client_software_name": "confluent-kafka-go", "client_software_version": "1"}, Software.LIBRDKAFKA),
-        (3, {"client_software_name": "confluent-kafka-python", "client_software_version": "1"}, Software.LIBRDKAFKA),
         (3, {"client_software_name": "not-kgo", "client_software_version": "1"}, Software.OTHER),
         (3, None, Software.OTHER),
         (2, {}, Software.UNNAMED),
     ],
-    ids=[
-        "franz-go",
-        "sarama",
-        "librdkafka",
-        "confluent Go",
-        "confluent Python",
-        "another",
-        "cut off",
-        "before KIP-511",
-    ],
+    ids=["franz-go", "sarama", "another", "cut off", "before KIP-511"],
 )
 def test_the_name_is_read(version: int, body: dict[str, str] | None, found: Software) -> None:
     header = RequestHeader(api_key=ApiKey.API_VERSIONS, api_version=version, correlation_id=1, client_id="app")
