@@ -60,14 +60,14 @@ class ReadCounts:
         return median(self._latencies_ms) if self._latencies_ms else None
 
     @property
-    def stale_percent(self) -> float:
-        """The percentage of stale reads."""
-        return 100 * self.stale / self.reads if self.reads else 0.0
+    def stale_percent(self) -> float | None:
+        """The percentage of stale reads; None before the first read."""
+        return 100 * self.stale / self.reads if self.reads else None
 
     @property
-    def refused_percent(self) -> float:
-        """The percentage of refused uses."""
-        return 100 * self.refused / self.uses if self.uses else 0.0
+    def refused_percent(self) -> float | None:
+        """The percentage of refused uses; None before the first use."""
+        return 100 * self.refused / self.uses if self.uses else None
 
 
 @final

@@ -93,12 +93,16 @@ def reads(results: Results) -> Table:
             name,
             str(counts.reads),
             Text(str(counts.stale), style="bold red" if counts.stale else "bold green"),
-            f"{counts.stale_percent:.1f} %",
-            Text(f"{counts.refused_percent:.1f} %", style="bold red" if counts.refused else "bold green"),
+            _percentage(counts.stale_percent),
+            Text(_percentage(counts.refused_percent), style="bold red" if counts.refused else "bold green"),
             *("-" if p50 is None else f"{p50:.1f}" for p50 in (counts.read_ms_p50, counts.write_ms_p50)),
             str(counts.failed),
         )
     return table
+
+
+def _percentage(percent: float | None) -> str:
+    return "-" if percent is None else f"{percent:.1f} %"
 
 
 def _paths(results: Results) -> dict[str, ReadCounts]:

@@ -67,20 +67,17 @@ def test_json_results(snapshot: Snapshot) -> None:
     }
 
 
-def test_no_median_before_the_first_read(snapshot: Snapshot) -> None:
+def test_no_figures_before_the_first_read(snapshot: Snapshot) -> None:
     nothing = replace(snapshot.results, direct=ReadCounts(), sidecar=ReadCounts(), routing=ReadCounts())
     assert nothing.document()["read_ms_p50"] == {"direct": None, "sidecar": None, "routing": None}
-    assert row(rendered(replace(snapshot, results=nothing)), "direct") == [
-        "0",
-        "0",
-        "0.0",
-        "%",
-        "0.0",
-        "%",
-        "-",
-        "-",
-        "0",
-    ]
+    assert row(rendered(replace(snapshot, results=nothing)), "direct") == ["0", "0", "-", "-", "-", "-", "0"]
+
+
+def test_no_share_of_refusals_before_the_first_use(snapshot: Snapshot) -> None:
+    only_read = ReadCounts()
+    only_read.count(ReadResult.FRESH, 1.0)
+    results = replace(snapshot.results, direct=only_read)
+    assert row(rendered(replace(snapshot, results=results)), "direct") == ["1", "0", "0.0", "%", "-", "1.0", "-", "0"]
 
 
 def test_median_latency() -> None:
