@@ -16,6 +16,33 @@ timeouts of other clients. So an attempt also lists the attempts of earlier gene
 
 A refused request has changed nothing. If the broker still waits for the response, it repeats the request with a new
 attempt. Nothing is stored, because a controller refuses all attempts from before its own epoch.
+
+On the wire, Envelope (a forwarded write), BrokerRegistration and BrokerHeartbeat carry their attempt in the request
+header, as the tagged field `ATTEMPT_TAG`:
+
+    leader_epoch          int32    the epoch of the leader that the request is sent to
+    registration_offset   int64    the broker epoch; while the broker registers, the last committed offset that it knows
+    generation            int64    rises whenever the broker gives a request up, and starts at 0 with each new offset
+    id                    int64    unique among the attempts of the broker's process
+    awaited               a uint8 count, and as many int64: the ids of at most `AWAITED_MAX` attempts from earlier
+                          generations that the broker has not given up
+
+The controller responds with NOT_CONTROLLER if the epoch is not its own, or if it has seen a higher pair of offset and
+generation from that broker id. A new registration counts as the pair of its broker epoch and 0. A request is still
+processed if the attempt with the highest pair has the same offset, and lists the request as awaited.
+
+What a late copy can still do:
+
+    a forwarded write       nothing after its repetition, or after any later write or heartbeat of that broker
+    a registration          nothing after its repetition, or after the registration of another process
+    a heartbeat             nothing after a later attempt, such as the heartbeat that announces a shutdown. The last
+                            heartbeat of a crashed broker can unfence that broker for one more session
+    a shutdown heartbeat    fences the broker that has stopped, but never the broker's next process
+    a quorum's request      nothing in a later epoch. Within its epoch, the quorum tolerates delays and duplicates
+                            (tests/simulation/quorum/README.md)
+
+Nodes of 0.9.0 and older neither send nor read the field. They work with newer nodes, but late copies are refused only
+if both the broker and the controller are newer. A write that a tool sends straight to a controller has no field either.
 """
 
 import struct
