@@ -4,15 +4,13 @@ From top to bottom, each importing only what is below it: `sidecar` takes the ev
 holds the read; `messages` reads and rewrites requests and responses; `exchanges` keeps the order of a connection;
 `sessions` knows what clients have seen; `cluster` knows the brokers. Beside `routing`, `audit` says what clients did.
 
-Terms:
+The users' glossary (docs/guarantee.md, "Terms") defines head, position, probe, live, late, overloaded, given up,
+visible, effective, session, running client and gated read. The core adds these terms:
 
-    head             the last committed offset of the metadata log
-    position         the offset of a broker's metadata image. The broker *shows* all records up to that offset
-    applied          in force at a broker (ACLs enforced, logs created), which comes after shown; also *effective*
-    probe            the sidecar's own request for the head or for a position; a *view* has the latest results
+    shows, applied   a broker *shows* the records that are visible there, and has *applied* those that are effective
+    view             the latest results of the probes
     incarnation      a number that changes whenever a broker may have restarted
     event            one input to the core, handled in one *turn*; "the event of X" is its sequence number (`Seq`)
-    session          the clients that see each other's writes and reads; by default all clients of the sidecar
     token            an offset that a client passes in, in a request header (KIP-1243's ConsistencyState) or by HTTP
     bound            the offsets that a broker must have reached to answer a read, or to prove a write
     promise          a part of a bound whose offset is still unknown, until a later probe *resolves* the promise: a
@@ -23,8 +21,6 @@ Terms:
     driver, relay    the I/O code around the core; the relay forwards *plain* requests, which are never rerouted
     name             a topic, group, transactional id or user in a request
     use              a request whose result depends on the metadata of its names, such as a login, commit or produce
-    running client   a connection that has sent a request that only producers and consumers send
     refresh          a running client's Metadata request for topics that the client has asked for before
     stall            produce or fetch waits behind a read or a held response; limited by ``stall_limit_ms``
-    given up         a broker that writes and uses no longer wait for, because the broker was down or too late
 """
