@@ -6,6 +6,8 @@ found this broker without it. So no gap between probes, slow network or pause of
 Gaps can only make it look prompt. Therefore there is a sample only if the broker was probed again soon, and a small
 one only if the change is known to be fresh: it was just written, or two brokers have just been seen without it.
 
+The reported delay is the median over the last three half-minutes that have samples, within the last 15 minutes.
+
 Knows neither the head nor why a broker is probed, and does not look at other brokers when a position arrives.
 """
 

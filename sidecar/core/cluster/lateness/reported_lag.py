@@ -6,6 +6,9 @@ its commit, so the typical delay is a lower bound of the lag too, and a steadier
 
 The typical delay is a median over minutes, and outlasts a recovery. Therefore the delay counts only while the latest
 observations allow it. Routing uses the measured lag alone.
+
+For example, take a simulated broker that is always 700 ms late. An idle sidecar reports a delay of 250 to 500 ms, and a
+lag of 250 to 800 ms. With a write every five seconds, it reports a delay of about 690 ms, and a lag of 690 to 750 ms.
 """
 
 from typing import Final
