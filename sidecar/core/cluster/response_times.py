@@ -7,6 +7,8 @@ purpose, and a read may just be large. A slow read is therefore only a reason to
     overload begins       with the second slow probe in a row, or when a probe is overdue by `OVERDUE_MS` more
     overload ends         with a quick probe, but no sooner than `HOLD_DOWN_MS` after repeated slow probes
 
+While its clients read, an overloaded broker is probed every `ROUND_INTERVAL_MS`, so that its recovery is noticed.
+
 The limit is relative, so no broker is overloaded in a cluster that is far away or equally busy everywhere. This module
 knows nothing of positions or sessions.
 """
