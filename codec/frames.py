@@ -7,7 +7,7 @@ plaintext port, a TLS alert, an HTTP client.
 
 import struct
 from collections.abc import Iterator
-from typing import Final, Literal, final
+from typing import Any, Final, Literal, final
 
 from tidegate.codec.errors import CodecError
 
@@ -15,6 +15,7 @@ SIZE_BYTES: Final = 4
 _SIZE: Final = struct.Struct(">i")
 _PREFIX_BYTES: Final = 16
 _PIECE_BYTES: Final = 262_144
+_UNCOPIED_BYTES_MIN: Final = 16_384
 
 PrefixCause = Literal["tls_hello", "tls_alert", "http"]
 
@@ -45,14 +46,17 @@ def frame(payload: bytes) -> bytes:
         raise CodecError(0, "frame.size", f"a payload of {len(payload)} bytes does not fit in a frame") from None
 
 
-def add_piece(pieces: list[bytearray], data: bytes) -> None:
+def add_piece(pieces: list[Any], data: bytes) -> None:
     """Append data of an incomplete long frame to `pieces`, which are joined when the frame is complete.
 
     A single buffer would be copied as a whole every now and then as it grows, and a list of tiny chunks would take
-    forty times their size.
+    forty times their size. So only short chunks are copied together.
     """
-    if pieces and len(pieces[-1]) < _PIECE_BYTES:
-        pieces[-1] += data
+    if len(data) >= _UNCOPIED_BYTES_MIN:
+        # Copies only if the caller has passed a buffer that it may use again.
+        pieces.append(bytes(data))
+    elif pieces and isinstance(last := pieces[-1], bytearray) and len(last) < _PIECE_BYTES:
+        last.extend(data)
     else:
         pieces.append(bytearray(data))
 
@@ -91,7 +95,7 @@ class FrameReader:
         """Accept payloads of 0 to `frame_bytes_max` bytes, their size not counted."""
         self._frame_bytes_max = frame_bytes_max
         self._buffer = bytearray()
-        self._more: list[bytearray] = []
+        self._more: list[bytes | bytearray] = []
         self._lacking = 0
         self._failed: CodecError | None = None
 
@@ -136,12 +140,29 @@ class FrameReader:
             self._more.clear()
         return self._buffer
 
+    def _has_one_frame(self) -> bool:
+        """Whether the pieces complete the frame that has begun, and nothing follows: the usual end of a long frame."""
+        if len(self._buffer) < SIZE_BYTES:
+            return False
+        (size,) = _SIZE.unpack_from(self._buffer)
+        return bool(size <= self._frame_bytes_max and SIZE_BYTES + size == self.buffered_bytes)
+
+    def _take_payload(self) -> bytes:
+        """Joins the pieces of the only frame, with one copy instead of two."""
+        payload = b"".join((memoryview(self._buffer)[SIZE_BYTES:], *self._more))
+        self._buffer = bytearray()
+        self._more.clear()
+        return payload
+
     def _frames(self) -> Iterator[bytes]:
         if self._lacking > 0:
             return
         while True:
             if self._failed is not None:
                 raise self._failed
+            if self._more and self._has_one_frame():
+                yield self._take_payload()
+                continue
             buffer = self._whole_buffer()
             if len(buffer) < SIZE_BYTES:
                 return

@@ -1,6 +1,7 @@
 """Splitting a stream into frames, and recognising other protocols."""
 
 import struct
+from itertools import pairwise
 
 import pytest
 
@@ -128,11 +129,21 @@ def test_limit_can_change_between_frames() -> None:
         list(reader.feed(frame(b"largest")))
 
 
+@pytest.mark.parametrize("after", [b"", b"\0", frame(b"next")])
+def test_long_and_short_chunks_make_one_frame(after):
+    payload = bytes(range(256)) * 400
+    reader, stream, payloads = FrameReader(len(payload)), frame(payload) + after, []
+    for start, end in pairwise((0, 2, 10, 30_000, 30_001, 30_005, 80_000, len(stream))):
+        payloads += reader.feed(stream[start:end])
+    assert payloads == ([payload, b"next"] if len(after) > 1 else [payload])
+    assert reader.buffered_bytes == len(after) % len(frame(b"next"))
+
+
 def test_long_frame_is_buffered_in_pieces() -> None:
     """Growing a single buffer to megabytes blocks the event loop for milliseconds."""
-    pieces: list[bytearray] = []
-    for _ in range(40):
-        add_piece(pieces, bytes(100_000))
+    pieces = []
+    for _ in range(400):
+        add_piece(pieces, bytes(10_000))
     assert max(map(len, pieces)) < 400_000
     for _ in range(1000):
         add_piece(pieces, b"x")
