@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 INSTALL := $(BIN)/pip install -q --disable-pip-version-check --no-compile
-DECLARATIONS := $(wildcard codec/*.pxd sidecar/core/cluster/*.pxd sidecar/net/*.pxd)
+DECLARATIONS := $(wildcard codec/*.pxd sidecar/core/cluster/*.pxd sidecar/core/cluster/checks/*.pxd sidecar/net/*.pxd)
 BUILT_FROM := pyproject.toml $(wildcard setup.py) $(DECLARATIONS) $(DECLARATIONS:.pxd=.py)
 # Real Kafka leaves its jars here: one download for all runs.
 export TIDEGATE_KAFKA_DIR ?= $(CURDIR)/.kafka

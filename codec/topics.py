@@ -4,18 +4,23 @@ A client may request ten thousand topics; the response has five megabytes and ta
 only skip from topic to topic, and pause regularly (`codec.pausing`).
 
 While librdkafka begins to use topics, each of its requests names all that it has no leaders for yet. So hundreds of
-requests and responses list nearly the same topics, and each topic is decoded only the first time.
+requests list nearly the same topics, and each topic is decoded only the first time.
 """
 
 import struct
-from collections.abc import Callable, Iterator, Set
-from typing import Any, Final, NamedTuple, final
+from collections.abc import Iterator, Set
+from functools import cache, partial
+from typing import Final
 from zlib import crc32
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.fields import FieldCodec, fields_of, response_fields
+from tidegate.codec.layout import SIZE
 from tidegate.codec.pausing import Pace, Pausing
 from tidegate.codec.registry import request_table
+from tidegate.codec.schema import Array, Scalar
+from tidegate.codec.skipping import skip
+from tidegate.codec.topic_cursor import TopicCursor, TopicLayout
 
 NO_LEADER: Final = b"\xff\xff\xff\xff"
 _INDEX_AT, _LEADER_AT = 2, 6
@@ -23,34 +28,55 @@ _INDEX_AT, _LEADER_AT = 2, 6
 _CHECKSUM_BYTES: Final = 262_144
 """How much is summed between two pauses."""
 _KEY_BYTES_MAX: Final = 160
-"""How much of a topic identifies it in the cache: enough for the fields before its partitions, with a long name."""
+"""A longer topic of a request is not cached."""
 _DECODED_MAX: Final = 2048
-"""The most topics of a message that are cached. There is room for those of a request and of its response: 2 MB."""
+"""The most topics of a request that are cached. There is room for those of two requests: 2 MB."""
 
-_DecodeTopic = Callable[[FieldCodec, bytes, int], tuple[tuple[Any, ...], int]]
-_decoded: Final[dict[tuple[FieldCodec, bytes], tuple[Any, ...]]] = {}
-
-
-@final
-class ListedTopic(NamedTuple):
-    """A topic in a Metadata response, which begins at `offset`; a name or an id that it lacks is empty."""
-
-    offset: int
-    error_code: int
-    name: str
-    topic_id: bytes
-    partition_count: int
+_decoded: Final[dict[tuple[FieldCodec, bytes], tuple[str | None, bytes]]] = {}
 
 
-def listed_topics(payload: bytes, api_version: int, body_offset: int) -> Iterator[ListedTopic]:
-    """The topics of a Metadata response. The caller has to pause.
+def topic_cursor(payload: bytes, api_version: int, body_offset: int) -> TopicCursor:
+    """A cursor before the first topic of a Metadata response. The caller has to pause.
 
     Raises:
-        CodecError: While iterating: the response is malformed, or the version is unknown.
+        CodecError: The response is malformed before its topics, or the version is unknown.
     """
-    for start, _, fields in _decode_topics(_topics(api_version), payload, body_offset, _decode_listed):
-        # The constructor of a named tuple is interpreted, and would take longer than the rest.
-        yield tuple.__new__(ListedTopic, (start, *fields))
+    topics = _topics(api_version)
+    count, offset = topics.read_count(payload, topics.offset(payload, body_offset))
+    return TopicCursor(_layout(api_version), payload, offset, count)
+
+
+@cache
+def _layout(api_version: int) -> TopicLayout:
+    topics = _topics(api_version)
+    topic = topics.element
+    partition = topic["partitions"].element
+
+    def size(*fields: FieldCodec | None) -> int:
+        types = (each.field.type for each in fields if each is not None)
+        return sum(SIZE[of] for of in types if isinstance(of, Scalar))
+
+    return TopicLayout(
+        is_flexible=topic.flexible,
+        id_bytes=size(topic.get("topic_id")),
+        flag_bytes=size(topic.get("is_internal")),
+        partition_bytes=size(*partition.values()),
+        replica_lists=sum(isinstance(each.field.type, Array) for each in partition.values()),
+        tail_bytes=size(topic.get("topic_authorized_operations")),
+        decode=partial(_decode_listed, topics),
+    )
+
+
+def _decode_listed(topics: FieldCodec, payload: bytes, start: int) -> tuple[int, str, bytes, int, int]:
+    end = skip(payload, start, topics.element.program, set(), topics.path)
+    found = {}
+    offset = start
+    for name, field in topics.element.items():
+        if name == "partitions":
+            break
+        found[name], offset = field.decode(payload, offset)
+    count, _ = field.read_count(payload, offset)
+    return found["error_code"], found["name"] or "", found.get("topic_id", b""), count, end
 
 
 def requested_topics(payload: bytes, api_version: int, body_offset: int) -> Iterator[tuple[int, str | None, bytes]]:
@@ -60,48 +86,24 @@ def requested_topics(payload: bytes, api_version: int, body_offset: int) -> Iter
         CodecError: While iterating: the request is malformed, or the version is unknown.
     """
     topics = fields_of(request_table(ApiKey.METADATA), api_version)["topics"]
-    for _, end, (name, topic_id) in _decode_topics(topics, payload, body_offset, _decode_requested):
-        yield end, name, topic_id
-
-
-def _decode_topics(
-    topics: FieldCodec, payload: bytes, body_offset: int, decode: _DecodeTopic
-) -> Iterator[tuple[int, int, tuple[Any, ...]]]:
-    """Where each topic starts and ends, and its decoded fields; those of recent topics come from a cache."""
     count, _ = topics.read_count(payload, topics.offset(payload, body_offset))
     for start, end in topics.spans(payload, body_offset):
-        key_end = min(end, start + _KEY_BYTES_MAX)
-        key = topics, payload[start:key_end]
+        key = topics, payload[start : min(end, start + _KEY_BYTES_MAX)]
         fields = _decoded.get(key)
         if fields is None:
-            fields, decoded_end = decode(topics, payload, start)
-            # A message with more topics than the cache holds would only evict its own.
-            if decoded_end <= key_end and count <= _DECODED_MAX:
+            topic, _ = topics.decode_element(payload, start)
+            fields = topic["name"], topic.get("topic_id", b"")
+            # A request with more topics than the cache holds would only evict its own.
+            if end - start <= _KEY_BYTES_MAX and count <= _DECODED_MAX:
                 if len(_decoded) >= 2 * _DECODED_MAX:
                     _decoded.clear()
                 _decoded[key] = fields
-        yield start, end, fields
+        yield end, *fields
 
 
-def _decode_listed(topics: FieldCodec, payload: bytes, offset: int) -> tuple[tuple[Any, ...], int]:
-    found = {}
-    for name, field in topics.element.items():
-        if name == "partitions":
-            break
-        found[name], offset = field.decode(payload, offset)
-    count, offset = field.read_count(payload, offset)
-    return (found["error_code"], found["name"] or "", found.get("topic_id", b""), count), offset
-
-
-def _decode_requested(topics: FieldCodec, payload: bytes, offset: int) -> tuple[tuple[Any, ...], int]:
-    topic, offset = topics.decode_element(payload, offset)
-    return (topic["name"], topic.get("topic_id", b"")), offset
-
-
-def leaders_of(payload: bytes, api_version: int, topic: ListedTopic) -> Iterator[tuple[int, int, int]]:
-    """For each partition of a topic its index, its leader, and the offset of its end."""
-    topics = _topics(api_version)
-    for start, end in topics.element["partitions"].spans(payload, topic.offset):
+def leaders_of(payload: bytes, api_version: int, topic_offset: int) -> Iterator[tuple[int, int, int]]:
+    """For each partition of the topic at this offset its index, its leader, and the offset of its end."""
+    for start, end in _topics(api_version).element["partitions"].spans(payload, topic_offset):
         index, leader_id = struct.unpack_from(">ii", payload, start + _INDEX_AT)
         yield index, leader_id, end
 

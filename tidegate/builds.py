@@ -1,4 +1,4 @@
-"""One source, two builds: imports the relay and what it calls compiled if they were, and as Python otherwise.
+"""One source, two builds: imports the relay and the search of listings compiled if they were, else as Python.
 
 The name of a binary has the digest of all the sources that are compiled, so Python does not find it by itself, and an
 edited source runs as it is until it is compiled again. ``setup.py`` runs this file too, so it imports nothing of ours.
@@ -17,6 +17,8 @@ from typing import Final
 
 MODULES: Final = (
     "tidegate.codec.skipper",
+    "tidegate.codec.topic_cursor",
+    "tidegate.sidecar.core.cluster.checks.topic_matching",
     "tidegate.sidecar.core.cluster.load",
     "tidegate.sidecar.net.traffic",
     "tidegate.sidecar.net.side",

@@ -11,7 +11,8 @@ from tests.simulation.requests import note_of
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
 from tidegate.codec.api_keys import ApiKey
-from tidegate.sidecar.core.cluster.checks.known_topics import KnownTopic, LedPartitions, NewTopics
+from tidegate.sidecar.core.cluster.checks.known_topics import LedPartitions, NewTopics
+from tidegate.sidecar.core.cluster.checks.topic_matching import KnownTopic
 from tidegate.sidecar.core.exchanges.actions import Released
 from tidegate.sidecar.core.exchanges.events import ResponseReceived
 from tidegate.sidecar.core.routing.writes.leader_waits import LeaderWait

@@ -20,7 +20,7 @@ from tidegate.codec.skipping import skip_with_pauses
 from tidegate.codec.software import Software
 from tidegate.codec.splice import replace_brokers, replace_coordinators
 from tidegate.codec.timeouts import ClusterFacts, needs_request_body, timeout_response
-from tidegate.codec.topics import any_has_error, listed_topics, without_leaders
+from tidegate.codec.topics import any_has_error, topic_cursor, without_leaders
 from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
 from tidegate.sidecar.core.cluster.checks.known_topics import NAME_CHARS_MAX, NOT_THERE_YET, NewTopics
 from tidegate.sidecar.core.cluster.events import Address
@@ -197,9 +197,10 @@ def topic_errors(payload: bytes, api_version: int) -> Pausing[dict[str, int]]:
     """
     start = response_body_offset(payload, ApiKey.METADATA, api_version)
     errors, pace = dict[str, int](), Pace(start)
-    for topic in listed_topics(payload, api_version, start):
-        if topic.error_code and len(topic.name) <= NAME_CHARS_MAX:
-            errors[topic.name] = topic.error_code
+    topic = topic_cursor(payload, api_version, start)
+    while topic.advance():
+        if topic.error_code and len(name := topic.name()) <= NAME_CHARS_MAX:
+            errors[name] = topic.error_code
             if len(errors) == TOPIC_ERRORS_MAX:
                 break
         if pace.is_due(topic.offset):

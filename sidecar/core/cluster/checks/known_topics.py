@@ -2,22 +2,35 @@
 
 Whether a leader serves a topic is a fact of the cluster, so all sessions share one table. To forget a topic is safe:
 its leaders are asked again. `sidecar.core.routing.writes.leader_waits` holds the responses that have new topics.
+
+On a large cluster no two listings are equal, but nearly all their topics are known. `topic_matching` passes over these
+about as fast as a checksum would, so the rest of the work depends only on what has changed.
 """
 
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
+from zlib import crc32
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import response_body_offset
-from tidegate.codec.pausing import Pace, Pausing
-from tidegate.codec.topics import ListedTopic, checksum_of_topics, leaders_of, listed_topics
+from tidegate.codec.pausing import PAUSE_BYTES, Pace, Pausing
+from tidegate.codec.skipper import COMPILED
+from tidegate.codec.topic_cursor import TopicCursor
+from tidegate.codec.topics import checksum_of_topics, leaders_of, topic_cursor
+from tidegate.sidecar.core.cluster.checks.topic_matching import KnownTopic, advance_to_unknown
 from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult, Describe
 from tidegate.sidecar.core.cluster.ids import NodeId
 
 TOPICS_MAX: Final = 100_000
+_EVICTED_SHARE: Final = 16
+"""A full table frees one in so many places, because finding the topics to evict takes a pass over all."""
+_KNOWN_PAUSE_BYTES: Final = PAUSE_BYTES * (32 if COMPILED else 4)
+"""So many bytes of known topics are passed over between two pauses."""
+_SUMMED_BYTES_MAX: Final = 262_144
+"""Compiled, a longer response gets no checksum: it seldom repeats, and to search it takes no longer than to sum it."""
 DELETED_MAX: Final = 256
 """So many deleted topics stay known: late brokers still list them, and they may be created again."""
 _MISSING_MAX: Final = 1024
@@ -31,13 +44,6 @@ _LATEST: Final = -1
 _ASKED_BYTES_MAX: Final = 12_000
 """The size of a ListOffsets response up to which a leader is asked: all clients wait while it is decoded."""
 _PARTITION_BYTES: Final = 32
-
-
-class KnownTopic(NamedTuple):
-    """What tells a topic from an earlier one of its name; ``topic_id`` is empty below Metadata v10."""
-
-    topic_id: bytes
-    partition_count: int
 
 
 @dataclass(slots=True)
@@ -93,7 +99,7 @@ class NewTopics:
     """The topics of a response that are not known.
 
     Attributes:
-        checksum: the same for responses that list the same topics.
+        checksum: the same for responses with the same new topics and leaders, unless a topic came or went in between.
         topics, leaders: without the ``awaited`` topics.
         untracked: the topics that were missing, and that no client of this sidecar has created with CreateTopics.
         awaited: the topics whose leaders are waited for already, each with the checksum of that earlier response.
@@ -122,6 +128,7 @@ class KnownTopics:
         self._tracked: set[str] = set()
         self._deleted_ms: dict[str, float] = {}
         self._known_lists: set[int] = set()
+        self._searches = 0
         self._deleted: deque[tuple[str, KnownTopic]] = deque()
 
     def __contains__(self, name: str) -> bool:
@@ -138,40 +145,59 @@ class KnownTopics:
             codec.CodecError: the response is malformed.
         """
         start = response_body_offset(payload, ApiKey.METADATA, api_version)
+        if COMPILED and len(payload) > _SUMMED_BYTES_MAX:
+            return (yield from self._search(payload, api_version, start))
         checksum = yield from checksum_of_topics(payload, api_version, start)
         if checksum in self._known_lists:
             return None
-        new, pace, revision = NewTopics(checksum, {}, {}), Pace(start), self.revision
-        for topic in listed_topics(payload, api_version, start):
-            if pace.is_due(topic.offset):
-                yield
-            if len(topic.name) > NAME_CHARS_MAX:
-                continue
-            if topic.error_code in NOT_THERE_YET:
-                self._note_missing(topic.name)
-            elif topic.partition_count <= 0 or _includes(self._topics.get(topic.name), topic):
-                continue
-            elif (earlier := self._awaited.get(topic.name)) and _includes(earlier.topics[topic.name], topic):
-                new.awaited[topic.name] = earlier.checksum
-            elif len(new.topics) < TOPICS_MAX:
-                new.topics[topic.name] = KnownTopic(topic.topic_id, topic.partition_count)
-                appeared = self._has_appeared(topic)
-                if topic.name in self._missing and topic.name not in self._tracked:
-                    new.untracked.append(topic.name)
-                for index, leader_id, end in leaders_of(payload, api_version, topic):
-                    if (led := new.leaders.get(NodeId(leader_id))) is None:
-                        led = new.leaders[NodeId(leader_id)] = LedPartitions()
-                    led.add(topic.name, index)
-                    led.appeared |= appeared
-                    if pace.is_due(end):
-                        yield
-        if new.topics or new.awaited:
-            return new
-        if len(self._known_lists) >= _LISTS_MAX:
-            self._known_lists.clear()
-        if self.revision == revision:
+        revision = self.revision
+        new = yield from self._search(payload, api_version, start)
+        if new is None and self.revision == revision:
+            if len(self._known_lists) >= _LISTS_MAX:
+                self._known_lists.clear()
             self._known_lists.add(checksum)
-        return None
+        return new
+
+    def _search(self, payload: bytes, api_version: int, start: int) -> Pausing[NewTopics | None]:
+        self._searches += 1
+        search = self._searches
+        found = _Found(payload, api_version)
+        topic = topic_cursor(payload, api_version, start)
+        pause_at = topic.end + _KNOWN_PAUSE_BYTES
+        while topic.left:
+            if not advance_to_unknown(topic, self._topics, search, pause_at):
+                if topic.left:
+                    yield
+                pause_at = topic.end + _KNOWN_PAUSE_BYTES
+                continue
+            name = topic.name()
+            if self._classify(name, topic, found):
+                new = found.topics[name] = KnownTopic(topic.topic_id(), topic.partition_count, search)
+                if name in self._missing and name not in self._tracked:
+                    found.untracked.append(name)
+                yield from found.add_leaders(name, topic, appeared=self._has_appeared(name, new))
+            if found.is_pause_due(topic):
+                yield
+                pause_at = topic.end + _KNOWN_PAUSE_BYTES
+        if not (found.topics or found.awaited):
+            return None
+        # After a topic was missing, the same bytes may stand for another topic, which needs a wait of its own.
+        checksum = crc32(self.revision.to_bytes(8), found.checksum)
+        return NewTopics(checksum, found.topics, found.leaders, found.untracked, found.awaited)
+
+    def _classify(self, name: str, topic: TopicCursor, found: "_Found") -> bool:
+        """Returns whether a topic is new; notes it if it is missing or awaited instead."""
+        if len(name) > NAME_CHARS_MAX:
+            return False
+        if topic.error_code in NOT_THERE_YET:
+            self._note_missing(name)
+            return False
+        if topic.partition_count <= 0 or (name in self._topics and self._topics[name].includes(topic)):
+            return False
+        if (earlier := self._awaited.get(name)) and earlier.topics[name].includes(topic):
+            found.awaited[name] = earlier.checksum
+            return False
+        return len(found.topics) < TOPICS_MAX
 
     def wait_begun(self, new: NewTopics) -> None:
         """Lets later responses with these topics share the wait, so that their partitions are not read again."""
@@ -185,18 +211,23 @@ class KnownTopics:
 
     def add(self, new: NewTopics) -> None:
         """No response waits for the leaders of these topics again."""
-        if len(self._topics) + len(new.topics) > TOPICS_MAX:
-            self._topics.clear()
-            self._names.clear()
-        for name, topic in new.topics.items():
+        for name in self._topics.keys() & new.topics.keys():
             self._forget(name)
-            self._topics[name] = topic
-            if topic.topic_id:
-                self._names[topic.topic_id] = name
-        if appeared := self._missing & new.topics.keys():
+        self._topics.update(new.topics)
+        self._names.update({topic.topic_id: name for name, topic in new.topics.items() if topic.topic_id})
+        if appeared := new.topics.keys() & self._missing:
             self._missing -= appeared
             self._tracked -= appeared
             self._revise()
+        if len(self._topics) > TOPICS_MAX:
+            self._evict()
+
+    def _evict(self) -> None:
+        """Forgets the topics that no response has had for the longest time, such as those that others have deleted."""
+        count = len(self._topics) - TOPICS_MAX + TOPICS_MAX // _EVICTED_SHARE
+        for name in sorted(self._topics, key=lambda name: self._topics[name].last_search)[:count]:
+            self._forget(name)
+        self._revise()
 
     def note_created(self, names: Iterable[str]) -> None:
         """Notes that a client has created these topics, so the barrier tracks which brokers have them."""
@@ -223,12 +254,13 @@ class KnownTopics:
     def _forget(self, name: str) -> bool:
         if (topic := self._topics.pop(name, None)) is not None:
             self._names.pop(topic.topic_id, None)
+            topic.forget()
         return topic is not None
 
-    def _has_appeared(self, topic: ListedTopic) -> bool:
-        known = self._topics.get(topic.name)
+    def _has_appeared(self, name: str, topic: KnownTopic) -> bool:
+        known = self._topics.get(name)
         if known is None:
-            return topic.name in self._missing
+            return name in self._missing
         # Otherwise only the id is new to us, because earlier clients asked in versions without one.
         return bool(known.topic_id) or topic.partition_count != known.partition_count
 
@@ -237,8 +269,8 @@ class KnownTopics:
             self._tracked.discard(self._missing.pop())
         self._missing.add(name)
         # A topic that appears after this may be another one of that name, for which the earlier wait proves nothing.
-        self._awaited.pop(name, None)
-        if self._forget(name):
+        was_awaited = self._awaited.pop(name, None) is not None
+        if self._forget(name) or was_awaited:
             self._revise()
 
     def _revise(self) -> None:
@@ -246,8 +278,39 @@ class KnownTopics:
         self._known_lists.clear()
 
 
-def _includes(known: KnownTopic | None, topic: ListedTopic) -> bool:
-    """Returns whether a listed topic is the known one, without further partitions."""
-    return (
-        known is not None and topic.topic_id in (known.topic_id, b"") and topic.partition_count <= known.partition_count
-    )
+class _Found:
+    """What one search has found so far: the attributes of `NewTopics`."""
+
+    def __init__(self, payload: bytes, api_version: int) -> None:
+        self.checksum = api_version
+        self.topics: dict[str, KnownTopic] = {}
+        self.leaders: dict[NodeId, LedPartitions] = {}
+        self.untracked: list[str] = []
+        self.awaited: dict[str, int] = {}
+        self._payload = payload
+        self._api_version = api_version
+        # The leaders that have too many new partitions to be asked for them.
+        self._full_leaders: set[int] = set()
+        # The size of the topics that were not known, without the current topic.
+        self._read_bytes = 0
+        self._pace = Pace(0)
+
+    def add_leaders(self, name: str, topic: TopicCursor, *, appeared: bool) -> Pausing[None]:
+        """Adds the partitions of a new topic to their leaders."""
+        self.checksum = crc32(memoryview(self._payload)[topic.offset : topic.end], self.checksum)
+        if not appeared and topic.is_led_by(self._full_leaders):
+            return
+        for index, leader_id, end in leaders_of(self._payload, self._api_version, topic.offset):
+            if (led := self.leaders.get(NodeId(leader_id))) is None:
+                led = self.leaders[NodeId(leader_id)] = LedPartitions()
+            led.add(name, index)
+            led.appeared |= appeared
+            if not led.partitions:
+                self._full_leaders.add(leader_id)
+            if self._pace.is_due(self._read_bytes + end - topic.offset):
+                yield
+
+    def is_pause_due(self, topic: TopicCursor) -> bool:
+        """Counts a topic that was not known; returns whether the search has to pause."""
+        self._read_bytes += topic.end - topic.offset
+        return self._pace.is_due(self._read_bytes)

@@ -7,7 +7,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.pausing import PAUSE_BYTES, finish
 from tidegate.sidecar.core.cluster.checks import known_topics
-from tidegate.sidecar.core.cluster.checks.known_topics import KnownTopic, KnownTopics, LedPartitions, NewTopics, serves
+from tidegate.sidecar.core.cluster.checks.known_topics import KnownTopics, LedPartitions, NewTopics, serves
+from tidegate.sidecar.core.cluster.checks.topic_matching import KnownTopic
 from tidegate.sidecar.core.cluster.checks.write_checks import CheckResult
 
 
@@ -85,15 +86,15 @@ def test_up_to_256_responses_without_news_are_recognised_without_being_read(othe
     assert bool(pauses(known, long)) is is_read_again
 
 
-def test_a_full_table_of_topics_begins_again(monkeypatch):
+def test_full_table_forgets_what_was_not_listed_longest(monkeypatch):
     monkeypatch.setattr(known_topics, "TOPICS_MAX", 3)
     known = KnownTopics()
     assert list(find_new(known, *map(topic, "abcd")).topics) == ["a", "b", "c"]
     learn(known, topic("a"), topic("b"))
     learn(known, topic("c", topic_id=NEW))
     assert ([name for name in "abcd" if name in known], known.name_of(NEW)) == (["a", "b", "c"], "c")
-    learn(known, topic("d"))
-    assert ([name for name in "abcd" if name in known], known.name_of(NEW)) == (["d"], None)
+    learn(known, topic("a"), topic("b"), topic("d"))
+    assert ([name for name in "abcd" if name in known], known.name_of(NEW)) == (["a", "b", "d"], None)
 
 
 def test_the_former_id_of_a_topic_that_was_created_again_has_no_name():
