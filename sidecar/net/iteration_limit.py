@@ -11,6 +11,18 @@ from typing import Final
 
 PER_ITERATION: Final = 16
 """Each takes up to 200 us."""
+_SHORTEST_TIMER_S: Final = 0.001
+"""uvloop runs the callback of a shorter timer without polling first."""
+
+
+def after_poll(callback: Callable[[], object]) -> None:
+    """Calls back in a later iteration, once the event loop has read from all sockets that have input now.
+
+    After a long iteration, a timeout proves nothing before that: its response may be in the socket.
+    """
+    loop = asyncio.get_running_loop()
+    # A timer that is started within an iteration may still run in that iteration.
+    loop.call_soon(loop.call_later, _SHORTEST_TIMER_S, callback)
 
 
 class IterationLimit:

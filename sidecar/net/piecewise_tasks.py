@@ -38,10 +38,14 @@ class PiecewiseTasks:
 
     def run_after(self, owner: object, callback: Callable[[], None]) -> None:
         """Calls back once the owner's tasks are finished: nearly always at once."""
-        if any(waiting is owner for waiting, _ in self._waiting):
+        if self.has_tasks(owner):
             self._enqueue(owner, _as_work(callback))
         else:
             callback()
+
+    def has_tasks(self, owner: object) -> bool:
+        """Returns whether a task of this owner is unfinished."""
+        return any(waiting is owner for waiting, _ in self._waiting)
 
     def _enqueue(self, owner: object, work: Pausing[None]) -> None:
         self._waiting.append((owner, work))

@@ -4,12 +4,17 @@ Such a response is buffered whole, and fifty clients may ask for all topics at o
 until its client has taken it. While there is no room, its connection is not read, as if the client were slow. Nothing
 fails because of it, and a response that anything but reads waits behind is read at once.
 
+A client or a broker may stop in the middle of a response, which would keep the room for ever. So one more response is
+read once all that count are `OVERDUE_S` old. A response ages only while it waits for its peer: if the sidecar itself is
+slow, further responses would only pile up.
+
 A response passes through too many hands for each to report its end, so the budget looks for itself, and only while it
 has any. It knows nothing of connections or exchanges.
 """
 
 import asyncio
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 LARGE_BYTES_MIN: Final = 262_144
@@ -17,7 +22,9 @@ LARGE_BYTES_MIN: Final = 262_144
 BYTES_MAX: Final = 32 << 20
 """Several responses with a hundred thousand partitions. They are rewritten one at a time, so more are no faster."""
 OVERDUE_S: Final = 0.5
-"""Once all that count are older, one more is read: their clients or brokers may never go on."""
+"""How long a response may wait for its client or broker before it is overtaken."""
+_LATE_CHECK_S_MAX: Final = 0.003
+"""If a check is later than this, the sidecar was busy or throttled, and the rest of that time is not the peers'."""
 _WAITING_CHECK_S: Final = 0.002
 """Less than it takes to read a large response, which is what a request behind it waits for anyway."""
 _CHECK_S_PER_WAITING: Final = 0.000_01
@@ -32,12 +39,22 @@ class Claim(NamedTuple):
         is_over: whether it takes no memory any more.
         may_wait: whether it may still be left with its broker.
         read_on: resumes reading from its connection.
+        is_queued: whether it has arrived, and waits for the sidecar to rewrite it.
     """
 
     size: int
     is_over: Callable[[], bool]
     may_wait: Callable[[], bool] = bool
     read_on: Callable[[], object] = bool
+    is_queued: Callable[[], bool] = bool
+
+
+@dataclass(slots=True)
+class _Counted:
+    """A response in memory, and how long it has waited for its peers since it was last queued."""
+
+    claim: Claim
+    age_s: float = 0.0
 
 
 class ResponseBudget:
@@ -45,10 +62,11 @@ class ResponseBudget:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._counted: dict[Hashable, Claim] = {}
+        self._counted: dict[Hashable, _Counted] = {}
         self._waiting: dict[Hashable, Claim] = {}
         self._bytes = 0
-        self._counted_s: dict[Hashable, float] = {}
+        self._aged_s = self._loop.time()
+        self._interval_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     def admits(self, key: Hashable, claim: Claim) -> bool:
@@ -60,6 +78,7 @@ class ResponseBudget:
         self._remove(key)
         if not self._waiting:
             self._remove_ended()
+        self._age()
         waits = (bool(self._waiting) or not self._has_room(claim.size)) and claim.may_wait()
         if waits:
             self._waiting[key] = claim
@@ -72,31 +91,39 @@ class ResponseBudget:
     def _has_room(self, size: int) -> bool:
         if not self._counted or self._bytes + size <= BYTES_MAX:
             return True
-        return self._loop.time() >= next(reversed(self._counted_s.values())) + OVERDUE_S
+        return all(counted.age_s >= OVERDUE_S for counted in reversed(self._counted.values()))
+
+    def _age(self) -> None:
+        now_s = self._loop.time()
+        passed_s = min(now_s - self._aged_s, self._interval_s + _LATE_CHECK_S_MAX)
+        self._aged_s = now_s
+        for counted in self._counted.values():
+            counted.age_s = 0.0 if counted.claim.is_queued() else counted.age_s + passed_s
 
     def _count(self, key: Hashable, claim: Claim) -> None:
-        self._counted[key], self._counted_s[key] = claim, self._loop.time()
+        self._counted[key] = _Counted(claim)
         self._bytes += claim.size
 
     def _remove(self, key: Hashable) -> None:
         self._waiting.pop(key, None)
-        if (claim := self._counted.pop(key, None)) is not None:
-            del self._counted_s[key]
-            self._bytes -= claim.size
+        if (counted := self._counted.pop(key, None)) is not None:
+            self._bytes -= counted.claim.size
 
     def _remove_ended(self) -> None:
-        for key in [key for key, claim in self._counted.items() if claim.is_over()]:
+        for key in [key for key, counted in self._counted.items() if counted.claim.is_over()]:
             self._remove(key)
 
     def _check_later(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         waiting_s = max(_WAITING_CHECK_S, (len(self._waiting) + len(self._counted)) * _CHECK_S_PER_WAITING)
-        self._timer = self._loop.call_later(waiting_s if self._waiting else _IDLE_CHECK_S, self._check)
+        self._interval_s = waiting_s if self._waiting else _IDLE_CHECK_S
+        self._timer = self._loop.call_later(self._interval_s, self._check)
 
     def _check(self) -> None:
         self._timer = None
         self._remove_ended()
+        self._age()
         admitted, is_first = [], True
         for key, claim in list(self._waiting.items()):
             is_first = is_first and self._has_room(claim.size)

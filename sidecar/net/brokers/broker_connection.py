@@ -16,7 +16,7 @@ import math
 import socket
 import ssl
 from collections.abc import Callable, Mapping
-from functools import lru_cache
+from functools import lru_cache, partial
 from importlib import metadata as packages
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, cast
@@ -42,6 +42,7 @@ from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.positions import has_position
+from tidegate.sidecar.core.cluster.probes.timing import ON_TIME_MS
 from tidegate.sidecar.core.messages.versions import ApiVersions, read_api_versions
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.net.brokers.broker_unavailable import (
@@ -63,6 +64,7 @@ from tidegate.sidecar.net.credentials.sasl import (
     may_reauthenticate,
     with_token,
 )
+from tidegate.sidecar.net.iteration_limit import after_poll
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
 from tidegate.sidecar.net.tcp import enable_keepalive
 from tidegate.unpatched import random, time
@@ -115,6 +117,7 @@ class BrokerConnection(asyncio.Protocol):
         address: where it leads.
         on_lost: called with the cause when it is closed, by whichever side.
         on_response_begun: called with the size of a response that has arrived in part, once for each.
+        on_response_continued: called with the number of bytes whenever more of that response arrives.
         versions: the broker's supported versions, (lowest, highest) by API key.
         position: the offset of its metadata image when the connection was opened; -1 if it reports none.
         reauthenticate_after_s: time between authentications; None if the session does not expire.
@@ -127,6 +130,7 @@ class BrokerConnection(asyncio.Protocol):
         self.address = address
         self.on_lost: Callable[[Cause], None] | None = None
         self.on_response_begun: Callable[[int], None] | None = None
+        self.on_response_continued: Callable[[int], None] | None = None
         self.versions: Mapping[int, tuple[int, int]] = MappingProxyType({})
         self.position = UNKNOWN_OFFSET
         self.reauthenticate_after_s: float | None = None
@@ -178,6 +182,8 @@ class BrokerConnection(asyncio.Protocol):
                 on_response(payload)
         except CodecError:
             self.close(self._explain_first_bytes() or "protocol")
+        if self.on_response_continued is not None and self._begun_bytes:
+            self.on_response_continued(len(data))
         if self.on_response_begun is not None and not self._begun_bytes and self.is_open:
             self._begun_bytes = self._frames.begun_bytes
             if self._begun_bytes:
@@ -274,14 +280,18 @@ class BrokerConnection(asyncio.Protocol):
         idle_s = time.monotonic() - max(self._received_s, self._muted_until_s)
         if idle_s > IDLE_S and self.is_open and not self._waiting and self._queued_requests is None:
             timeout_s = probe_timeout_ms / 4000 + 2 * max(self.round_trip_s, response_ms / 1000)
-            check = asyncio.get_running_loop().call_later(timeout_s, self._close_if_silent, self._responses, reference)
+            close = partial(self._close_if_silent, self._responses, reference)
+            late_s = time.monotonic() + timeout_s + ON_TIME_MS / 1000
+            check = asyncio.get_running_loop().call_later(timeout_s, _time_out, close, late_s)
             self._idle_check = check
             self.send_api_versions(lambda _: check.cancel())
 
     def _close_if_silent(self, responses: int, reference: "BrokerConnection | None" = None) -> None:
+        if self._responses != responses:
+            return
         if reference is not None and reference.is_open:
             reference.send_api_versions(lambda _: self._close_if_silent(responses))
-        elif self._responses == responses:
+        else:
             self.close("timeout")
 
     def send(
@@ -631,6 +641,14 @@ class BrokerConnection(asyncio.Protocol):
         if cause == "closed" and not self._negotiates:
             return BrokerUnavailable(cause, CLOSED)
         return closed_error(cause, self._responses, is_tls=self._is_tls, unauthenticated=self._unauthenticated)
+
+
+def _time_out(callback: Callable[[], None], late_s: float) -> None:
+    """Calls back for a timer. If the timer is late, the response that it waits for may be in the socket."""
+    if time.monotonic() > late_s:
+        after_poll(callback)
+    else:
+        callback()
 
 
 async def _current(credentials: Login) -> Credentials | ReplayableLogin:

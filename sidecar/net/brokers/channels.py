@@ -9,6 +9,7 @@ from typing import Final
 
 from tidegate.sidecar.core.cluster.events import ChannelClosed, ChannelOpened
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, broker_name
+from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.events import ChannelCongested
 from tidegate.sidecar.core.exchanges.head_of_line import has_only_reads
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
@@ -23,6 +24,8 @@ log = logging.getLogger("tidegate.links")
 CHANNEL_IDLE_S: Final = 300.0
 """Channels idle for longer are closed; brokers close idle connections after ten minutes by default."""
 _IDLE_CHECK_S_MIN: Final = 1.0
+_PROGRESS_BYTES_MIN: Final = 16_384
+"""A broker that sends less of a response within the timeout counts as silent. Any socket buffers more than this."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -31,6 +34,7 @@ class _Channel:
     identity: Identity
     connection: BrokerConnection
     last_used_s: float
+    unreported_bytes: int = 0
 
 
 class Channels:
@@ -61,7 +65,7 @@ class Channels:
         Raises:
             BrokerUnavailable: none is open.
         """
-        channel = min(self._of(identity), key=lambda each: each.connection.in_flight, default=None)
+        channel = min(self._of(identity), key=self._load_of, default=None)
         if channel is None:
             raise BrokerUnavailable("closed", "it is not connected")
         return self._use(channel)
@@ -70,6 +74,10 @@ class Channels:
         """Sends a routed read on a channel."""
         if (channel := self._channels.get(channel_id)) is not None:
             self._use(channel).relay(payload, on_response)
+
+    def _load_of(self, channel: _Channel) -> tuple[bool, int]:
+        known = self._find_in_core(channel.channel_id)
+        return known is not None and self._driver.core.gate.channels.has_listing(known), channel.connection.in_flight
 
     def _of(self, identity: Identity) -> list[_Channel]:
         return [channel for channel in self._channels.values() if channel.identity == identity]
@@ -119,6 +127,7 @@ class Channels:
         )
         self._channels[channel_id] = channel
         connection.on_response_begun = partial(self._response_begun, channel_id)
+        connection.on_response_continued = partial(self._response_continued, channel_id)
         self._loop.call_later(CHANNEL_IDLE_S, self._close_idle, channel_id)
         self._driver.handle(
             ChannelOpened(self._node_id, channel_id, connection.position, identity, connection.resolved_address)
@@ -130,8 +139,8 @@ class Channels:
             return
         core = self._driver.core
         channel = self._channels[channel_id].connection
-        find = partial(core.gate.channels.find, self._node_id, self._channels[channel_id].identity, channel_id)
-        responses, now_ms = channel.responses, self._driver.now_ms
+        find = partial(self._find_in_core, channel_id)
+        responses = channel.responses
 
         def is_over() -> bool:
             # Once it is complete, it counts as its exchange's.
@@ -142,21 +151,37 @@ class Channels:
             if known is None or is_over() or channel.has_calls:
                 return False
             reads = core.gate.channels.reads_on(known)
-            # The core takes a channel without responses for one that hangs. If an earlier one is still on its way to
-            # the core, that ends the silence, and reading on would not.
-            is_silent = known in core.gate.channels.silent_for(
-                core.gate.purgatory.settings.wait_timeout_ms / 4, now_ms()
-            )
-            if is_silent and len(reads) <= channel.in_flight:
-                return False
             # Other clients' reads of another kind probably have short responses, which need no room.
             kinds = {(read.request.api_key, read.request.lists_all_topics) for read in reads}
             return len(kinds) <= 1 and all(has_only_reads(read.connection) for read in reads)
 
-        if (congested := find()) is not None:
-            self._driver.handle(ChannelCongested(congested))
-        if not self._driver.responses.budget.admits(channel, Claim(size, is_over, may_wait, channel.resume_reading)):
+        def read_on() -> None:
+            channel.resume_reading()
+            if (known := find()) is not None:
+                self._driver.routed_response_goes_on(known, channel)
+
+        is_admitted = self._driver.responses.budget.admits(channel, Claim(size, is_over, may_wait, read_on))
+        if not is_admitted:
             channel.pause_reading()
+        if (congested := find()) is not None:
+            core.gate.channels.data_received(congested, self._driver.now_ms())
+            if not is_admitted:
+                core.gate.channels.response_waits(congested, channel)
+            self._driver.handle(ChannelCongested(congested))
+
+    def _response_continued(self, channel_id: int, size: int) -> None:
+        """Tells the core that a response is still arriving, however slowly the sidecar reads it."""
+        if (channel := self._channels.get(channel_id)) is None:
+            return
+        channel.unreported_bytes += size
+        if channel.unreported_bytes >= _PROGRESS_BYTES_MIN and (known := self._find_in_core(channel_id)) is not None:
+            channel.unreported_bytes = 0
+            self._driver.core.gate.channels.data_received(known, self._driver.now_ms())
+
+    def _find_in_core(self, channel_id: int) -> Channel | None:
+        if (channel := self._channels.get(channel_id)) is None:
+            return None
+        return self._driver.core.gate.channels.find(self._node_id, channel.identity, channel_id)
 
     def _close_idle(self, channel_id: int) -> None:
         """Closes an idle channel before the broker does, which would look like a restart of the broker."""

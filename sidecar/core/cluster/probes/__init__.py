@@ -9,5 +9,5 @@
 `settings` has these intervals. `position_probes` and `head_tracker` apply them to the requests in flight, and lengthen
 them where probes would burden the cluster. `late_probes` says what happens while a broker does not respond.
 At any pace, `rounds` moves some of the probes right behind a head, to measure the lag. `recoveries` finds out
-whether a late broker has recovered.
+whether a late broker has recovered. `timing` keeps the sidecar's own delays out of the probes' times.
 """

@@ -133,6 +133,11 @@ class PositionProbes:
         """Returns whether the probe in flight has exceeded its timeout."""
         return self._late.is_overdue(node_id)
 
+    def is_awaited_since(self, node_id: NodeId, sent_ms: float) -> bool:
+        """Returns whether the probe sent at this time is still in flight, and no quota or login has delayed it."""
+        probe = self._probes.get(node_id)
+        return probe is not None and probe.in_flight and probe.since_ms == sent_ms
+
     def sent_ms(self, node_id: NodeId) -> float:
         """Returns when the probe was sent that has just been answered."""
         return self._probes[node_id].sent_ms

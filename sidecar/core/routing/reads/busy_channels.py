@@ -13,7 +13,7 @@ from typing import Final
 
 from tidegate.sidecar.core.cluster.view import Broker, Channel
 from tidegate.sidecar.core.exchanges.exchange import Exchange
-from tidegate.sidecar.core.routing.purgatory import Purgatory
+from tidegate.sidecar.core.routing.purgatory import NEVER_MS, Purgatory
 from tidegate.sidecar.core.routing.reads.channels import Channels
 from tidegate.sidecar.core.routing.reads.fallback import ROUND_TRIPS, Fallback
 from tidegate.sidecar.core.routing.reads.held_reads import HeldRead
@@ -39,7 +39,11 @@ class BusyChannels:
             return quicker
         if self._channels.is_responsive(chosen, self._purgatory.turn.now_ms):
             return None
-        until_ms = optional_wait_end_ms(self._purgatory, exchange, WAIT_MS_MAX)
+        if self._channels.has_listing(chosen) and not exchange.request.lists_all_topics:
+            # The listings ahead of this read could not be left with their broker, however much memory they take.
+            until_ms = optional_wait_end_ms(self._purgatory, exchange, NEVER_MS, until_deadline=True)
+        else:
+            until_ms = optional_wait_end_ms(self._purgatory, exchange, WAIT_MS_MAX)
         if until_ms is None:
             return None
         brokers = self._cluster.view.brokers

@@ -4,11 +4,15 @@ A broker responds to the reads of a connection one after the other, so a large r
 and identity therefore has up to `CHANNELS_MAX` channels, opened one at a time while all others are busy. The oldest
 idle channel is used first, so that the others stay idle and are closed.
 
-A single read may take long in normal operation; only a channel without any response means that the broker hangs.
-`sidecar.core.routing.gate` reroutes the reads of a channel that hangs or closes.
+Listings of all topics leave one of these channels to other requests. A listing may have to stay with its broker for
+lack of memory, and a short request behind it would force the sidecar to read it all the same.
+
+A single read may take long in normal operation; only a channel without any response means that the broker hangs. The
+time for which a response waits for the sidecar does not count. `sidecar.core.routing.gate` reroutes the reads of a
+channel that hangs or closes.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Final
@@ -33,15 +37,37 @@ SUSPECT_MS: Final = 250
 """A broker that is silent for this long with reads in flight is probed, to find out whether the broker hangs."""
 RESPONSIVE_MS: Final = 10
 """After a response this recent, the busy channels of a broker and identity probably have only small reads."""
+_LAST_CHANCE_MS: Final = 2
+"""Long enough for the event loop to poll."""
 _READ_MS: Final = 1.0
 """What a read in flight adds to a channel's `Channels.backlog`: about the time of a small read."""
+_LISTING_MS: Final = 1000.0
+"""What a large listing adds, which may have to wait for many others."""
 
 
 @dataclass(eq=False, slots=True)
 class _InFlight:
+    """The reads in flight on one channel.
+
+    Attributes:
+        silent_since_ms: when the core got the last response, or the first read was sent.
+        owed_since_ms: since when the broker owes data; infinite while there are `waiting_responses`.
+        listings: how many of the reads list all topics.
+        waiting_responses: those that wait for the sidecar: in the socket for room, or in memory for their turn.
+        has_last_chance: the sidecar was late for the deadline, and reads the socket once more before it gives up.
+    """
+
     silent_since_ms: float
+    owed_since_ms: float
     reads: dict[Exchange, None] = field(default_factory=dict)
+    listings: int = 0
     is_congested: bool = False
+    waiting_responses: set[Hashable] = field(default_factory=set)
+    has_last_chance: bool = False
+
+    def heard(self, now_ms: float) -> None:
+        self.owed_since_ms = inf if self.waiting_responses else now_ms
+        self.has_last_chance = False
 
 
 class Channels:
@@ -60,6 +86,8 @@ class Channels:
         self._failed: set[tuple[NodeId, Identity]] = set()
         # The channel that has been silent for longest comes first.
         self._in_flight: dict[Channel, _InFlight] = {}
+        # The sum of `_InFlight.listings`, which spares the fast path a look at each channel.
+        self._listings = 0
 
     # Opening and closing
 
@@ -178,6 +206,8 @@ class Channels:
             own = upstream.node_id if upstream is not None else None
             known = self.established
             channels = [each for (n, who), pool in known.items() if who == identity and n != own for each in pool]
+            if exchange.request.lists_all_topics:
+                channels = [channel for channel in channels if not self._is_reserved(channel)]
             openable = [n for n in self._cluster.loads if (n, identity) not in known and n != own]
             openable.sort(key=lambda node_id: (self.has_failed(node_id, identity), node_id))
         backlogs = {channel: self.backlog(channel) for channel in channels if channel in self._in_flight}
@@ -190,6 +220,23 @@ class Channels:
             backlogs=backlogs,
         )
 
+    def _is_reserved(self, channel: Channel) -> bool:
+        """Returns whether a channel is the last of its pool without a listing, and listings have to leave it free.
+
+        They need not while a further channel can be opened, unless responses wait for the sidecar already.
+        """
+        if not self._listings:
+            return False
+        pool = self.established[channel.node_id, channel.identity]
+        if len(pool) == 1 or [each for each in pool if not self.has_listing(each)] != [channel]:
+            return False
+        others = (self._in_flight[each] for each in pool if each is not channel)
+        return len(pool) == CHANNELS_MAX or any(each.waiting_responses for each in others)
+
+    def has_listing(self, channel: Channel) -> bool:
+        """Returns whether a request for all topics is in flight on a channel."""
+        return channel in self._in_flight and self._in_flight[channel].listings > 0
+
     def is_busy(self, channel: Channel) -> bool:
         """Returns whether a channel for routed reads has a read in flight."""
         return channel in self._in_flight
@@ -200,21 +247,25 @@ class Channels:
         The number of reads is not enough: a channel with one large read has fewer than a channel with small reads.
         """
         in_flight = self._in_flight.get(channel)
-        return -inf if in_flight is None else len(in_flight.reads) * _READ_MS - in_flight.silent_since_ms
+        if in_flight is None:
+            return -inf
+        listings_ms = in_flight.listings * _LISTING_MS if in_flight.is_congested else 0.0
+        return len(in_flight.reads) * _READ_MS + listings_ms - in_flight.silent_since_ms
 
     def choose_without_wait(self, pool: Sequence[Channel], now_ms: float) -> Channel | None:
         """Returns the channel with the least `backlog` among those of one broker and identity.
 
-        Returns None if all are busy, and the gate may open another channel or hold the read (`busy_channels`).
+        Returns None if all are busy, and the gate may open another channel or hold the read (`busy_channels`). Also
+        if the channel is closed to listings, because only the gate looks at the kind of read.
         """
         for channel in pool:
             if channel not in self._in_flight:
-                return channel
+                return None if self._is_reserved(channel) else channel
         channel = min(pool, key=self.backlog)
         node_id, identity = channel.node_id, channel.identity
         if len(pool) < CHANNELS_MAX and self.may_open(node_id, identity, now_ms):
             return None
-        if self.is_congested(channel) or self.saturation.holds(now_ms):
+        if self.is_congested(channel) or self._is_reserved(channel) or self.saturation.holds(now_ms):
             return None
         return None if self.is_opening(node_id, identity) and not self.is_responsive(channel, now_ms) else channel
 
@@ -224,9 +275,16 @@ class Channels:
         return not self.is_congested(channel) and any(now_ms - each.responded_ms < RESPONSIVE_MS for each in pool)
 
     def congested(self, channel: Channel) -> None:
-        """Notes that a large response has begun on a channel; that holds until the channel has no read in flight."""
-        if (in_flight := self._in_flight.get(channel)) is not None:
-            in_flight.is_congested = True
+        """Notes that a large response has begun on a channel; that holds until the channel has no read in flight.
+
+        If the response waits for room, another channel is opened unless there is one without a listing.
+        """
+        if (in_flight := self._in_flight.get(channel)) is None:
+            return
+        in_flight.is_congested = True
+        pool = self.established.get((channel.node_id, channel.identity), ())
+        if in_flight.waiting_responses and pool and all(map(self.has_listing, pool)):
+            self.open(channel.node_id, channel.identity)
 
     def is_congested(self, channel: Channel) -> bool:
         """Returns whether a large response delays the reads on this channel."""
@@ -235,15 +293,20 @@ class Channels:
     def add_read(self, exchange: Exchange, channel: Channel) -> None:
         """Adds a read that was sent."""
         if channel not in self._in_flight:
-            self._in_flight[channel] = _InFlight(exchange.sent_ms)
+            self._in_flight[channel] = _InFlight(exchange.sent_ms, exchange.sent_ms)
             self._turn.wake_by(exchange.sent_ms + SUSPECT_MS)
-        self._in_flight[channel].reads[exchange] = None
+        in_flight = self._in_flight[channel]
+        in_flight.reads[exchange] = None
+        in_flight.listings += exchange.request.lists_all_topics
+        self._listings += exchange.request.lists_all_topics
 
     def remove_read(self, exchange: Exchange) -> None:
         """Removes a read that has its response, or does not wait for one any more."""
         channel = exchange.channel
-        if channel is not None and (in_flight := self._in_flight.get(channel)) is not None:
-            in_flight.reads.pop(exchange, None)
+        if channel is not None and (in_flight := self._in_flight.get(channel)) and exchange in in_flight.reads:
+            del in_flight.reads[exchange]
+            in_flight.listings -= exchange.request.lists_all_topics
+            self._listings -= exchange.request.lists_all_topics
             if not in_flight.reads:
                 del self._in_flight[channel]
 
@@ -253,6 +316,7 @@ class Channels:
             if now_ms - in_flight.silent_since_ms > SLOW_MS:
                 self.saturation.slow_response(next(iter(in_flight.reads)).sent_ms, channel.responded_ms, now_ms)
             in_flight.silent_since_ms = now_ms
+            in_flight.heard(now_ms)
             channel.responded_ms = now_ms
             self._in_flight[channel] = in_flight
 
@@ -267,6 +331,53 @@ class Channels:
     def silent_for(self, timeout_ms: float, now_ms: float) -> list[Channel]:
         """Returns the channels with reads in flight but no response for so long."""
         return [channel for channel, each in self._in_flight.items() if each.silent_since_ms + timeout_ms <= now_ms]
+
+    # Channels that hang. The driver reports what it knows of responses without an event.
+
+    def data_received(self, channel: Channel, now_ms: float) -> None:
+        """Notes that a large response is still arriving."""
+        if (in_flight := self._in_flight.get(channel)) is not None:
+            in_flight.heard(now_ms)
+
+    def response_waits(self, channel: Channel, response: Hashable) -> None:
+        """Notes that a response waits for the sidecar, so that the channel does not hang until `response_goes_on`."""
+        if (in_flight := self._in_flight.get(channel)) is not None:
+            in_flight.waiting_responses.add(response)
+            in_flight.owed_since_ms = inf
+
+    def response_goes_on(self, channel: Channel, response: Hashable, now_ms: float) -> None:
+        """Ends `response_waits`."""
+        if (in_flight := self._in_flight.get(channel)) is not None and response in in_flight.waiting_responses:
+            in_flight.waiting_responses.remove(response)
+            in_flight.heard(now_ms)
+            # The next turn finds the channel's new deadline.
+            self._turn.wake_by(now_ms + SUSPECT_MS)
+
+    def is_arriving(self, exchange: Exchange, since_ms: float) -> bool:
+        """Returns whether the response to a routed read is in the sidecar, or was on its way in since that time."""
+        in_flight = None if exchange.channel is None else self._in_flight.get(exchange.channel)
+        if in_flight is None:
+            return False
+        if exchange in in_flight.waiting_responses:
+            return True
+        return in_flight.is_congested and next(iter(in_flight.reads)) is exchange and in_flight.owed_since_ms > since_ms
+
+    def hanging(self, timeout_ms: float, now_ms: float) -> list[Channel]:
+        """Returns the channels whose brokers have owed data for so long."""
+        return [channel for channel, each in self._in_flight.items() if each.owed_since_ms + timeout_ms <= now_ms]
+
+    def give_last_chance(self, timeout_ms: float, now_ms: float) -> None:
+        """Moves the deadlines of the `hanging` channels behind the next poll, once for each silence."""
+        for channel in self.hanging(timeout_ms, now_ms):
+            in_flight = self._in_flight[channel]
+            if not in_flight.has_last_chance:
+                in_flight.has_last_chance = True
+                in_flight.owed_since_ms = now_ms + _LAST_CHANCE_MS - timeout_ms
+
+    @property
+    def owed_since_ms(self) -> float:
+        """The earliest time since which a broker owes data on a channel; infinite if none does."""
+        return min((in_flight.owed_since_ms for in_flight in self._in_flight.values()), default=inf)
 
     @property
     def silent_since_ms(self) -> float:

@@ -7,6 +7,7 @@ without an event.
 
 import contextlib
 import logging
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache, partial
 
@@ -167,7 +168,8 @@ class Responses:
             payload: has the sidecar's own correlation id.
         """
         if len(payload) >= LARGE_BYTES_MIN and exchange.sent == sent:
-            self.budget.admits(exchange, Claim(len(payload), partial(self.is_gone, exchange)))
+            is_queued = partial(self._driver.piecewise_tasks.has_tasks, exchange.connection)
+            self.budget.admits(exchange, Claim(len(payload), partial(self.is_gone, exchange), is_queued=is_queued))
         # Otherwise the read timed out and was sent to another broker.
         is_awaited = exchange.sent == sent and not exchange.connection.closed
         if is_awaited:
@@ -202,11 +204,24 @@ class Responses:
         # Read now: the exchange may change while the response is read.
         api_key, api_version = exchange.request.api_key, version_sent(exchange)
         if is_awaited:
-            yield from self._handle(exchange, payload, ports)
+            with self._waiting_on(channel, exchange):
+                yield from self._handle(exchange, payload, ports)
         with contextlib.suppress(CodecError):
             # The broker mutes the sidecar's channel for this time, and not the client's connection.
             if (yield from throttle_time_ms(payload, api_key, api_version)) > 0:
                 self._driver.handle(ChannelThrottled(channel))
+
+    @contextlib.contextmanager
+    def _waiting_on(self, channel: Channel, exchange: Exchange) -> Iterator[None]:
+        """Keeps the core from taking a channel for silent while its response is being read."""
+        self._driver.core.gate.channels.response_waits(channel, exchange)
+        try:
+            yield
+        except Exception:
+            # Not `finally`, which would also run when an unfinished task is freed after the event loop has ended.
+            self._driver.routed_response_goes_on(channel, exchange)
+            raise
+        self._driver.routed_response_goes_on(channel, exchange)
 
     def _deliver_routed(self, exchange: Exchange, payload: bytes) -> bool:
         """Delivers a response from another broker if it can take the fast path; returns whether it could."""

@@ -258,7 +258,8 @@ class Upstream(asyncio.Protocol):
             return
         responses = self._driver.responses
         read_on = partial(self.resume, Pause.BUDGET)
-        claim = Claim(size, partial(responses.is_gone, exchange), self._may_wait_for_room, read_on)
+        is_queued = partial(self._driver.piecewise_tasks.has_tasks, exchange.connection)
+        claim = Claim(size, partial(responses.is_gone, exchange), self._may_wait_for_room, read_on, is_queued)
         if not responses.budget.admits(exchange, claim):
             self.pause(Pause.BUDGET)
 

@@ -83,7 +83,7 @@ async def test_the_budget_keeps_nothing_and_has_no_timer_once_all_is_over(monkey
     budget = ResponseBudget()
     Response(budget, 1).is_over = True
     await until(lambda: budget._timer is None)
-    assert (budget._bytes, budget._counted, budget._counted_s) == (0, {}, {})
+    assert (budget._bytes, budget._counted) == (0, {})
 
 
 class Scene:
@@ -211,33 +211,6 @@ async def test_a_short_read_that_can_go_elsewhere_leaves_the_channel_paused(monk
         assert peek_correlation_id(await response_of(reader)) == 3
         (channel,) = at.budget._waiting
         assert channel.in_flight == 1
-
-
-async def test_a_channel_is_read_before_it_would_count_as_hanging(monkeypatch):
-    async with scene(monkeypatch, is_routed=True) as at:
-        reader, _ = await at.waits(is_routed=True)
-        channels = at.sidecar.app.driver.core.gate.channels
-        silent_for = channels.silent_for
-        # A third of the timeout has passed.
-        monkeypatch.setattr(channels, "silent_for", lambda timeout_ms, now_ms: silent_for(timeout_ms, now_ms + 100_000))
-        await expect_all_topics(reader)
-
-
-@pytest.mark.usefixtures("one_channel")
-async def test_a_silent_channel_is_not_read_on_while_an_earlier_response_is_being_rewritten(monkeypatch):
-    async with scene(monkeypatch, is_routed=True) as at:
-        await at.waits(is_routed=True)
-        driver, rewriting = at.sidecar.app.driver, []
-        monkeypatch.setattr(driver.piecewise_tasks, "start", lambda _owner, work: rewriting.append(work))
-        await at.asks(2)
-        (channel,) = at.budget._waiting
-        await until(lambda: channel.in_flight == 2)
-        at.slow[1].transport.abort()
-        await until(lambda: rewriting and at.budget._waiting)
-        channels = driver.core.gate.channels
-        silent_for = channels.silent_for
-        monkeypatch.setattr(channels, "silent_for", lambda timeout_ms, now_ms: silent_for(timeout_ms, now_ms + 100_000))
-        assert at.budget._waiting[channel].may_wait()
 
 
 class Timed:

@@ -181,12 +181,12 @@ async def test_only_large_response_pauses(network, monkeypatch, size):
 
 
 @in_simulated_time
-async def test_pause_lasts_quarter_of_timeout(network, monkeypatch):
-    async with without_room(network, monkeypatch) as (_, _, channel):
-        await sleep_until(0.74)
+async def test_pause_outlasts_timeout(network, monkeypatch):
+    async with without_room(network, monkeypatch) as (sidecar, _, channel):
+        await sleep_until(4)
         assert channel.is_paused
-        await sleep_until(0.78)
-        assert not channel.is_paused
+        assert not channel.ended
+        assert (len(sidecar.reads(1)), len(sidecar.reads(2))) == (2, 0)
 
 
 @in_simulated_time
