@@ -9,7 +9,7 @@ import logging
 import random
 import socket
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
@@ -40,8 +40,11 @@ from tidegate.sidecar.net.clients.hand_over import Check, HandOver
 from tidegate.sidecar.net.clients.listener import BindError, Listener
 from tidegate.sidecar.net.clients.sockets import ADMIN, ADMIN_IPV4, NamedSocket, Sockets, named
 from tidegate.sidecar.net.clients.state_file import StateFile
+from tidegate.sidecar.net.credentials.access import Access
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.health.broker_health import BrokerHealth
+from tidegate.sidecar.net.health.offered_secrets import OfferedSecrets
 from tidegate.sidecar.readiness_log import ReadinessLog
 from tidegate.sidecar.reloading import (
     CHECK_INTERVAL_S,
@@ -80,8 +83,10 @@ class App:
         source: the configuration file, which is reloaded when it changes.
         documents: further JSON reports of the admin listener, by path.
         sockets: the listening sockets that the process has inherited.
+        attempts: takes part in each of the sidecar's own logins.
 
     Attributes:
+        listening: set once the bootstrap ports and the admin listener are bound.
         for_successor: after `hand_over`, once `run` has returned: the listening sockets; else None.
 
     Raises:
@@ -95,10 +100,12 @@ class App:
         source: Path | None = None,
         documents: Mapping[str, Callable[[], Any]] = MappingProxyType({}),
         sockets: Sockets | None = None,
+        attempts: LoginAttempts | None = None,
     ) -> None:
         self.config = config
         self.source = source
         self.draining = False
+        self.listening = asyncio.Event()
         self.for_successor: list[NamedSocket] | None = None
         self._sockets = sockets or Sockets()
         self._admin_socket_names: dict[str, str] = {}
@@ -116,6 +123,7 @@ class App:
             allowed_hosts=config.cluster.allowed_hosts,
             address_map=config.cluster.address_map,
             frame_bytes_max=config.limits.frame_bytes,
+            attempts=attempts,
         )
         self._access = connector.access
         driver = self.driver = Driver(core_of(config, start=random.randrange(1 << 16)), config)
@@ -236,6 +244,17 @@ class App:
         if (config.logging.level, config.logging.format) != (former.logging.level, former.logging.format):
             logs.configure(config.logging.level, config.logging.format, sys.stderr)
 
+    def offered_secrets(self, on_change: Callable[[str, Sequence[str]], None], spares: Sequence[str]) -> OfferedSecrets:
+        """Returns what replaces a borrowed secret with that of a later client; the caller runs it."""
+
+        async def use(accepted: Access) -> None:
+            async with self._reloader.lock:
+                security = self._connector.security = self._access.take_login(accepted)
+                cluster = self.config.cluster.model_copy(update={"security": security})
+                self.config = self.config.model_copy(update={"cluster": cluster})
+
+        return OfferedSecrets(self._pool, use, on_change, spares)
+
     async def run(self) -> None:
         """Runs until `stop`; waits indefinitely for an unreachable cluster.
 
@@ -249,6 +268,7 @@ class App:
             self._open_listeners()
             await self._open_admin()
             self._sockets.drop_own()
+            self.listening.set()
             self._file_budget.log_low_limit(self._listeners)
             tasks.append(loop.create_task(self._run_discovery()))
             tasks.append(loop.create_task(self._watch_bootstrap()))

@@ -122,6 +122,9 @@ class Reloader:
     Args:
         source: the configuration file; None if the configuration came from arguments.
         counters: where the outcome of each reload is recorded.
+
+    Attributes:
+        lock: held during a reload, whose end would undo another change of the configuration.
     """
 
     def __init__(self, app: Reloadable, source: Path | None, counters: Counters) -> None:
@@ -132,7 +135,7 @@ class Reloader:
         self._unsettled: _FileStates | None = None
         self._replaced: set[Path] = set()
         self._credential_states = _credential_states()
-        self._lock = asyncio.Lock()
+        self.lock = asyncio.Lock()
         self._loads: list[Future[_Loaded]] = []
         self._checker = DaemonThread("tidegate files")
 
@@ -142,7 +145,7 @@ class Reloader:
 
     async def check_files(self) -> None:
         """Reloads if files have changed, once they no longer do; to be called every `CHECK_INTERVAL_S`."""
-        if not self._file_states or self._lock.locked():
+        if not self._file_states or self.lock.locked():
             return
         file_states = await asyncio.wrap_future(self._checker.submit(self._check, self._app.config))
         if file_states == self._file_states:
@@ -155,7 +158,7 @@ class Reloader:
 
     async def reload(self, why: str) -> None:
         """Reloads everything, and logs the changes, the keys that need a restart, or the errors."""
-        async with self._lock:
+        async with self.lock:
             ended = "refused"
             try:
                 loaded = await self._load_in_thread(why)

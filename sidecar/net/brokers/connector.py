@@ -5,6 +5,7 @@ connections, and what the sidecar uses up its clients lack.
 """
 
 import asyncio
+import copy
 import shlex
 from collections import deque
 from collections.abc import Hashable, Sequence
@@ -26,6 +27,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
 )
 from tidegate.sidecar.net.brokers.staggered import Further, first_success
 from tidegate.sidecar.net.credentials.access import Access
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.unpatched import time
 
 TIMEOUT_MS: Final = 10_000
@@ -61,6 +63,7 @@ class Connector:
 
     Args:
         bootstrap, allowed_hosts, address_map: see `AdvertisedHosts`.
+        attempts: see `Access`.
 
     Attributes:
         access: TLS and the login.
@@ -82,9 +85,10 @@ class Connector:
         allowed_hosts: Sequence[str] = ("*",),
         address_map: Sequence[AddressMapping] = (),
         frame_bytes_max: int = FRAME_BYTES_MAX,
+        attempts: LoginAttempts | None = None,
     ) -> None:
         self.security = security
-        self.access = Access(security)
+        self.access = Access(security, attempts)
         self.hosts = AdvertisedHosts(self.access, bootstrap, allowed_hosts, address_map)
         self.timeout_ms = timeout_ms
         self.frame_bytes_max = frame_bytes_max
@@ -92,6 +96,12 @@ class Connector:
         self._begun: deque[tuple[float, Hashable]] = deque()
         # The servers that have responded, each with its mapped address, which a reload may change.
         self._reached: deque[tuple[HostPort, HostPort | None]] = deque(maxlen=_REACHED_MAX)
+
+    def with_access(self, access: Access) -> "Connector":
+        """Returns a connector with another login, whose connections count towards the same limit."""
+        other = copy.copy(self)
+        other.access = access
+        return other
 
     async def connect(self, server: HostPort, addresses: Sequence[HostPort] = ()) -> BrokerConnection:
         """Opens a connection and logs in.

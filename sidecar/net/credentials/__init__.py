@@ -5,6 +5,7 @@ Read `access` first, which gives a new connection its TLS context and credential
 SCRAM client of the same user (`shared_login`).
 
     passwords                secret_file
+    rejected logins          login_attempts
     OAuth tokens             token_renewal, token_sources, token_endpoint, aws_tokens, jwt
     Kerberos                 kerberos, gss
     clients' certificates    client_certificates

@@ -15,12 +15,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from tidegate.config.faults import ConfigError, Fault
-from tidegate.config.files import read_secret
+from tidegate.config.files import Inline, read_secret
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity, Sasl
 from tidegate.config.tls import TlsContext, client_context
 from tidegate.config.values import HostPort
 from tidegate.install_advice import install_command
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.net.credentials.sasl import Credentials, Login
 from tidegate.sidecar.net.credentials.secret_file import SecretFile
 from tidegate.sidecar.net.tls import open_tls
@@ -144,6 +145,13 @@ def _warn_of_blanks(sasl: Sasl, password: str) -> None:
             log.warning("%s: blanks around the secret count as part of it; remove them unless they are", file)
 
 
+def with_secret(security: ClusterSecurity, secret: str) -> ClusterSecurity:
+    """Returns a section with another password, or another secret at its token endpoint."""
+    key = "password_file" if security.sasl.token_endpoint is None else "client_secret_file"
+    sasl = security.sasl.model_copy(update={key: Inline(key.removesuffix("_file"), secret)})
+    return security.model_copy(update={"sasl": sasl})
+
+
 @dataclass(slots=True)
 class _InUse:
     """What an `Access` shares with its copies for single hosts."""
@@ -155,12 +163,16 @@ class _InUse:
 class Access:
     """Provides TLS and credentials to whatever opens a connection.
 
+    Args:
+        attempts: takes part in each login.
+
     Raises:
         config.faults.ConfigError: a file cannot be used.
     """
 
-    def __init__(self, security: ClusterSecurity) -> None:
+    def __init__(self, security: ClusterSecurity, attempts: LoginAttempts | None = None) -> None:
         prepared = self.prepare(security)
+        self._attempts = attempts
         self._in_use = _InUse(prepared, SecretFile(security, prepared.credentials))
         self._host = ""
 
@@ -197,6 +209,37 @@ class Access:
             self.close()
             self._in_use.secret = SecretFile(prepared.security, prepared.credentials)
         self._in_use.prepared = prepared
+
+    @property
+    def inline_secret(self) -> str:
+        """The secret that `with_secret` replaces; empty if there is none, or if it is in a file."""
+        sasl = self._prepared.security.sasl
+        source = sasl.password_file if sasl.token_endpoint is None else sasl.client_secret_file
+        return source.content.decode(errors="surrogatepass") if isinstance(source, Inline) else ""
+
+    def with_secret(self, secret: str) -> "Access":
+        """Returns an independent login with another secret. TLS is shared, because its files may be gone by now.
+
+        Raises:
+            config.faults.ConfigError: the secret cannot be used.
+        """
+        security = with_secret(self._prepared.security, secret)
+        tokens = _token_renewal(security.sasl)
+        credentials = Credentials.of(security, tokens)
+        prepared = replace(self._prepared, security=security, credentials=credentials, tokens=tokens)
+        other = copy.copy(self)
+        other._in_use = _InUse(prepared, SecretFile(security, credentials))
+        return other
+
+    def take_login(self, other: "Access") -> ClusterSecurity:
+        """Uses the login of a result of `with_secret` for new connections; returns the section as it is then."""
+        self.replace(replace(other._prepared, context=self.context))
+        return self._prepared.security
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether the latest login with the present credentials was rejected, as far as `attempts` tells."""
+        return self._attempts is not None and self.login is not None and self._attempts.is_rejected(self.current())
 
     def close(self) -> None:
         """Ends the renewal of tokens and tickets."""
@@ -253,7 +296,9 @@ class Access:
         prepared = self._prepared
         credentials = self._in_use.secret.credentials
         assert credentials is not None, "called only if `login` is not None"
-        return replace(credentials, tokens=prepared.tokens, tickets=prepared.tickets, host=self._host)
+        return replace(
+            credentials, tokens=prepared.tokens, tickets=prepared.tickets, host=self._host, attempts=self._attempts
+        )
 
 
 def explain_tls(error: ssl.SSLError, host: str) -> str:

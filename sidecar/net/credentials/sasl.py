@@ -15,7 +15,8 @@ import hashlib
 import hmac
 import re
 import secrets
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Protocol, Self
 
@@ -24,6 +25,7 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.clients.kcat_lines import backslash_advice
 from tidegate.config.files import read_secret, read_token
 from tidegate.config.sidecar import ClusterSecurity
+from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.net.credentials.jwt import have_same_principal
 
@@ -81,6 +83,13 @@ class Tickets(Protocol):
         """Notes that a broker has refused one."""
 
 
+class Attempts(Protocol):
+    """Learns the result of each login, and may prevent one."""
+
+    def attempt(self, broker: Hashable, credentials: "Credentials") -> AbstractAsyncContextManager[None]:
+        """Surrounds one login; raises `LoginFailed` if the broker is not to be asked now."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Credentials:
     """The sidecar's own credentials; ``repr`` omits password and token.
@@ -93,6 +102,7 @@ class Credentials:
         tokens: where `with_token` gets the token, or the password of PLAIN.
         tickets, host: where `with_token` gets `context` and `username` for GSSAPI, and for which broker.
         is_trial: the login only shows whether new connections work, and no client depends on the result.
+        attempts: takes part in each login with these credentials.
     """
 
     mechanism: str
@@ -105,6 +115,7 @@ class Credentials:
     host: str = ""
     context: KerberosContext | None = None
     is_trial: bool = False
+    attempts: Attempts | None = field(default=None, compare=False, repr=False)
 
     @classmethod
     def of(cls, security: ClusterSecurity, tokens: Tokens | None = None, tickets: Tickets | None = None) -> Self | None:
@@ -184,6 +195,8 @@ class LoginFailed(Exception):
 class SaslConnection(Protocol):
     """A connection to a broker, as `login` sees it."""
 
+    address: HostPort
+
     async def call(self, api_key: int, api_version: int, body: Mapping[str, Any]) -> dict[str, Any]:
         """Sends a request and returns the decoded response."""
 
@@ -225,6 +238,10 @@ async def login(connection: SaslConnection, credentials: Credentials | Replayabl
     Raises:
         LoginFailed: with the broker's reason; the caller closes the connection.
     """
+    if isinstance(credentials, Credentials) and credentials.attempts is not None:
+        # Behind one address, the name in the TLS handshake may choose the broker.
+        async with credentials.attempts.attempt((credentials.host, connection.address), credentials):
+            return await login(connection, replace(credentials, attempts=None))
     try:
         return await _authenticate(connection, credentials)
     except LoginFailed:
