@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import threading
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from functools import cached_property, partial
@@ -16,6 +15,8 @@ from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library, Role, client_class, create_client, with_serializers
 from tidegate.client_options.reading import ClientOptions, read_options
 from tidegate.factory_routes import ChildArguments, Direct, Route, ThroughChild, ThroughRunning, start_for
+from tidegate.first_client import FirstClientTurns
+from tidegate.late_start import LateSidecar, handle_report
 from tidegate.open_clients import OpenClients
 from tidegate.sidecar_admin import SidecarAdmin
 from tidegate.store import ConsistencyContextStore
@@ -62,6 +63,8 @@ class Factory:
         write_barrier: its `consistency.write_barrier`; by default `auto`: when a call that changes metadata
             returns, the change can be used.
         address_map: what it dials instead of advertised addresses, such as `["kafka-1:9092=127.0.0.1:9092"]`.
+        wait_for_brokers: False is for services, which have to start during an outage too. The start of the factory's
+            own sidecar then waits 3 s at most for the brokers, and what they reveal is logged instead of raised.
 
     Raises:
         TypeError: the store is missing.
@@ -83,6 +86,7 @@ class Factory:
         level: Literal["session", "linearizable"] | None = None,
         write_barrier: Literal["none", "visible", "effective", "on_use", "auto"] | None = None,
         address_map: Iterable[str] = (),
+        wait_for_brokers: bool = True,
     ) -> None:
         if store is None or isinstance(store, str | bytes | Mapping | list | tuple):
             raise TypeError("the store is missing: write Factory(ConsistencyContextStore()), with the brokers after it")
@@ -98,28 +102,33 @@ class Factory:
                 f"{name} is for a sidecar that the factory starts: "
                 "a running one has its own configuration, and an empty store has no sidecar"
             )
+        if not wait_for_brokers and sidecar is not None:
+            raise ValueError("wait_for_brokers is for a sidecar that the factory starts: leave it out with sidecar")
         if str(level).lower() == "eventual":
             raise ValueError("at level eventual, clients ignore their store: pass ConsistencyContextStore.empty()")
         if sidecar is not None and not store.gates:
             raise ValueError("clients with an empty store need no sidecar: pass bootstrap, the brokers")
         self._store = store
-        self._sidecar_token = sidecar_token
         self._arguments = ChildArguments(
             security=dict(security) if security else None,
             command_config=None if command_config is None else os.path.abspath(command_config),
             identity=identity,
             consistency=consistency,
             address_map=mappings,
+            on_report=None if wait_for_brokers else partial(handle_report, store),
         )
         self._is_closed = False
         self._clients = OpenClients()
         self._route: Route | None = None
         # Both are by process id. A forked process must not end its parent's sidecar, or wait for its parent's threads.
         self._resources: dict[int, ExitStack] = {}
-        self._first_client_locks: dict[int, threading.RLock] = {}
+        self._first_client_turns: dict[int, FirstClientTurns] = {}
         if sidecar is not None:
             admin = SidecarAdmin(sidecar, sidecar_token)
-            self._use(ThroughRunning(admin), admin, ExitStack())
+            route = ThroughRunning(admin)
+            resources = ExitStack()
+            self._join_store(admin, resources)
+            self._use(route, resources)
         elif bootstrap is not None:
             self._use_brokers(bootstrap if isinstance(bootstrap, str) else ",".join(bootstrap))
         elif self._arguments.may_name_brokers:
@@ -154,7 +163,7 @@ class Factory:
         """Return an admin client.
 
         The first client of a factory without brokers starts the sidecar, so this call blocks until that is ready. If
-        the call fails, the factory is as it was before.
+        the call fails, the factory is as it was before, and threads that have waited for it get the same error.
 
         Args:
             options: the library's own, as for a client that connects to the brokers; the client gets a copy that leads
@@ -280,6 +289,7 @@ class Factory:
 
         Raises:
             TimeoutError, ConnectionError, ValueError: as `ConsistencyContextStore.read`. All is closed nevertheless.
+                With `wait_for_brokers=False`, nothing is raised for a sidecar that has never reached the cluster.
         """
         self.__exit__(None, None, None)
 
@@ -291,8 +301,7 @@ class Factory:
         client_class(library, role)
         client = read_options(library, with_serializers(library, role, options, of_key, of_value))
         if self._route is None:
-            # The lock is reentrant, because a signal handler may close the factory.
-            with self._first_client_locks.setdefault(os.getpid(), threading.RLock()):
+            with self._first_client_turns.setdefault(os.getpid(), FirstClientTurns()).turn(client):
                 self._check_open()
                 if self._route is None:
                     return self._create_first(library, role, client)
@@ -303,17 +312,18 @@ class Factory:
         if not self._store.gates:
             made = create_client(library, role, client.given, self._clients)
             if client.brokers:
-                self._use(Direct(",".join(client.brokers), were_given=False), None, ExitStack())
+                self._use(Direct(",".join(client.brokers), were_given=False), ExitStack())
             return made
         with ExitStack() as resources:
             child = start_for(client, self._arguments)
             resources.push(partial(_close_sidecar, child))
-            admin = SidecarAdmin(child.admin, self._sidecar_token)
-            # A client of kafka-python reads metadata in its constructor.
-            self._store.tell(admin)
+            if self._arguments.waits_for_brokers:
+                # A client of kafka-python reads metadata in its constructor.
+                self._store.tell(SidecarAdmin(child.admin))
             route = ThroughChild(child, self._arguments, client)
             made = create_client(library, role, route.options_for(client, route.bootstrap), self._clients)
-            self._use(route, admin, resources)
+            self._join_child(child, resources)
+            self._use(route, resources)
         if self._is_closed:
             # A signal handler has closed the factory meanwhile, or a thread that did not wait after Ctrl-C.
             self.close()
@@ -323,19 +333,28 @@ class Factory:
     def _use_brokers(self, brokers: str | None) -> None:
         """Use these brokers, or else those in `command_config` or `security`."""
         if not self._store.gates:
-            self._use(Direct(brokers or self._arguments.brokers(), were_given=True), None, ExitStack())
+            self._use(Direct(brokers or self._arguments.brokers(), were_given=True), ExitStack())
             return
         with ExitStack() as resources:
             child = self._arguments.start(brokers)
             resources.push(partial(_close_sidecar, child))
-            admin = SidecarAdmin(child.admin, self._sidecar_token)
-            self._use(ThroughChild(child, self._arguments, None), admin, resources)
+            self._join_child(child, resources)
+            self._use(ThroughChild(child, self._arguments, None), resources)
 
-    def _use(self, route: Route, admin: SidecarAdmin | None, resources: ExitStack) -> None:
+    def _join_child(self, child: ChildSidecar, resources: ExitStack) -> None:
+        if self._arguments.waits_for_brokers:
+            self._join_store(SidecarAdmin(child.admin), resources)
+            return
+        late = LateSidecar(child)
+        self._store.add(late, asks=False)
+        resources.callback(late.leave, self._store)
+
+    def _join_store(self, admin: SidecarAdmin, resources: ExitStack) -> None:
+        self._store.add(admin)
+        resources.callback(self._store.remove, admin)
+
+    def _use(self, route: Route, resources: ExitStack) -> None:
         """Send all further clients this way, and take over the resources, which this process then has to close."""
-        if admin is not None:
-            self._store.add(admin)
-            resources.callback(self._store.remove, admin)
         self._resources.setdefault(os.getpid(), ExitStack()).push(resources.pop_all())
         self.bootstrap = route.bootstrap
         self._route = route
@@ -353,9 +372,9 @@ class Factory:
         self._is_closed = True
         interrupted = isinstance(error, KeyboardInterrupt)
         # Another thread may be starting the sidecar, which takes a bounded time.
-        lock = self._first_client_locks.get(os.getpid())
-        if lock is not None and lock.acquire(timeout=flushing.INTERRUPTED_S if interrupted else -1):
-            lock.release()
+        turns = self._first_client_turns.get(os.getpid())
+        if turns is not None and turns.lock.acquire(timeout=flushing.INTERRUPTED_S if interrupted else -1):
+            turns.lock.release()
         closing = self._resources.get(os.getpid(), ExitStack())
         producers = []
         for client in self._clients.take_all():

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias, final
+from functools import partial
+from typing import Any, Final, TypeAlias, final
 
-from tidegate.child_sidecar import ChildSidecar
+from tidegate.child_sidecar import ChildSidecar, NotReady
 from tidegate.client_options import rules
 from tidegate.client_options.brokers import check_brokers
 from tidegate.client_options.dialects import DIALECTS
@@ -21,16 +22,28 @@ from tidegate.sidecar_admin import SidecarAdmin
 
 log = logging.getLogger("tidegate.factory")
 
+_DO_NOT_WAIT: Final = "To start while the brokers are down, as a service has to, pass wait_for_brokers=False to Factory"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
 class ChildArguments:
-    """The arguments of `Factory` for a sidecar of its own, apart from the brokers."""
+    """The arguments of `Factory` for a sidecar of its own, apart from the brokers.
+
+    Attributes:
+        on_report: None if the start waits for the brokers; otherwise as `late_start.handle_report`, without the store.
+    """
 
     security: Mapping[str, Any] | None
     command_config: str | None
     identity: str
     consistency: Mapping[str, str]
     address_map: Sequence[str]
+    on_report: Callable[..., None] | None
+
+    @property
+    def waits_for_brokers(self) -> bool:
+        """Whether the sidecar is ready when `start` returns."""
+        return self.on_report is None
 
     @property
     def is_explicit(self) -> bool:
@@ -72,22 +85,32 @@ class ChildArguments:
         except ConfigError as error:
             raise ValueError(str(error)) from None
 
-    def start(self, brokers: str | None, borrowed: Mapping[str, str] | None = None) -> ChildSidecar:
-        """Start the sidecar, with a client's properties if there are `borrowed` ones; raises as `ChildSidecar`."""
+    def start(self, brokers: str | None, lender: ClientOptions | None = None) -> ChildSidecar:
+        """Start the sidecar, with the TLS and login of a client if there is a `lender`; raises as `ChildSidecar`."""
+        is_borrowed = lender is not None
         try:
             return ChildSidecar(
                 brokers,
-                borrowed or self.security,
+                self.security if lender is None else lender.properties,
                 self.consistency,
                 command_config=self.command_config,
                 identity=self.identity,
                 address_map=self.address_map,
-                checks_head=borrowed is not None,
+                checks_head=is_borrowed or not self.waits_for_brokers,
+                takes_secrets=lender is not None and lender.secret is not None,
+                on_report=self.on_report and partial(self.on_report, is_borrowed=is_borrowed),
             )
+        except NotReady as error:
+            raise ConnectionError(f"{error}. {_DO_NOT_WAIT}") from None
         except ValueError as error:
             if "identity: must be sidecar" in str(error):
                 raise ValueError(f"{error}; {rules.LEND_IDENTITY}") from None
             raise
+
+
+def is_unreachable(error: Exception) -> bool:
+    """Whether `ChildArguments.start` has raised this error because its time has passed."""
+    return isinstance(error, ConnectionError) and str(error).endswith(_DO_NOT_WAIT)
 
 
 @final
@@ -161,6 +184,8 @@ class ThroughChild:
 
     def __init__(self, child: ChildSidecar, arguments: ChildArguments, first: ClientOptions | None) -> None:
         self.bootstrap = child.bootstrap
+        self._child = child
+        self._last_secret = first and first.secret
         self._known = (*child.brokers, *(first.brokers if first else ()), child.bootstrap)
         self._fingerprints = child.fingerprints
         self._arguments = arguments
@@ -178,7 +203,9 @@ class ThroughChild:
             # These options were written for the way to the sidecar.
             return client.with_brokers(bootstrap)
         rules.check_usable(client, lends_identity=lends_identity)
-        if not self._connects_as_first(client):
+        if self._first is not None and not self._arguments.is_explicit and client.has_user_of(self._first):
+            self._follow_secret(client, self._first)
+        elif not self._connects_as_first(client):
             self._check_security(client)
         if lends_identity and client.may_hide_certificate and not self._has_warned_of_context:
             self._has_warned_of_context = True
@@ -187,6 +214,21 @@ class ThroughChild:
                 "sidecar's login, whichever certificate is in the context; another principal needs another factory"
             )
         return client.for_child(bootstrap, keeps_login=not lends_identity)
+
+    def _follow_secret(self, client: ClientOptions, lender: ClientOptions) -> None:
+        """Check a client of the user whose login the sidecar has borrowed, and offer its secret to the sidecar."""
+        with_first_secret = client.with_secret_of(lender)
+        if not self._connects_as_first(with_first_secret):
+            self._check_security(with_first_secret)
+        assert client.secret is not None, "`has_user_of` requires one"
+        # A lent login replaces the client's, so no broker would tell the client that its secret is wrong.
+        needs_proof = self._arguments.lends_identity and client.secret != lender.secret
+        # Waiting for a new secret gives the guarantee to this client's first read too. A known secret is offered
+        # all the same, because another process may have replaced it.
+        is_in_use = self._child.offer(client.secret, waits=needs_proof or client.secret != self._last_secret)
+        self._last_secret = client.secret
+        if needs_proof and not is_in_use:
+            raise rules.unproven_secret(client)
 
     def _connects_as_first(self, client: ClientOptions) -> bool:
         """Whether the checks of the first client hold for this client too."""
@@ -229,17 +271,25 @@ def start_for(first: ClientOptions, arguments: ChildArguments) -> ChildSidecar:
         return arguments.start(brokers)
     rules.check_transferable(first, lends_identity=arguments.lends_identity)
     try:
-        child = arguments.start(brokers, first.properties)
+        child = arguments.start(brokers, first)
     except ValueError as error:
         raise rules.in_clients_words(first, error) from None
     if child.why_no_head is not None:
-        log.warning(
-            "the sidecar has the login of the factory's first client, which gets only a part of the guarantee: %s. "
-            "Or give the sidecar a login of its own, with Describe on the cluster and on the topics: "
-            "Factory(store, security=...)",
-            child.why_no_head,
-        )
+        warn_of_no_head(child.why_no_head, is_borrowed=True)
     return child
+
+
+def warn_of_no_head(why: str, *, is_borrowed: bool) -> None:
+    """Log that the brokers refuse the head to the sidecar's login."""
+    if not is_borrowed:
+        log.warning("the sidecar's login gets only a part of the guarantee: %s", why)
+        return
+    log.warning(
+        "the sidecar has the login of the factory's first client, which gets only a part of the guarantee: %s. "
+        "Or give the sidecar a login of its own, with Describe on the cluster and on the topics: "
+        "Factory(store, security=...)",
+        why,
+    )
 
 
 def _check_against_explicit(first: ClientOptions, arguments: ChildArguments) -> None:

@@ -10,10 +10,16 @@ from __future__ import annotations
 
 import os
 import threading
-from typing import Self
+from typing import Protocol, Self
 
 from tidegate.context import ConsistencyContext
-from tidegate.sidecar_admin import SidecarAdmin
+
+
+class Sidecar(Protocol):
+    """A sidecar, as a store sees it."""
+
+    def context(self, *, merged: ConsistencyContext | None = None) -> ConsistencyContext | None:
+        """Return what its clients have seen, as `SidecarAdmin.context`; None if the store is to keep its own value."""
 
 
 class ConsistencyContextStore:
@@ -31,7 +37,7 @@ class ConsistencyContextStore:
         self.gates = True
         self._locks: dict[int, threading.RLock] = {}
         self._latest: ConsistencyContext | None = None
-        self._sidecars: list[SidecarAdmin] = []
+        self._sidecars: list[Sidecar] = []
 
     @classmethod
     def empty(cls) -> Self:
@@ -44,7 +50,7 @@ class ConsistencyContextStore:
         """Return the latest that was stored, or that a client has read or written; None if there is nothing.
 
         Clients of factories with different sidecars are level after this call: until then, each sidecar knows what its
-        own clients have seen.
+        own clients have seen. With `wait_for_brokers=False`, a sidecar that has never been ready adds nothing.
 
         Raises:
             TimeoutError: a sidecar cannot tell, because it has not reached the cluster.
@@ -75,19 +81,18 @@ class ConsistencyContextStore:
                 self._tell_all(latest)
                 self._latest = self._later(latest)
 
-    def tell(self, sidecar: SidecarAdmin) -> None:
-        """Hand what is stored to a sidecar that is not included yet; raises as `store_latest`. Called by `Factory`."""
-        with self._lock:
-            if self._latest is not None:
-                sidecar.context(merged=self._latest)
+    def tell(self, sidecar: Sidecar) -> None:
+        """Begin a sidecar's session with what is stored; raises as `store_latest`. Called by `Factory`."""
+        sidecar.context(merged=self._latest)
 
-    def add(self, sidecar: SidecarAdmin) -> None:
-        """Include the clients of a sidecar; raises as `store_latest`. Called by `Factory`."""
+    def add(self, sidecar: Sidecar, *, asks: bool = True) -> None:
+        """Include the clients of a sidecar; with `asks`, raises as `store_latest`. Called by `Factory`."""
         with self._lock:
-            self._latest = self._later(sidecar.context(merged=self._latest))
+            if asks:
+                self._latest = self._later(sidecar.context(merged=self._latest))
             self._sidecars.append(sidecar)
 
-    def remove(self, sidecar: SidecarAdmin) -> None:
+    def remove(self, sidecar: Sidecar) -> None:
         """Keep what the clients of a sidecar have seen, and do not ask it again; raises as `read`."""
         with self._lock:
             self._sidecars.remove(sidecar)
@@ -101,8 +106,8 @@ class ConsistencyContextStore:
         """
         return self._locks.setdefault(os.getpid(), threading.RLock())
 
-    def _later(self, context: ConsistencyContext) -> ConsistencyContext:
-        return context if self._latest is None else max(self._latest, context)
+    def _later(self, context: ConsistencyContext | None) -> ConsistencyContext | None:
+        return max((each for each in (self._latest, context) if each is not None), default=None)
 
     def _tell_all(self, context: ConsistencyContext | None) -> None:
         for sidecar in tuple(self._sidecars):

@@ -5,20 +5,30 @@ Its settings, credentials among them, go through a pipe: neither the disk nor th
 
 import json
 import logging
+import math
+import mmap
 import os
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, final
 
 from tidegate.child_sidecar.interpreter import find_python
+from tidegate.child_sidecar.reports import Reports
+from tidegate.child_sidecar.secret_channel import SecretChannel
+from tidegate.printable import one_line
+from tidegate.unpatched import time
 
 log = logging.getLogger("tidegate.child_sidecar")
 
 START_TIMEOUT_S: Final = 30.0
 """How long the cluster may take to respond."""
+SHORT_WAIT_S: Final = 3.0
+"""How long a program waits for what it can do without: a sidecar's readiness, or its verdict on a new secret."""
+LOG_INTERVAL_S: Final = 60.0
+"""How often the same cause of failed restarts is logged."""
 RESTART_INTERVAL_S: Final = 1.0
 """How long after its end a process is replaced."""
 END_TIMEOUT_S: Final = 600.0
@@ -26,9 +36,13 @@ END_TIMEOUT_S: Final = 600.0
 _HANGS_S: Final = 120.0
 
 
+class NotReady(ConnectionError):
+    """A sidecar has not become ready in time; the message says why."""
+
+
 @final
 class ChildSidecar:
-    """A sidecar on free loopback ports; it is ready when the constructor returns.
+    """A sidecar on free loopback ports; without `on_report`, it is ready when the constructor returns.
 
     If its process ends, another one takes its ports. Clients connect again, and read nothing older than before: a new
     session waits for all that was committed before it began.
@@ -38,6 +52,9 @@ class ChildSidecar:
         identity: that of its listener.
         consistency: the section `consistency` of its configuration.
         checks_head: the constructor also waits until it is known whether the login may ask for the head.
+        takes_secrets: `offer` may replace the secret in `security`.
+        on_report: the constructor waits `SHORT_WAIT_S` at most for the brokers, and a rejected login is tried less
+            often. What the brokers reveal is passed to this function, in another thread; `process` has the reports.
 
     Attributes:
         bootstrap: the address for clients.
@@ -45,10 +62,11 @@ class ChildSidecar:
         brokers: its bootstrap servers.
         fingerprints: of its TLS and login, as `client_options.fingerprints` has them.
         why_no_head: with `checks_head`, why the brokers refuse the head to its login; otherwise None.
+        is_ready: with `on_report`, whether the present process has been ready.
 
     Raises:
         ValueError: an argument is invalid; the message says which.
-        ConnectionError: no broker responds, or none as it should.
+        ConnectionError: no broker responds as it should; `NotReady` if the time has passed.
     """
 
     def __init__(
@@ -61,39 +79,68 @@ class ChildSidecar:
         identity: str = "client",
         address_map: Sequence[str] = (),
         checks_head: bool = False,
+        takes_secrets: bool = False,
+        on_report: "Callable[[ChildSidecar, Mapping[str, Any]], None] | None" = None,
     ) -> None:
+        began_s = time.monotonic()
         # A client's options may have callbacks and a logger, which cannot go through a pipe.
         login = {key: value for key, value in (security or {}).items() if not callable(value) and key != "logger"}
         file = None if command_config is None else os.path.abspath(command_config)
         cluster = {"bootstrap": bootstrap, "security": login, "command_config": file, "address_map": address_map}
         sections = {"listeners": [{"identity": identity}], "consistency": dict(consistency or {})}
-        self._settings = {
+        self._directory = _working_directory()
+        # The child finds the packages that this process has found, wherever they are; but the standard library first,
+        # which a module of the program may hide, such as its own numbers.py.
+        self._python_path = os.pathsep.join(map(os.path.abspath, [os.path.dirname(os.__file__), *sys.path]))
+        self._channel = SecretChannel() if takes_secrets else None
+        self._settings: dict[str, Any] = {
             "parent": os.getpid(),
             "cluster": cluster,
             "sections": sections,
-            "timeout_s": START_TIMEOUT_S,
+            "timeout_s": START_TIMEOUT_S if on_report is None else None,
             "first_port": None,
             "checks_head": checks_head,
+            "pauses_logins": on_report is not None,
+            "secret_channel": None if self._channel is None else self._channel.childs_end,
         }
+        self.is_ready = False
+        self._on_report = on_report
+        # This memory is shared with forked processes, which have no thread that reads the reports.
+        self._has_been_ready = mmap.mmap(-1, 1)
+        self._readiness_handled = threading.Event()
         self._closed = threading.Event()
         self._changing = threading.Lock()
-        self._spawn()
+        self._logged_cause = ""
+        self._logged_s = -math.inf
         try:
-            report = self._wait_until_ready()
+            report = self._start_first()
         except BaseException:
-            self._kill()
+            self._close_channel()
             raise
-        if "error" in report:
-            self._kill()
-            raise (ValueError if report["is_invalid"] else ConnectionError)(report["error"])
         self.bootstrap: str = report["bootstrap"]
         self.admin: str = report["admin"]
         self.brokers: list[str] = report["brokers"]
         self.fingerprints: dict[str, list[str]] = report["fingerprints"]
         self.why_no_head: str | None = report["why_no_head"]
-        self._settings["first_port"] = int(self.bootstrap.rpartition(":")[2])
+        # Clients wait for a replacement, so it serves them as well as it can, and does not give up.
+        self._settings |= {"first_port": int(self.bootstrap.rpartition(":")[2]), "timeout_s": None}
         self._keeper = threading.Thread(target=self._keep_running, name="tidegate sidecar", daemon=True)
         self._keeper.start()
+        if on_report is not None:
+            try:
+                self._readiness_handled.wait(max(0.0, began_s + SHORT_WAIT_S - time.monotonic()))
+            except BaseException:
+                self.close(SHORT_WAIT_S)
+                raise
+
+    @property
+    def has_been_ready(self) -> bool:
+        """With `on_report`, whether any of its processes has been ready; this holds in forked processes too."""
+        return bool(self._has_been_ready[0])
+
+    def offer(self, secret: str, *, waits: bool) -> bool | None:
+        """Lets the sidecar try a secret of its user; as `SecretChannel.offer`. Forked processes may call this too."""
+        return None if self._channel is None else self._channel.offer(secret, SHORT_WAIT_S if waits else 0.0)
 
     def close(self, patience_s: float | None = None) -> None:
         """Returns when it has shut down in order. Clients that still use it get errors.
@@ -108,17 +155,32 @@ class ChildSidecar:
             if self._process.poll() is None:
                 # A close would not tell it: a forked process may have the pipe, too.
                 self._write(b"\n")
+            self._close_channel()
         self._keeper.join(END_TIMEOUT_S if patience_s is None else patience_s)
         if patience_s is None and self._keeper.is_alive():
             self._process.kill()
             self._keeper.join()
 
-    def _kill(self) -> None:
-        self._process.kill()
-        self._wait_for_end()
+    def _close_channel(self) -> None:
+        if self._channel is not None:
+            self._channel.close()
+
+    def _start_first(self) -> dict[str, Any]:
+        self._spawn()
+        try:
+            report = self._first_report()
+            if "error" in report:
+                kind = NotReady if report.get("has_timed_out") else ConnectionError
+                raise (ValueError if report["is_invalid"] else kind)(report["error"])
+        except BaseException:
+            self._process.kill()
+            self._wait_for_end()
+            raise
+        return report
 
     def _wait_for_end(self) -> int:
         code = self._process.wait()
+        self._reports.close()
         assert self._process.stdin is not None
         with self._changing, suppress(BrokenPipeError):
             self._process.stdin.close()
@@ -133,34 +195,69 @@ class ChildSidecar:
 
     def _keep_running(self) -> None:
         """Starts another process whenever the last one has ended, until this sidecar is closed."""
+        cause: str | None = None
         while True:
+            if cause is None:
+                self._follow_reports()
             code = self._wait_for_end()
             if self._closed.wait(RESTART_INTERVAL_S):
-                if code:
+                if code and cause is None:
                     log.warning("the sidecar has died (exit code %d): changes may not be in effect yet", code)
                 return
-            log.warning("the process of a sidecar has ended (exit code %d): starting another one", code)
-            with self._changing:
-                if self._closed.is_set():
-                    return
-                try:
-                    self._spawn()
-                except OSError as error:
-                    # Often the same lack of memory that has ended the last one.
-                    log.warning("it could not be started: %s", error)
-                    continue
-            self._wait_until_ready()
+            if cause is None:
+                log.warning("the process of a sidecar has ended (exit code %d): starting another one", code)
+            cause = self._restart()
+            if not self._closed.is_set():
+                self._log_restart(cause)
+
+    def _restart(self) -> str | None:
+        """Returns why the next process has not started; None if it has."""
+        with self._changing:
+            if self._closed.is_set():
+                return "it is closed"
+            try:
+                self._spawn()
+            except OSError as error:
+                # Often the same lack of memory that has ended the last one.
+                return str(error)
+        cause: str | None = self._first_report().get("error")
+        if cause is not None:
+            self._process.kill()
+        return cause
+
+    def _log_restart(self, cause: str | None) -> None:
+        now_s = time.monotonic()
+        if cause is None:
+            if self._logged_cause:
+                log.warning("the sidecar has been restarted after all")
+            self._logged_cause = ""
+        elif cause != self._logged_cause or now_s >= self._logged_s + LOG_INTERVAL_S:
+            log.warning("the sidecar cannot be restarted, which is tried every few seconds: %s", one_line(cause))
+            self._logged_cause = cause
+            self._logged_s = now_s
+
+    def _follow_reports(self) -> None:
+        """Returns when the process has ended."""
+        while (report := self._reports.next()) is not None:
+            if "secrets" in report:
+                self._settings["secrets"] = report["secrets"]
+                continue
+            if "is_ready" in report:
+                self.is_ready = True
+                self._has_been_ready[0] = 1
+            if self._on_report is not None:
+                self._on_report(self, report)
+            if self.is_ready:
+                self._readiness_handled.set()
+        self.is_ready = False
 
     def _spawn(self) -> None:
         """Starts a process, and hands it the settings."""
         # Paths and bytes become text; other objects would become a wrong secret.
         settings = json.dumps(self._settings, default=os.fsdecode)
-        # The child finds the packages that this process has found, wherever they are; but the standard library first,
-        # which a module of the program may hide, such as its own numbers.py.
-        path = [os.path.dirname(os.__file__), *sys.path]
         environment = {
             **os.environ,
-            "PYTHONPATH": os.pathsep.join(map(os.path.abspath, path)),
+            "PYTHONPATH": self._python_path,
             # Those of the program, which take time to find.
             "PYDANTIC_DISABLE_PLUGINS": "__all__",
         }
@@ -168,24 +265,38 @@ class ChildSidecar:
             [find_python(), "-P", "-m", __name__],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
+            cwd=self._directory_for_process(),
             env=environment,
+            pass_fds=() if self._channel is None else (self._channel.childs_end,),
             # Ctrl-C in a terminal is for this process, which may still need its clients.
             start_new_session=True,
         )
+        assert self._process.stdout is not None
+        self._reports = Reports(self._process.stdout)
         self._write(f"{settings}\n".encode())
 
-    def _wait_until_ready(self) -> dict[str, Any]:
-        """Returns what the process reports: its addresses, or why it is not ready."""
-        stdout = self._process.stdout
-        assert stdout is not None
-        # It reports by itself in time; this is for one that hangs.
-        last_resort = threading.Timer(_HANGS_S, self._process.kill)
-        last_resort.start()
-        with stdout:
-            try:
-                report = json.loads(stdout.readline() or "null")
-            finally:
-                last_resort.cancel()
-                # A server may fork next, and its workers hang if a thread was waiting for the GIL.
-                last_resort.join()
+    def _directory_for_process(self) -> str | None:
+        """Every process runs where the first did, so relative paths keep their meaning after the program's `chdir`.
+
+        That includes the paths within `command_config`, and a `token_command`. Only the process knows which values are
+        paths: `ssl.ca.location=probe` is none.
+        """
+        if self._directory == _working_directory():
+            # The program may have no permission to enter its own directory by name.
+            return None
+        # Absolute paths still work without the directory, and a relative path must not lead to another file.
+        return self._directory if self._directory and os.access(self._directory, os.X_OK) else os.sep
+
+    def _first_report(self) -> dict[str, Any]:
+        """Returns the addresses of the process, or why it has not started."""
+        # It reports by itself in time; the timeout is for one that hangs.
+        report = self._reports.next(_HANGS_S)
         return report or {"error": "the sidecar did not start: see standard error", "is_invalid": False}
+
+
+def _working_directory() -> str | None:
+    """Returns None if the directory has been deleted."""
+    try:
+        return os.getcwd()
+    except OSError:
+        return None

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Container
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from tidegate.child_sidecar import NotReady
 from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 from tidegate.free_ports import LOOPBACK, free_ports
@@ -12,10 +13,14 @@ from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.core.cluster.guarantee import no_head
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.core.exchanges.events import ProgramEnded
+from tidegate.sidecar.net.clients.sockets import Sockets
+from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 
 PORTS: Final = 101
 """For clients, for the admin listener, and for as many brokers as by default."""
 READY_INTERVAL_S: Final = 0.01
+READY_INTERVAL_S_MAX: Final = 0.1
+"""For a wait without a timeout, which may last as long as an outage."""
 TRIES: Final = 5
 HEAD_TIMEOUT_S: Final = 10.0
 """How long the first response to DescribeQuorum is awaited. If it comes later, only the sidecar's log tells of it."""
@@ -33,26 +38,34 @@ Configure: TypeAlias = Callable[[Addresses], SidecarConfig]
 
 
 async def start(
-    configure: Configure, timeout_s: float, first_port: int | None = None
+    configure: Configure, timeout_s: float | None, first_port: int | None = None, attempts: LoginAttempts | None = None
 ) -> tuple[App, asyncio.Task[None]]:
     """Returns a sidecar that is ready, and the task that runs it.
 
     Args:
+        timeout_s: None returns the sidecar as soon as it listens, whether it is ready or not.
+        attempts: see `App`.
         first_port: that of a sidecar which this one replaces. Its clients are served even if the login is rejected.
 
     Raises:
         ConfigError: the configuration or one of its files is invalid.
         StartError: a port cannot be bound.
-        ConnectionError: it is not ready in time, or the brokers reject its login.
+        ConnectionError: the brokers reject its login; `NotReady` if the time has passed.
     """
     free = _addresses(first_port)
     config = configure(free)  # Only once: its file may be a pipe.
-    timeout_s += config.cluster.security.sasl.extra_token_wait_s
+    extra_s = config.cluster.security.sasl.extra_token_wait_s
     for _ in range(TRIES):
-        app = App(config, lambda _line: None)
+        sockets = Sockets()
+        # Once clients have the address, a broker whose port is taken has to get another, as after an upgrade.
+        sockets.had_predecessor = timeout_s is None
+        app = App(config, lambda _line: None, sockets=sockets, attempts=attempts)
         running = asyncio.create_task(app.run())
         try:
-            await _until_ready(app, running, timeout_s, needs_login=first_port is None)
+            if timeout_s is None:
+                await _until_listening(app, running)
+            else:
+                await _until_ready(app, running, timeout_s + extra_s, needs_login=first_port is None)
         except StartError as error:
             # Another process took a port between the check and its use.
             fault, taken, free = error, free, _addresses(first_port)
@@ -60,6 +73,18 @@ async def start(
         else:
             return app, running
     raise fault
+
+
+async def until_logged_in(app: App, on_rejected: Callable[[str], None]) -> None:
+    """Returns when a sidecar is ready and has logged in, however long that takes; reports the first rejection."""
+    interval_s = READY_INTERVAL_S
+    has_reported = False
+    while (rejected := app.rejected_login()) or not app.readiness().ready:
+        if rejected and not has_reported:
+            has_reported = True
+            on_rejected(rejected)
+        await asyncio.sleep(interval_s)
+        interval_s = min(interval_s + READY_INTERVAL_S, READY_INTERVAL_S_MAX)
 
 
 async def why_no_head(app: App, running: asyncio.Task[None]) -> str | None:
@@ -94,6 +119,16 @@ def _addresses(first_port: int | None) -> Addresses:
     return Addresses(HostPort(LOOPBACK, first), HostPort(LOOPBACK, first + 1), PortRange(first + 2, first + PORTS - 1))
 
 
+async def _until_listening(app: App, running: asyncio.Task[None]) -> None:
+    listening = asyncio.create_task(app.listening.wait())
+    try:
+        await asyncio.wait((listening, running), return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        listening.cancel()
+    if running.done():
+        running.result()
+
+
 async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float, *, needs_login: bool) -> None:
     deadline_s = time.monotonic() + timeout_s
     while True:
@@ -106,7 +141,7 @@ async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float, 
         if found.ready:
             return
         if time.monotonic() > deadline_s:
-            raise ConnectionError("; ".join(found.reasons))
+            raise NotReady("; ".join(found.reasons))
 
 
 def with_addresses(config: SidecarConfig, free: Addresses, taken: Container[object] = ()) -> SidecarConfig:

@@ -37,8 +37,24 @@ MECHANISM: Final = "sasl.mechanism"
 HOSTNAME_CHECK: Final = "ssl.endpoint.identification.algorithm"
 DNS_LOOKUP: Final = "client.dns.lookup"
 CERTIFICATES: Final = ("ssl.certificate.location", "ssl.certificate.pem", "ssl.keystore.location")
-ALIASES: Final = {"sasl.mechanisms": MECHANISM}
+ALIASES: Final = {
+    "sasl.mechanisms": MECHANISM,
+    "sasl.oauthbearer.client.credentials.client.id": "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret": "sasl.oauthbearer.client.secret",
+}
 CONTEXT: Final = "ssl_context"
+_PASSWORD: Final = ("sasl.password", "sasl.username")
+SECRET_AND_USER: Final[Mapping[str, tuple[str, ...]]] = {
+    "PLAIN": _PASSWORD,
+    "SCRAM-SHA-256": _PASSWORD,
+    "SCRAM-SHA-512": _PASSWORD,
+    "OAUTHBEARER": (
+        "sasl.oauthbearer.client.secret",
+        "sasl.oauthbearer.client.id",
+        "sasl.oauthbearer.token.endpoint.url",
+    ),
+}
+"""By mechanism, the property with the secret, and then those that say whose secret it is."""
 ONLY_FOR_MECHANISM: Final = {
     "oauth_cb": "OAUTHBEARER",
     "oauthbearer_token_refresh_cb": "OAUTHBEARER",

@@ -6,7 +6,7 @@ Refuses nothing, and knows no sidecar: `rules` decides whether a client may have
 import os
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from tidegate.client_libraries import Library
@@ -63,6 +63,28 @@ class ClientOptions:
     def mechanism(self) -> str:
         """The SASL mechanism; empty without SASL."""
         return self.login.properties.get(dialects.MECHANISM, "")
+
+    @property
+    def secret_property(self) -> str:
+        """librdkafka's name for the secret of this mechanism; empty if the mechanism has none."""
+        return dialects.SECRET_AND_USER.get(self.mechanism, ("",))[0]
+
+    @property
+    def secret(self) -> str | None:
+        """The password, or the secret at the token endpoint; None if the client has neither."""
+        return self.login.properties.get(self.secret_property)
+
+    def has_user_of(self, other: "ClientOptions") -> bool:
+        """Whether both clients have a secret, and log in as the same user with the same mechanism."""
+        if self.secret is None or other.secret is None or self.mechanism != other.mechanism:
+            return False
+        _, *user = dialects.SECRET_AND_USER[self.mechanism]
+        return all(self.login.properties.get(name) == other.login.properties.get(name) for name in user)
+
+    def with_secret_of(self, other: "ClientOptions") -> "ClientOptions":
+        """Return a copy whose `login` has the secret of another client of the same user."""
+        secret = {self.secret_property: other.login.properties[self.secret_property]}
+        return replace(self, login=self.login._replace(properties={**self.login.properties, **secret}))
 
     @property
     def certificate_option(self) -> str | None:

@@ -142,6 +142,14 @@ def check_login(client: ClientOptions, sidecar: Fingerprints) -> None:
         raise ValueError(f"{option} differs from the sidecar's login: {remedy}")
 
 
+def unproven_secret(client: ClientOptions) -> ValueError:
+    """Return the error for a client whose secret would have to replace that of a lent login."""
+    return ValueError(
+        f"{client.name_of(client.secret_property)} differs from the sidecar's login, and no broker has accepted it: "
+        'with identity="sidecar", all clients act with that login; correct it, try again, or leave the login out'
+    )
+
+
 def in_clients_words(client: ClientOptions, error: ValueError) -> ValueError:
     """Return an error about the client's `properties`, changed to name the client's own options."""
     if not _SOURCE.search(str(error)):

@@ -48,7 +48,7 @@ func main() {
 def test_python_clients_produce_and_consume_at_once(kafka: KafkaCluster, topic_name: str) -> None:
     factory_example.restrict(kafka, [topic_name])
     kafka.lag(factory_example.LAG_MS)
-    first, with_aiokafka, text, second = factory_example.code_blocks(kafka, topic_name)
+    first, _service, _security, with_aiokafka, text, second = factory_example.code_blocks(kafka, topic_name)
     shown: list[Any] = []
     variables: dict[str, Any] = {"print": shown.append}
     exec(first + text, variables)  # noqa: S102 - the page is ours

@@ -1,0 +1,217 @@
+"""A factory's sidecar after the password of its login has changed."""
+
+import os
+import subprocess
+import sys
+
+import psutil
+import pytest
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+
+from tests.support.factory_clients import sidecars, topics
+from tests.support.factory_options import copy_of, security
+from tests.support.leftovers import KAFKA_PYTHON
+from tests.support.recipes import ROOT, blocks
+from tests.support.service_cluster import has_guarantee, kill_sidecar, until
+from tests.support.waiting import PATIENCE_S
+from tidegate import ConsistencyContextStore, Factory
+
+pytestmark = [pytest.mark.slow, *KAFKA_PYTHON]
+
+NEW = "new-secret"
+MASTER = """
+import os, sys, tidegate
+config = eval(sys.argv[1])
+store = tidegate.ConsistencyContextStore()
+factory = tidegate.Factory(store)
+factory.admin(config)
+print(flush=True)
+password = input()
+if (worker := os.fork()) == 0:
+    factory.admin(config | {"sasl.password": password})
+    os._exit(0)
+os.waitpid(worker, 0)
+for _ in iter(lambda: print(flush=True) or sys.stdin.readline(), ""):
+    try:
+        print(store.read() is not None, end="")
+    except (ConnectionError, TimeoutError):
+        print(False, end="")
+"""
+
+
+@pytest.fixture
+def cluster(service_cluster):
+    return service_cluster
+
+
+@pytest.fixture
+def store():
+    return ConsistencyContextStore()
+
+
+def client_connections(factory):
+    """Returns this process's connections to the sidecar's ports for brokers."""
+    first = int(factory.bootstrap.rpartition(":")[2]) + 2
+    found = psutil.Process().net_connections()
+    return {each.laddr for each in found if each.raddr and first <= each.raddr.port < first + 3}
+
+
+@pytest.mark.parametrize("sessions_end", [pytest.param("before", marks=pytest.mark.ci), "after"])
+def test_guarantee_outlives_a_rotation(cluster, store, sessions_end, capfd, caplog):
+    with Factory(store) as factory:
+        copy_of(factory, cluster.config())
+        started = sidecars()
+        cluster.passwords["alice"] = NEW
+        if sessions_end == "before":
+            logins = cluster.passwords.logins["alice"]
+            cluster.restart_brokers()
+            until(lambda: cluster.passwords.logins["alice"] >= logins + 4)
+        admin = factory.admin(cluster.config(password=NEW))
+        if sessions_end == "after":
+            cluster.restart_brokers()
+        assert cluster.shows_own_topic(admin)
+        assert sidecars() == started
+        child = psutil.Process(*started)
+        assert NEW not in f"{child.cmdline()} {child.environ()}"
+        assert [each for each in child.net_connections("unix") if each.laddr] == []
+    assert cluster.is_stale_directly(cluster.config(password=NEW))
+    assert "-secret" not in caplog.text + capfd.readouterr().err
+
+
+def test_running_clients_keep_their_connections(cluster, store):
+    with Factory(store) as factory:
+        running = factory.admin(cluster.config())
+        assert cluster.shows_own_topic(running)
+        before = client_connections(factory)
+        cluster.passwords["alice"] = NEW
+        copy_of(factory, cluster.config(password=NEW))
+        assert cluster.shows_own_topic(running)
+        assert before
+        assert before <= client_connections(factory)
+
+
+def test_scram_password_from_another_library(cluster, store):
+    root = AdminClient(cluster.config("root"))
+
+    def set_password(password):
+        info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
+        change = UserScramCredentialUpsertion("alice", info, password.encode())
+        root.alter_user_scram_credentials([change])["alice"].result(PATIENCE_S)
+        cluster.settle()
+
+    scram = {"sasl.mechanism": "SCRAM-SHA-256"}
+    set_password("alice-secret")
+    with Factory(store) as factory:
+        copy_of(factory, cluster.config() | scram)
+        set_password(NEW)
+        topics(
+            factory, "kafka-python", cluster.config("alice", NEW, "kafka-python") | {"sasl_mechanism": "SCRAM-SHA-256"}
+        )
+        kill_sidecar()
+        until(lambda: has_guarantee(store))
+        assert cluster.shows_own_topic(factory.admin(cluster.config(password=NEW) | scram))
+
+
+def test_wrong_password_harms_nothing(cluster, store, capfd):
+    with Factory(store) as factory:
+        admin = factory.admin(cluster.config())
+        assert cluster.shows_own_topic(admin)
+        for options in (cluster.config(password="wrong-secret"), cluster.config("bob")):
+            for _ in range(3):
+                copy_of(factory, options)
+        log = []
+        until(lambda: log.append(capfd.readouterr().err) or "the sidecar keeps its own" in "".join(log))
+        assert "".join(log).count("the sidecar keeps its own") == 1
+        assert "-secret" not in "".join(log)
+        assert cluster.passwords.logins["bob"] == 0
+        cluster.restart_brokers()
+        assert cluster.shows_own_topic(admin)
+        kill_sidecar()
+        until(lambda: has_guarantee(store))
+        assert cluster.shows_own_topic(admin)
+
+
+def test_password_from_an_outage_survives_a_restart(cluster, store):
+    with Factory(store) as factory:
+        copy_of(factory, cluster.config())
+        cluster.stop_brokers()
+        cluster.passwords["alice"] = NEW
+        admin = factory.admin(cluster.config(password=NEW))
+        kill_sidecar()
+        cluster.start_brokers()
+        until(lambda: has_guarantee(store))
+        assert cluster.shows_own_topic(admin)
+
+
+def test_rotation_is_rolled_back(cluster, store):
+    with Factory(store) as factory:
+        copy_of(factory, cluster.config())
+        for password in (NEW, "alice-secret"):
+            cluster.passwords["alice"] = password
+            admin = factory.admin(cluster.config(password=password))
+        cluster.restart_brokers()
+        until(lambda: cluster.shows_own_topic(admin))
+
+
+def test_reload_keeps_the_new_password(cluster, store):
+    with Factory(store) as factory:
+        copy_of(factory, cluster.config())
+        cluster.passwords["alice"] = NEW
+        copy_of(factory, cluster.config(password=NEW))
+        logins = cluster.passwords.logins["alice"]
+        os.utime(cluster.authority.ca_file)
+        until(lambda: cluster.passwords.logins["alice"] > logins)
+        cluster.restart_brokers()
+        assert cluster.shows_own_topic(factory.admin(cluster.config("root")))
+
+
+def test_forked_worker_rotates_for_a_restart(cluster):
+    command = [sys.executable, "-c", MASTER, repr(cluster.config(password="alice-secret"))]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as master:
+
+        def ask(line=""):
+            print(line, file=master.stdin, flush=True)
+            return master.stdout.readline().strip()
+
+        master.stdout.readline()
+        cluster.passwords["alice"] = NEW
+        ask(NEW)
+        kill_sidecar(master.pid)
+        until(lambda: ask() == "True")
+
+
+def test_lent_login_is_rotated(cluster, store):
+    with Factory(store, identity="sidecar") as factory:
+        running = factory.admin(cluster.config())
+        with pytest.raises(ValueError, match=r"sasl\.password differs from the sidecar's login"):
+            factory.admin(cluster.config(password="wrong-secret"))
+        cluster.passwords["alice"] = NEW
+        kill_sidecar()
+        with pytest.raises(KafkaException):
+            running.list_topics(timeout=2)
+        until(lambda: psutil.Process(*sidecars()).net_connections())
+        assert cluster.shows_own_topic(factory.admin(cluster.config(password=NEW)))
+        assert cluster.shows_own_topic(running)
+
+
+@pytest.mark.parametrize("argument", ["security", "command_config"])
+def test_own_login_is_rotated_as_the_manual_says(cluster, store, tmp_path, monkeypatch, argument):
+    monkeypatch.chdir(tmp_path)
+    (example,) = blocks("python", ROOT / "docs/reference/python.md", "Rotating a password")
+    example = example.replace("ca.pem", str(cluster.authority.ca_file)).replace('"tidegate"', '"root"')
+    variables = {"command_config": "client.properties"}
+    exec(example, variables)  # noqa: S102 - the page is ours
+
+    def write(password):
+        cluster.passwords["root"] = password
+        properties = security(cluster.authority.ca_file, "root", password)
+        (tmp_path / "client.properties").write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
+        (tmp_path / "tidegate-password.txt").write_text(f"{password}\n")
+
+    write("root-secret")
+    with Factory(store, cluster.bootstrap, **{argument: variables[argument]}) as factory:
+        write(NEW)
+        cluster.restart_brokers()
+        admin = factory.admin(cluster.config())
+        until(lambda: cluster.shows_own_topic(admin))

@@ -1,0 +1,48 @@
+"""Reads what the process of a child sidecar reports; `process` describes the reports."""
+
+import json
+import os
+import selectors
+import threading
+from typing import IO, Any, Final, final
+
+_READ_BYTES: Final = 65_536
+
+
+@final
+class Reports:
+    """The standard output of one process, which has a JSON object on each line.
+
+    Reads go past the file's buffer: a process that is forked during a read would inherit the buffer's lock.
+    """
+
+    def __init__(self, stdout: IO[bytes]) -> None:
+        self._stdout = stdout
+        self._pid = os.getpid()
+        self._unread = b""
+
+    def next(self, timeout_s: float | None = None) -> dict[str, Any] | None:
+        """Returns the next report; None if the process has ended, or has been silent for this long."""
+        while b"\n" not in self._unread:
+            with selectors.DefaultSelector() as selector:
+                selector.register(self._stdout.fileno(), selectors.EVENT_READ)
+                if not selector.select(timeout_s):
+                    return None
+            if os.getpid() != self._pid:
+                # Under gevent, a fork copies this greenlet. The copy must leave the reports to the parent.
+                threading.Event().wait()
+            piece = os.read(self._stdout.fileno(), _READ_BYTES)
+            if not piece:
+                return None
+            self._unread += piece
+        line, _, self._unread = self._unread.partition(b"\n")
+        try:
+            report = json.loads(line)
+        except ValueError:
+            report = None
+        # A library in the process may print too.
+        return report if isinstance(report, dict) else self.next(timeout_s)
+
+    def close(self) -> None:
+        """Closes the pipe."""
+        self._stdout.close()
