@@ -331,7 +331,11 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
         early_input, self._early_input = self._early_input or b"", None
         if self._is_lost or not self._is_established or self._peer_has_closed or self._error is not None:
             return early_input
-        return early_input + self._decrypt(take_unread(self._plain))
+        plaintext = self._decrypt(take_unread(self._plain))
+        if self._peer_has_closed or self._error is not None:
+            # The socket may have nothing more to read, so let `resume_reading` report the end.
+            self._early_input = b""
+        return early_input + plaintext
 
     def is_reading(self) -> bool:
         """Whether reading is not paused."""

@@ -7,7 +7,7 @@ Read `exchange` first. A request arrives as one of the `events`, and becomes an 
 `actions` to the current `turn`. `actions` also lists the `Outcome` with which a hold can end.
 
     what delays a response      head_of_line
-    how a connection ends       lifecycle
+    how a connection ends       lifecycle, backlog
     what a request carries      names, consistency_state
     the report `/recent`        recent_reads, recent_writes, recent_words, recent_causes
 """

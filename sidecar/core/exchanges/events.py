@@ -92,6 +92,13 @@ class UseRequested:
 
 
 @dataclass(frozen=True, slots=True)
+class ProducerLeft:
+    """The client of a held use has left, and the use `backlog.is_released_at_departure`."""
+
+    connection: ClientConnection
+
+
+@dataclass(frozen=True, slots=True)
 class ResponseReceived:
     """A broker responded to a gated request, or to a plain one that affects the session.
 
@@ -210,6 +217,7 @@ Event = (
     | IdentityGone
     | RequestReceived
     | UseRequested
+    | ProducerLeft
     | ResponseReceived
     | LeaderChanged
     | ResponseBuilt

@@ -5,7 +5,7 @@
 
 A stopped client may leave while its requests are held. If that is a quick exit, the requests are forwarded at once.
 After a longer wait, the client has timed out and repeats its metadata write elsewhere, so the write is dropped. Its
-records and commits are still forwarded.
+commits are still forwarded, and so are its records, for as long as `core.exchanges.backlog` allows.
 
 `hand_over` decides how long each step may take. This module knows neither ports nor deadlines.
 """
@@ -17,7 +17,6 @@ from typing import Final, NamedTuple
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.software import Software
-from tidegate.sidecar.core.exchanges.lifecycle import TIMED_OUT_MS
 from tidegate.sidecar.net.clients.postponement import unacknowledged_change
 from tidegate.sidecar.net.closing import unread_bytes
 from tidegate.sidecar.net.driver import Driver
@@ -29,6 +28,8 @@ QUIET_S: Final = 0.1
 KAFKA_PYTHON_QUIET_S: Final = 0.4
 """kafka-python discards a response that it reads together with the close, and then writes those records again.
 A busy Python process can take longer than `QUIET_S` to read a response."""
+TIMED_OUT_MS: Final = 1000.0
+"""A client that leaves before its request has waited so long has not timed out, and repeats nothing."""
 _WATCH_S: Final = 0.05
 
 
@@ -84,7 +85,11 @@ class QuietCloser:
         for client in list(self._held):
             if not (client.is_open and (client.half_read or unread_bytes(client.transport))):
                 continue
-            waited_ms = now_ms - self._waiting_since_ms.setdefault(client, now_ms)
+            if client not in self._waiting_since_ms:
+                self._waiting_since_ms[client] = now_ms
+                # The input may have arrived just after the previous look.
+                client.review_backlog(now_ms - _WATCH_S * 1000)
+            waited_ms = now_ms - self._waiting_since_ms[client]
             if not has_left(client.transport):
                 continue
             if waited_ms > TIMED_OUT_MS:

@@ -251,6 +251,7 @@ class Upstream(asyncio.Protocol):
             self._transport.pause_reading()
         else:
             self._transport.resume_reading()
+        self._client.review_backlog()
 
     def response_collected(self, exchange: Exchange, size: int) -> None:
         """Stops reading within a large response to a gated read while the `ResponseBudget` has no room."""
@@ -485,10 +486,7 @@ class Upstream(asyncio.Protocol):
         self._client.update_reading()
 
     def data_received(self, data: bytes) -> None:
-        """Resets the connection at a response for a producer that has timed out, as the producer's own kernel would.
-
-        The producer repeats its unanswered requests on a new connection, so each request that the broker still got
-        here would be a duplicate.
+        """Resets the connection at a response to an abandoned backlog, as the producer's own kernel would.
 
         Until `_end`, the relay's method replaces this one.
         """

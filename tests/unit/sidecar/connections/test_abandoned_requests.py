@@ -1,10 +1,9 @@
-"""A producer leaves with unanswered requests: after a timeout its broker soon learns that, and otherwise gets them all.
+"""A producer leaves with unanswered requests, and its broker soon learns that, with real sockets and with TLS.
 
-`tests/unit/sidecar/net/clients/test_departure.py` tests the time that tells the two apart.
+`tests/unit/sidecar/net/clients/test_departure.py` tests the credit for requests that the sidecar has held.
 """
 
 import asyncio
-import math
 import socket
 import ssl
 
@@ -15,23 +14,10 @@ from tests.unit.sidecar.connections.delivery import produce, scene
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES, frame
-from tidegate.sidecar.core.exchanges import lifecycle
 
 pytestmark = pytest.mark.ci
 
 REQUESTS = 100
-
-
-@pytest.fixture
-def timed_out(monkeypatch):
-    """A producer that leaves has waited long enough for a timeout."""
-    monkeypatch.setattr(lifecycle, "TIMED_OUT_MS", 0)
-
-
-@pytest.fixture
-def quick_exit(monkeypatch):
-    """A producer leaves too soon for a timeout, however slow the machine is."""
-    monkeypatch.setattr(lifecycle, "TIMED_OUT_MS", math.inf)
 
 
 def acknowledged(size):
@@ -80,7 +66,7 @@ async def leave(at, requests, *, after_flush=False):
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
 @pytest.mark.parametrize("after_flush", [False, True])
-async def test_backlog_is_discarded(tmp_path, timed_out, tls, after_flush):
+async def test_backlog_is_discarded(tmp_path, tls, after_flush):
     async with scene(tmp_path, tls) as at:
         taken = respond_slowly(at)
         await leave(at, acknowledged(15_000) * REQUESTS, after_flush=after_flush)
@@ -88,7 +74,7 @@ async def test_backlog_is_discarded(tmp_path, timed_out, tls, after_flush):
 
 
 @pytest.mark.parametrize("tls", ["", "listener"])
-async def test_response_does_not_discard_acks_zero(tmp_path, timed_out, tls):
+async def test_response_does_not_discard_acks_zero(tmp_path, tls):
     async with scene(tmp_path, tls) as at:
         taken = respond_slowly(at)
         await leave(at, acknowledged(10) * 5 + produce(0, 15_000) * REQUESTS)
@@ -97,11 +83,11 @@ async def test_response_does_not_discard_acks_zero(tmp_path, timed_out, tls):
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
 @pytest.mark.parametrize("size", [10, 15_000], ids=["broker has received all", "sidecar has a backlog"])
-async def test_quick_exit_is_delivered(tmp_path, quick_exit, tls, size):
+async def test_quick_exit_is_discarded(tmp_path, tls, size):
     async with scene(tmp_path, tls) as at:
         taken = respond_slowly(at)
         await leave(at, acknowledged(size) * REQUESTS)
-        assert len(taken) == REQUESTS
+        assert 0 < len(taken) < 10
 
 
 async def leave_above_limit(folder, tls):
@@ -119,19 +105,14 @@ async def leave_above_limit(folder, tls):
         return len(taken)
 
 
-@pytest.mark.parametrize("tls", ["", "listener"])
-async def test_requests_above_limit_are_discarded(tmp_path, timed_out, tls):
+@pytest.mark.parametrize("tls", ["", "broker", "listener"])
+async def test_quick_exit_above_limit_is_discarded(tmp_path, tls):
     assert await leave_above_limit(tmp_path, tls) < 10
 
 
 @pytest.mark.parametrize("tls", ["", "broker", "listener"])
-async def test_quick_exit_above_limit_is_delivered(tmp_path, quick_exit, tls):
-    assert await leave_above_limit(tmp_path, tls) == REQUESTS
-
-
-@pytest.mark.parametrize("tls", ["", "broker", "listener"])
 @pytest.mark.parametrize("after_flush", [False, True])
-async def test_commits_are_delivered(tmp_path, timed_out, tls, after_flush):
+async def test_commits_are_delivered(tmp_path, tls, after_flush):
     async with scene(tmp_path, tls) as at:
         respond_slowly(at)
         taken = respond_slowly(at, ApiKey.OFFSET_COMMIT)

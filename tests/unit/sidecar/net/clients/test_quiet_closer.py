@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.simulated_time import elapsed_s, in_simulated_time, sleep_until
 from tests.unit.sidecar.net.brokers.network import logged, wait
+from tests.unit.sidecar.net.clients.slow_broker import answer_in_turn, assert_had
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.simulated_sidecar import (
     ACKS_ONE,
@@ -99,6 +100,19 @@ async def test_records_and_commits_are_delivered(network, hold):
     async with hold(network) as (sidecar, client):
         delivered = await leave(sidecar, client, ACKS_ONE + DELETE + COMMIT + ACKS_ONE, 1.1)
     assert delivered == [ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.PRODUCE]
+
+
+@pytest.mark.parametrize("after_s", [0.5, 2])
+@in_simulated_time
+async def test_backlog_gets_the_time_it_waited(network, after_s):
+    async with held_job(network) as (sidecar, job):
+        taken = answer_in_turn(sidecar, job)
+        await job.send(ACKS_ONE * 100)
+        await wait(after_s)
+        assert taken == []
+        job.close()
+        await wait(12)
+        assert_had(taken, after_s)
 
 
 @in_simulated_time
