@@ -138,3 +138,61 @@ async def test_backlog_behind_a_first_read(scene, node_id, user):
 
     direct_s, through_s = await asyncio.gather(acknowledged_s(DIRECT), acknowledged_s(THROUGH))
     assert max(through - direct for direct, through in zip(direct_s, through_s, strict=True)) < 1
+
+
+async def with_proven_route(scene, round_trip_s):
+    """Returns twins at the late broker. A write has left that broker behind for long, so the reads are routed."""
+    await start(scene, round_trip_s, late_s=20)
+    clients = [await scene.connect("alice", route=route) for route in (DIRECT, THROUGH)]
+    for client in clients:
+        await client.ask(PRODUCE)
+        for _ in range(5):
+            await client.ask(metadata("steady"))
+    return clients
+
+
+async def latencies_s(client, requests, pause_s):
+    """Sends the requests at this pace, without waiting for responses; returns how long each Produce took."""
+    in_flight = asyncio.Queue()
+
+    async def send():
+        for request in requests:
+            in_flight.put_nowait((elapsed_s(), client.send(request)))
+            if pause_s:
+                await asyncio.sleep(pause_s)
+
+    async def receive():
+        took_s = []
+        for _ in requests:
+            sent_s, sent = await in_flight.get()
+            await client.receive(*sent)
+            if sent[1] == ApiKey.PRODUCE:
+                took_s.append(elapsed_s() - sent_s)
+        return took_s
+
+    return (await asyncio.gather(receive(), send()))[0]
+
+
+@pytest.mark.ci
+@scripted
+async def test_routed_refreshes_do_not_limit_records(scene):
+    """A read is always on its way, and far more than 16 records are sent in a round trip."""
+    clients = await with_proven_route(scene, 0.05)
+    requests = [metadata("steady"), *[PRODUCE] * 30] * 50
+    direct_s, through_s = await asyncio.gather(*(latencies_s(client, requests, 0.001) for client in clients))
+    assert any(node_id != LATE for node_id, _ in scene.cluster.reads[client_id(THROUGH, "tested")])
+    assert max(through_s) < max(direct_s) + STALL_LIMIT_S
+
+
+@pytest.mark.parametrize("others_s", [0.3, 30], ids=["slow", "hung"])
+@pytest.mark.ci
+@scripted
+async def test_backlog_behind_a_stuck_routed_read(scene, others_s):
+    """Repeated behind the backlog, the read would withhold every acknowledgement until the producer times out."""
+    clients = await with_proven_route(scene, 0.05)
+    scene.cluster.produce_s = 0.02
+    for node_id, port in scene.cluster.ports.items():
+        port.delay_s += others_s * (node_id != LATE)
+    requests = [metadata("steady"), *[PRODUCE] * 300]
+    direct_s, through_s = await asyncio.gather(*(latencies_s(client, requests, 0) for client in clients))
+    assert max(through - direct for direct, through in zip(direct_s, through_s, strict=True)) < 1
