@@ -329,13 +329,16 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
     def take_unread(self) -> bytes:
         """See the function of this name."""
         early_input, self._early_input = self._early_input or b"", None
-        if self._is_lost or not self._is_established or self._peer_has_closed or self._error is not None:
+        if self._is_lost or not self._is_established or self._has_input_ended():
             return early_input
         plaintext = self._decrypt(take_unread(self._plain))
-        if self._peer_has_closed or self._error is not None:
+        if self._has_input_ended():
             # The socket may have nothing more to read, so let `resume_reading` report the end.
             self._early_input = b""
         return early_input + plaintext
+
+    def _has_input_ended(self) -> bool:
+        return self._peer_has_closed or self._error is not None
 
     def is_reading(self) -> bool:
         """Whether reading is not paused."""

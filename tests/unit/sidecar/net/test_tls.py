@@ -613,6 +613,17 @@ async def test_unread_input_is_taken_in_its_order_and_only_once(usual, sockets):
     assert (pair.ours.received, pair.wire.reads) == (b"", True)
 
 
+async def test_close_that_was_taken_is_reported(usual, sockets):
+    pair = await paused_with_early_input(usual)
+    pair.wire.get_extra_info = {"socket": sockets[0]}.get
+    pair.peer_closes()
+    sockets[1].send(pair.from_peer.read())
+    assert tls.take_unread(pair.ours.transport) == b"early"
+    pair.ours.transport.resume_reading()
+    await asyncio.sleep(0)
+    assert pair.ours.ends[:1] == ["eof"]
+
+
 async def test_early_input_can_be_taken_after_the_end(usual):
     transport = (await paused_with_early_input(usual)).ours.transport
     transport.connection_lost(None)
