@@ -103,6 +103,7 @@ class NewTopics:
         topics, leaders: without the ``awaited`` topics.
         untracked: the topics that were missing, and that no client of this sidecar has created with CreateTopics.
         awaited: the topics whose leaders are waited for already, each with the checksum of that earlier response.
+        names: the names of ``topics`` by id. They are collected by the search, which can pause.
     """
 
     checksum: int
@@ -110,6 +111,7 @@ class NewTopics:
     leaders: dict[NodeId, LedPartitions]
     untracked: list[str] = field(default_factory=list)
     awaited: dict[str, int] = field(default_factory=dict)
+    names: dict[bytes, str] = field(default_factory=dict)
 
 
 class KnownTopics:
@@ -173,6 +175,8 @@ class KnownTopics:
             name = topic.name()
             if self._classify(name, topic, found):
                 new = found.topics[name] = KnownTopic(topic.topic_id(), topic.partition_count, search)
+                if new.topic_id:
+                    found.names[new.topic_id] = name
                 if name in self._missing and name not in self._tracked:
                     found.untracked.append(name)
                 yield from found.add_leaders(name, topic, appeared=self._has_appeared(name, new))
@@ -183,7 +187,7 @@ class KnownTopics:
             return None
         # After a topic was missing, the same bytes may stand for another topic, which needs a wait of its own.
         checksum = crc32(self.revision.to_bytes(8), found.checksum)
-        return NewTopics(checksum, found.topics, found.leaders, found.untracked, found.awaited)
+        return NewTopics(checksum, found.topics, found.leaders, found.untracked, found.awaited, found.names)
 
     def _classify(self, name: str, topic: TopicCursor, found: "_Found") -> bool:
         """Returns whether a topic is new; notes it if it is missing or awaited instead."""
@@ -197,7 +201,7 @@ class KnownTopics:
         if (earlier := self._awaited.get(name)) and earlier.topics[name].includes(topic):
             found.awaited[name] = earlier.checksum
             return False
-        return len(found.topics) < TOPICS_MAX
+        return len(found.topics) < TOPICS_MAX and name not in found.topics
 
     def wait_begun(self, new: NewTopics) -> None:
         """Lets later responses with these topics share the wait, so that their partitions are not read again."""
@@ -205,6 +209,10 @@ class KnownTopics:
 
     def wait_ended(self, new: NewTopics) -> None:
         """Undoes `wait_begun`."""
+        if 2 * len(new.topics) > len(self._awaited):
+            # For a first listing, this takes a fraction of the time to look up each name.
+            self._awaited = {name: other for name, other in self._awaited.items() if other is not new}
+            return
         for name in new.topics:
             if self._awaited.get(name) is new:
                 del self._awaited[name]
@@ -214,7 +222,7 @@ class KnownTopics:
         for name in self._topics.keys() & new.topics.keys():
             self._forget(name)
         self._topics.update(new.topics)
-        self._names.update({topic.topic_id: name for name, topic in new.topics.items() if topic.topic_id})
+        self._names.update(new.names)
         if appeared := new.topics.keys() & self._missing:
             self._missing -= appeared
             self._tracked -= appeared
@@ -287,6 +295,7 @@ class _Found:
         self.leaders: dict[NodeId, LedPartitions] = {}
         self.untracked: list[str] = []
         self.awaited: dict[str, int] = {}
+        self.names: dict[bytes, str] = {}
         self._payload = payload
         self._api_version = api_version
         # The leaders that have too many new partitions to be asked for them.

@@ -235,6 +235,18 @@ def test_full_leader_learns_of_a_topic_that_was_missing():
     assert search(known, [*OLD, topic("orders")], WITH_IDS)[0].leaders[1].appeared
 
 
+@pytest.mark.parametrize("ended", [0, 1], ids=["large", "small"])
+def test_end_of_a_wait_leaves_the_other_awaited(ended):
+    known, groups, waits = KnownTopics(), (OLD[:5], [topic("orders")]), []
+    for topics in groups:
+        waits.append(search(known, topics, WITH_IDS)[0])
+        known.wait_begun(waits[-1])
+    known.wait_ended(waits[ended])
+    new, _ = search(known, [*groups[0], *groups[1]], WITH_IDS)
+    other = waits[1 - ended]
+    assert (list(new.topics), new.awaited) == (list(waits[ended].topics), dict.fromkeys(other.topics, other.checksum))
+
+
 def test_topic_that_was_missing_meanwhile_gets_its_own_wait():
     known = KnownTopics()
     first, _ = search(known, [topic("orders")], WITHOUT_IDS)
