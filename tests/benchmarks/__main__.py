@@ -20,6 +20,7 @@ from tests.benchmarks import (
     large_read,
     large_responses,
     leader_turns,
+    listings,
     many_brokers,
     many_readers,
     new_connections,
@@ -75,8 +76,11 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
         run=lambda quick: many_brokers.main(["--seconds", "1", "--writes", "1"] if quick else []),
     ),
     "large": Benchmark(
-        title="the sidecar's memory and CPU time while clients ask for all topics",
-        run=lambda quick: large_responses.main(["--partitions", "10000"] if quick else []),
+        title="the sidecar's memory and CPU time while clients ask for all topics, also of a changing cluster",
+        run=lambda quick: [
+            large_responses.main(["--partitions", "10000"] if quick else []),
+            listings.main(listings.QUICK if quick else []),
+        ],
     ),
     "connections": Benchmark(
         title="what new connections cost",

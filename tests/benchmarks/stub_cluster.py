@@ -59,14 +59,15 @@ class Responses:
             {"name": f"topic-{n}", "topic_id": (n + 1).to_bytes(16), "partitions": partitions}
             for n in range(topic_count)
         ]
-        return _encoded(ApiKey.METADATA, version, self._cluster.metadata() | {"topics": topics})
+        return encoded(ApiKey.METADATA, version, self._cluster.metadata() | {"topics": topics})
 
     def _of_api(self, api_key, version, _offset):
         handler = self._cluster.brokers[1].handlers.get(api_key)
-        return _encoded(api_key, version, handler(None) if handler else {})
+        return encoded(api_key, version, handler(None) if handler else {})
 
 
-def _encoded(api_key, version, body):
+def encoded(api_key, version, body):
+    """Returns what follows the correlation id in a response."""
     header = encode_response_header(ResponseHeader(correlation_id=0), api_key, version)
     return header[4:] + encode_response(api_key, version, body)
 

@@ -29,13 +29,15 @@ def _java(job):
 
 
 def _franz_go(_cluster, bootstrap, topics):
-    return _start(_built_go_program(), bootstrap, *topics)
+    return _start(built_go_program("wide"), bootstrap, *topics)
 
 
 @cache
-def _built_go_program():
-    binary = GO / "build" / "wide"
-    subprocess.run(["go", "build", "-o", binary, HERE / "go" / "wide.go"], cwd=GO, check=True, timeout=BUILD_TIMEOUT_S)
+def built_go_program(name):
+    """Builds a program of the folder `go`; returns its path."""
+    binary = GO / "build" / name
+    source = HERE / "go" / f"{name}.go"
+    subprocess.run(["go", "build", "-o", binary, source], cwd=GO, check=True, timeout=BUILD_TIMEOUT_S)
     return binary
 
 

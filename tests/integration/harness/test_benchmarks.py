@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.benchmarks import exchanges, large_responses, many_brokers, peers, scale, wide
+from tests.benchmarks import exchanges, large_responses, listings, many_brokers, peers, scale, wide
 from tests.benchmarks.held_reads import ask
 from tests.benchmarks.routes import environment_of, sidecar
 from tests.benchmarks.topic_cluster import topic_cluster
@@ -71,6 +71,14 @@ def test_large_cluster_cases_run(capsys):
     large_responses.main(["--cases", "producer", "--partitions", "100", "--listings", "1"])
     first_cells = [line.split("|")[1].strip() for line in capsys.readouterr().out.splitlines() if line]
     assert first_cells[2::3] == ["3", "3 brokers", "3 brokers", "listing 1"]
+
+
+def test_listing_cases_run(capsys):
+    program("go", "Go")
+    listings.main(listings.QUICK)
+    output = capsys.readouterr().out
+    assert output.count("\n| direct |") == output.count("\n| sidecar |") == 8
+    assert output.count("records not sent | 0.0 | <= 0 met") == 2
 
 
 def _cells(output, column):
