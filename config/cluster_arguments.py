@@ -101,4 +101,7 @@ def _with_inline_secrets(section: Mapping[str, Any]) -> dict[str, Any]:
 def _text(value: object) -> str:
     if isinstance(value, list | tuple):
         return ",".join(map(_text, value))
+    if isinstance(value, str):
+        # `str` would return the name of a member of a `(str, Enum)`.
+        return str.__str__(value)
     return os.fsdecode(value) if isinstance(value, bytes | os.PathLike) else str(value)

@@ -13,7 +13,8 @@ from tidegate import flushing
 from tidegate.arguments import address_mappings, check_security
 from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library, Role, client_class, create_client, with_serializers
-from tidegate.client_options.reading import ClientOptions, read_options
+from tidegate.client_options.brokers import warn_of_tls_prefix
+from tidegate.client_options.reading import ClientOptions, read_options, split_brokers
 from tidegate.factory_routes import ChildArguments, Direct, Route, ThroughChild, ThroughRunning, start_for
 from tidegate.first_client import FirstClientTurns
 from tidegate.late_start import LateSidecar, handle_report
@@ -130,7 +131,7 @@ class Factory:
             self._join_store(admin, resources)
             self._use(route, resources)
         elif bootstrap is not None:
-            self._use_brokers(bootstrap if isinstance(bootstrap, str) else ",".join(bootstrap))
+            self._use_brokers(",".join([bootstrap] if isinstance(bootstrap, str) else bootstrap))
         elif self._arguments.may_name_brokers:
             try:
                 self._use_brokers(None)
@@ -338,6 +339,7 @@ class Factory:
         with ExitStack() as resources:
             child = self._arguments.start(brokers)
             resources.push(partial(_close_sidecar, child))
+            warn_of_tls_prefix("bootstrap", split_brokers(brokers or ()), child.fingerprints["protocol"][0])
             self._join_child(child, resources)
             self._use(ThroughChild(child, self._arguments, None), resources)
 

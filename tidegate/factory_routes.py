@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias, final
 
 from tidegate.child_sidecar import ChildSidecar, NotReady
 from tidegate.client_options import rules
-from tidegate.client_options.brokers import check_brokers
+from tidegate.client_options.brokers import check_brokers, warn_of_tls_prefix
 from tidegate.client_options.dialects import DIALECTS
 from tidegate.client_options.reading import ClientOptions, split_brokers, uses_tls
 from tidegate.sidecar_admin import SidecarAdmin
@@ -190,6 +190,8 @@ class ThroughChild:
         self._fingerprints = child.fingerprints
         self._arguments = arguments
         self._has_warned_of_context = False
+        # `start_for` has checked the client whose settings the sidecar has.
+        self._checked_brokers = first.brokers if first and not arguments.is_explicit else ()
         # The first client's callbacks are not kept: they may refer to that client, which the program could not drop.
         self._first = first and replace(first, given={name: first.given[name] for name in first.tls.local})
 
@@ -197,6 +199,9 @@ class ThroughChild:
         """Return the client's copy."""
         lends_identity = self._arguments.lends_identity
         names_brokers = check_brokers(client, self._known, were_given=self._first is None)
+        if client.brokers and client.brokers != self._checked_brokers and not client.uses_tls:
+            self._checked_brokers = client.brokers
+            warn_of_tls_prefix(client.brokers_option, client.brokers, self._fingerprints["protocol"][0])
         names_usual_option = names_brokers and client.dialect.brokers[0] in client.given
         is_meant_for_brokers = names_usual_option or client.uses_tls or (client.uses_sasl and lends_identity)
         if self._first is None and not is_meant_for_brokers:
@@ -270,10 +275,11 @@ def start_for(first: ClientOptions, arguments: ChildArguments) -> ChildSidecar:
         _check_against_explicit(first, arguments)
         return arguments.start(brokers)
     rules.check_transferable(first, lends_identity=arguments.lends_identity)
+    warn_of_tls_prefix(first.brokers_option, first.brokers, first.protocol)
     try:
         child = arguments.start(brokers, first)
     except ValueError as error:
-        raise rules.in_clients_words(first, error) from None
+        raise rules.in_clients_words(first, error, lends_identity=arguments.lends_identity) from None
     if child.why_no_head is not None:
         warn_of_no_head(child.why_no_head, is_borrowed=True)
     return child

@@ -30,6 +30,7 @@ log = logging.getLogger("tidegate.config")
 
 _OF_SECURITY: Final = re.compile(r"(ssl|sasl)[._-]|security\.protocol$", re.IGNORECASE)
 _LIKE_PROTOCOL: Final = re.compile(r"^protocol$|security[._-]?protocol", re.IGNORECASE)
+_TLS_PREFIX: Final = re.compile(r"(^|[,\s])(SASL_)?SSL://", re.IGNORECASE)
 _TRUE_TO_LIBRDKAFKA: Final = ("true", "t", "1")
 _MECHANISMS: Final = get_args(get_args(SaslMechanism)[0])
 _IAM_HANDLERS: Final = ("IAMClientCallbackHandler", "IAMOAuthBearerLoginCallbackHandler")
@@ -107,6 +108,9 @@ def _translate(properties: Mapping[str, Property], system: SystemProperties | No
     elif module := next((each for each in properties.values() if "LoginModule" in each.key + each.value), None):
         reason = "has a login module; put it into sasl.jaas.config, with security.protocol and sasl.mechanism"
         settings.faults.append(replace(module, key="").fault(reason))
+    if servers and not protocol and _TLS_PREFIX.search(servers.value):
+        remedy = "set security.protocol, or remove the prefix"
+        settings.warn(servers, f"has a prefix that asks for TLS, but connections are in plaintext; {remedy}")
     security = settings.security()
     return {**keys, "security": security.with_canonical_names() if _asks_for_canonical_names(settings) else security}
 

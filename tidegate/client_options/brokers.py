@@ -4,7 +4,7 @@ import logging
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
-from tidegate.client_options.reading import ClientOptions
+from tidegate.client_options.reading import ClientOptions, uses_tls
 
 log = logging.getLogger("tidegate.factory")
 
@@ -28,6 +28,19 @@ def check_brokers(client: ClientOptions, known: Collection[str], *, were_given: 
         log.warning("%s, and is ignored", fault)
         return False
     raise ValueError(f"{fault}: name one of them, leave the option out, or use another factory for another cluster")
+
+
+def warn_of_tls_prefix(option: str, brokers: Iterable[str], protocol: str | None) -> None:
+    """Warn if an address begins with `SSL://` or `SASL_SSL://`, but the sidecar connects with this protocol."""
+    prefixes = (address.partition("://")[0].upper() for address in brokers if "://" in address)
+    if not uses_tls(protocol) and (prefix := next(filter(uses_tls, prefixes), None)):
+        log.warning(
+            "%s has the prefix %s://, which is ignored: the sidecar connects in plaintext, without TLS. "
+            "Set security.protocol (or security_protocol) to %s, or remove the prefix",
+            option,
+            prefix,
+            prefix,
+        )
 
 
 def _normalized(addresses: Iterable[str]) -> set[object]:

@@ -21,6 +21,7 @@ class Dialect:
         lookup: options that say how the brokers' names are resolved. The sidecar's address needs no lookup.
         proxies: options that send connections through a proxy.
         properties: librdkafka's name for each option that the sidecar can follow; None if the names are librdkafka's.
+        calls_str: the library passes each value through `str`, which turns a member of a `(str, Enum)` into its name.
     """
 
     brokers: tuple[str, ...]
@@ -31,6 +32,7 @@ class Dialect:
     lookup: tuple[str, ...] = ()
     proxies: tuple[str, ...] = ()
     properties: Mapping[str, str] | None = None
+    calls_str: bool = False
 
 
 MECHANISM: Final = "sasl.mechanism"
@@ -80,6 +82,7 @@ DIALECTS: Final[Mapping[Library, Dialect]] = {
         # `https.` is for the issuer of tokens, which the client goes on asking itself.
         login=re.compile(r"(enable\.)?sasl\.|https\.|oauth_cb$|oauthbearer_"),
         lookup=(DNS_LOOKUP, "broker.address.family"),
+        calls_str=True,
     ),
     "kafka-python": Dialect(
         brokers=("bootstrap_servers",),

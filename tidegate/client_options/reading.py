@@ -100,7 +100,8 @@ class ClientOptions:
     def properties(self) -> dict[str, str]:
         """The `security` of a sidecar that connects as this client would."""
         names = self.dialect.properties or {}
-        lookup = {names.get(name, name): str(self.given[name]) for name in self.dialect.lookup if name in self.given}
+        given = _as_read(self.dialect, self.given)
+        lookup = {names.get(name, name): str(given[name]) for name in self.dialect.lookup if name in given}
         protocol = {"security.protocol": self.protocol or "PLAINTEXT"}
         return {**protocol, **lookup, **self.tls.properties, **self.login.properties}
 
@@ -135,13 +136,15 @@ class ClientOptions:
 def read_options(library: Library, options: Mapping[str, Any]) -> ClientOptions:
     """Return what the options of a library say."""
     dialect = DIALECTS[library]
+    given = options
+    options = _as_read(dialect, given)
     # Of an option and its alias, librdkafka takes the later.
     named = [name for name in options if name in dialect.brokers and options[name]]
     brokers_option = named[-1] if named else dialect.brokers[0]
     written = options.get(dialect.protocol)
     protocol = _text(written).strip().upper() if written else None
     return ClientOptions(
-        given=options,
+        given=given,
         dialect=dialect,
         brokers=split_brokers(options.get(brokers_option) or ()),
         brokers_option=brokers_option,
@@ -161,6 +164,17 @@ def split_brokers(brokers: Any) -> tuple[str, ...]:
 def uses_tls(protocol: str | None) -> bool:
     """Whether a security protocol encrypts."""
     return protocol in ("SSL", "SASL_SSL")
+
+
+def _as_read(dialect: Dialect, options: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the options with plain text for each subclass of `str`, if the library uses its characters."""
+    return options if dialect.calls_str else {_plain(name): _plain(value) for name, value in options.items()}
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, list | tuple | set | frozenset):
+        return [str.__str__(each) if isinstance(each, str) else each for each in value]
+    return str.__str__(value) if isinstance(value, str) else value
 
 
 def _uses_sasl(protocol: str | None) -> bool:
@@ -204,7 +218,7 @@ def _settings(dialect: Dialect, options: Mapping[str, Any]) -> Settings:
 
 
 def _matching(options: Mapping[str, Any], pattern: re.Pattern[str]) -> list[str]:
-    return [name for name in options if pattern.match(str(name))]
+    return [name for name in options if pattern.match(name if isinstance(name, str) else str(name))]
 
 
 def _text(value: object) -> str:

@@ -66,9 +66,17 @@ _LOGIN_EXAMPLES: Final[Mapping[str, Mapping[str, str]]] = {
     "GSSAPI": {"sasl.kerberos.service.name": "<service>"},
     "AWS_MSK_IAM": {},
 }
+_TLS_KEYS: Final = {
+    "ssl.ca.location": "ca_file",
+    "ssl.certificate.location": "cert_file",
+    "ssl.key.location": "key_file",
+    "ssl.key.password": "key_password",
+}
 _KEEP: Final = "Keep the option"
+_LEAVE_LOGIN_OUT: Final = "Leave the login out of the client's options"
 _SOURCE: Final = re.compile(r"^security: ", re.MULTILINE)
 """How the faults of `tidegate.config` begin, if they are about a property that `security` has."""
+_TLS_FAULT: Final = re.compile(r"^security: (enable\.)?ssl\.", re.MULTILINE)
 
 
 def check_usable(client: ClientOptions, *, lends_identity: bool) -> None:
@@ -93,10 +101,10 @@ def check_transferable(client: ClientOptions, *, lends_identity: bool) -> None:
     _check_tls_is_known(client)
     if client.login.local:
         # A lent login must be compared with the client's, which this option prevents.
-        advice = "Leave the login out of the client's options" if lends_identity else _KEEP
-        raise _needs_security(client, client.login.local[0], advice)
+        advice = _LEAVE_LOGIN_OUT if lends_identity else _KEEP
+        raise _needs_security(client, client.login.local[0], advice, lends_identity=lends_identity)
     if client.tls.local:
-        raise _needs_security(client, client.tls.local[0], _KEEP)
+        raise _needs_security(client, client.tls.local[0], _KEEP, lends_identity=lends_identity)
 
 
 def check_protocol(client: ClientOptions, sidecar: Fingerprints) -> None:
@@ -104,7 +112,7 @@ def check_protocol(client: ClientOptions, sidecar: Fingerprints) -> None:
     if client.uses_tls and not uses_tls(sidecar["protocol"][0]):
         raise ValueError(
             f"{client.dialect.protocol} asks for TLS, but this factory's sidecar reaches the brokers without TLS; "
-            f"give TLS to the sidecar: {_example(client)}"
+            f"give TLS to the sidecar: {_examples(client)}"
         )
 
 
@@ -150,15 +158,19 @@ def unproven_secret(client: ClientOptions) -> ValueError:
     )
 
 
-def in_clients_words(client: ClientOptions, error: ValueError) -> ValueError:
+def in_clients_words(client: ClientOptions, error: ValueError, *, lends_identity: bool) -> ValueError:
     """Return an error about the client's `properties`, changed to name the client's own options."""
     if not _SOURCE.search(str(error)):
         return error
     faults = re.sub(r"\b(ssl|sasl|security)(\.[a-z]+)+", lambda it: client.name_of(it[0]), _SOURCE.sub("", str(error)))
     message = f"the sidecar cannot follow this client's options: {faults}"
-    # For a misspelt protocol, the example would turn security off.
-    if client.uses_tls or client.uses_sasl:
-        message += f"\nChange them, or give the sidecar settings of its own: {_example(client)}"
+    if _TLS_FAULT.search(str(error)):
+        # `security` would not help: the client's TLS is removed, so it has to be comparable with the sidecar's.
+        message += "\nLeave these options out of the client, or correct them"
+    elif client.uses_sasl:
+        # A misspelt protocol gets no example, which would turn security off.
+        remedy = f"{_LEAVE_LOGIN_OUT}, and" if lends_identity else "Change them, or"
+        message += f"\n{remedy} give the sidecar settings of its own: {_examples(client, lends_identity)}"
     return ValueError(message)
 
 
@@ -168,10 +180,10 @@ def _check_tls_is_known(client: ClientOptions) -> None:
             raise ValueError(f"{name} is a TLS option that the sidecar does not know for this library; leave it out")
 
 
-def _needs_security(client: ClientOptions, option: str, advice: str) -> ValueError:
+def _needs_security(client: ClientOptions, option: str, advice: str, *, lends_identity: bool = False) -> ValueError:
     message = (
         f"{option} cannot be handed to the sidecar, which is another process. "
-        f"{advice}, and give the sidecar settings of its own: {_example(client)}"
+        f"{advice}, and give the sidecar settings of its own: {_examples(client, lends_identity)}"
     )
     if option == dialects.CONTEXT:
         message += (
@@ -181,8 +193,8 @@ def _needs_security(client: ClientOptions, option: str, advice: str) -> ValueErr
     return ValueError(message)
 
 
-def _example(client: ClientOptions) -> str:
-    """Return a call of `Factory` for this kind of client, with placeholders for all that may be a secret."""
+def _examples(client: ClientOptions, lends_identity: bool = False) -> str:
+    """Return the calls of `Factory` for this kind of client, with placeholders for all that may be a secret."""
     prefix = "SASL_" if client.uses_sasl else ""
     security = {"security.protocol": prefix + ("SSL" if client.uses_tls else "PLAINTEXT")}
     if client.uses_tls:
@@ -194,9 +206,28 @@ def _example(client: ClientOptions) -> str:
     if client.uses_sasl:
         mechanism = client.mechanism if client.mechanism in _LOGIN_EXAMPLES else "PLAIN"
         security |= {dialects.MECHANISM: mechanism, **_LOGIN_EXAMPLES[mechanism]}
-    is_lent = client.certificate_option or client.mechanism in _BOUND_TO_HOST
+    is_lent = lends_identity or client.certificate_option or client.mechanism in _BOUND_TO_HOST
     identity = ', identity="sidecar"' if is_lent else ""
-    return f"Factory(store, security={json.dumps(security)}{identity})"
+
+    def call(argument: Mapping[str, object]) -> str:
+        return f"Factory(store, security={json.dumps(argument)}{identity})"
+
+    if client.mechanism != "OAUTHBEARER":
+        return call(security)
+    # A callback does not show where its tokens come from. MSK's brokers have certificates from public authorities.
+    msk = {"security.protocol": "SASL_SSL", dialects.MECHANISM: "AWS_MSK_IAM"}
+    return (
+        f"with an OIDC issuer, {call(security)}; for Amazon MSK, {call(msk)}; "
+        f"with any program that prints a token, {call(_with_token_command(security))}"
+    )
+
+
+def _with_token_command(properties: Mapping[str, str]) -> dict[str, object]:
+    """No client has a property for this, so the example has the form of the section `cluster.security`."""
+    section: dict[str, object] = {"protocol": properties["security.protocol"]}
+    if tls := {key: properties[name] for name, key in _TLS_KEYS.items() if name in properties}:
+        section["ssl"] = tls
+    return section | {"sasl": {"mechanism": "OAUTHBEARER", "token_command": ["<program>", "<argument>"]}}
 
 
 def _is_stricter(context: object, sidecar: Fingerprints) -> bool:
@@ -219,7 +250,8 @@ def _fingerprints(client: ClientOptions, properties: Mapping[str, str]) -> Finge
     try:
         return load_fingerprints(None, properties)
     except ValueError as error:
-        raise in_clients_words(client, error) from None
+        # A client's login is only compared with a lent one.
+        raise in_clients_words(client, error, lends_identity=True) from None
 
 
 def _differing(

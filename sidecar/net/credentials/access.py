@@ -306,7 +306,10 @@ def explain_tls(error: ssl.SSLError, host: str) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         what = error.verify_message or "not valid"
         if error.verify_code in _WRONG_NAME:
-            keys = "an empty ssl.endpoint.identification.algorithm, or in YAML verify_hostname: false"
+            keys = (
+                "ssl.endpoint.identification.algorithm=none (for Java, an empty value), "
+                "in kafka-python ssl_check_hostname=False, or in YAML verify_hostname: false"
+            )
             return f"the certificate is not for {host}: {what}; connect to a name in it, or set {keys}"
         if remedy := _REMEDIES.get(error.verify_code):
             return f"the certificate is not accepted: {what}; {remedy}"
