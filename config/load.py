@@ -120,13 +120,15 @@ def parse_backend(text: str, name: str, environment: Mapping[str, str] | None = 
 def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     """Load either kind of configuration: the one that has more of the file's top-level keys, otherwise a sidecar's.
 
-    Of client properties, which need not name servers, return the section `cluster`. Raises as `load_sidecar`.
+    Of client properties, which need not name servers, return the section `cluster`; its `bootstrap_servers` may be
+    empty. Raises as `load_sidecar`.
     """
     from tidegate.config.backend import BackendConfig
 
     content = read_bytes(path)
     if (keys := _from_properties(path, content)) is not None:
-        return Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
+        cluster = Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
+        return cluster if "bootstrap_servers" in keys else cluster.model_copy(update={"bootstrap_servers": ()})
     document = _document(text_of(path, content), str(path))
     if _fits_better(BackendConfig, SidecarConfig, document):
         return _parse(BackendConfig, document)

@@ -24,7 +24,8 @@ def check(ctx: click.Context, file: str | None, config_file: str | None, files: 
 
     FILE may be for the sidecar or for the backend, or a client's properties; its keys tell. If it is not
     valid, the exit code is 2, and the first twenty errors are printed on standard error:
-    `FILE:LINE: key.path: reason`.
+    `FILE:LINE: key.path: reason`. Of a client's properties, it prints what it has understood, such as
+    `no brokers, PLAINTEXT, no login`.
 
     \b
     Example:
@@ -40,7 +41,20 @@ def check(ctx: click.Context, file: str | None, config_file: str | None, files: 
     if files:
         _open_files(ctx, config)
     kind = {BackendConfig: "backend", SidecarConfig: "sidecar", Cluster: "client"}[type(config)]
-    click.echo(f"{one_line(file)}: valid {kind} configuration")
+    # Properties that are not Kafka's are ignored, so any file of that syntax is valid.
+    understood = f": {_understood(config)}" if isinstance(config, Cluster) else ""
+    click.echo(one_line(f"{file}: valid {kind} configuration{understood}"))
+
+
+def _understood(cluster: Cluster) -> str:
+    """Return how a sidecar would connect with a client's properties; no value that may be a secret is shown."""
+    security = cluster.security
+    count = len(cluster.bootstrap_servers)
+    brokers = f"{count} brokers" if count > 1 else "1 broker" if count else "no brokers"
+    logins = [security.sasl.mechanism] if security.sasl.mechanism else []
+    certificates = ["a client certificate"] if security.ssl.cert_file is not None else []
+    login = f"login with {' and '.join([*logins, *certificates])}" if logins or certificates else "no login"
+    return f"{brokers}, {security.protocol}, {login}"
 
 
 def _open_files(ctx: click.Context, config: SidecarConfig | BackendConfig | Cluster) -> None:
