@@ -25,5 +25,5 @@ async def test_page_shows_stale_reads_and_refused_uses():
         await browser.until("!document.getElementById('demo').hidden")
         shown = await browser.evaluate(figures)
         assert shown[0::2] == ["30 % stale reads", "0 % stale reads", "0 % stale reads"]
-        assert shown[1::2] == ["50 % refused uses", "0 % refused uses", "25 % refused uses"]
+        assert shown[1::2] == ["50 % refused uses", "- refused uses", "25 % refused uses"]
         assert browser.errors == []

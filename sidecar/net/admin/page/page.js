@@ -392,8 +392,8 @@ function showDemo(demo) {
   for (const path of ["direct", "sidecar", "routing"]) {
     const { reads, stale, uses, refused } = demo[path];
     const [read, write] = [demo.read_ms_p50[path], demo.write_ms_p50[path]];
-    at(`${path}-stale`).textContent = reads ? `${digits((100 * stale) / reads)} %` : "0 %";
-    at(`${path}-refused`).textContent = uses ? `${digits((100 * refused) / uses)} %` : "0 %";
+    at(`${path}-stale`).textContent = reads ? `${digits((100 * stale) / reads)} %` : "-";
+    at(`${path}-refused`).textContent = uses ? `${digits((100 * refused) / uses)} %` : "-";
     at(`${path}-detail`).textContent =
       `${number(stale)} of ${count(reads, "read")}, ${number(refused)} of ${count(uses, "use")}.`
       + (read === null || write === null ? "" : ` A read takes ${milliseconds(read)} at the median, a write ${milliseconds(write)}.`);
