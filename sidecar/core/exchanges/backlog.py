@@ -7,7 +7,8 @@ Delivering more would duplicate the records of a producer that repeats them, or 
 Two rules make up for the time that the sidecar has cost the producer:
 
 - **Credit.** After the departure, the backlog gets as long as the sidecar had held it, and at most `CREDIT_MS_MAX`.
-  The credit ends once nothing is unanswered, because later requests have lost no time.
+  The credit ends once nothing is unanswered, because later requests have lost no time. Any client gets credit, such
+  as a consumer for its last commits.
 - **A held Produce is released** when its client leaves, so that the records stay ahead of a successor's. The broker
   may then refuse them, as it would without the sidecar.
 
@@ -74,8 +75,8 @@ class Backlog:
 
     @property
     def has_credit(self) -> bool:
-        """Whether the connection has earned credit or is earning some, so that `review` has to see its end."""
-        return self._is_held or self._earned_ms > 0
+        """Whether the connection has credit left, or is earning some."""
+        return self._is_held or self.credit_left_ms > 0
 
     @property
     def credit_left_ms(self) -> float:
@@ -108,7 +109,7 @@ class Backlog:
         Args:
             unanswered: the requests at the client's own broker.
         """
-        if self.has_departed and not (self._is_held or self.credit_left_ms) and has_queued_records(unanswered):
+        if self.has_departed and not self.has_credit and has_queued_records(unanswered):
             self.is_abandoned = True
 
 

@@ -63,7 +63,7 @@ class World(NamedTuple):
     is_counted: bool = False
     gave_up: bool = False
 
-    is_half_read = is_revoked = holds_write = False
+    is_half_read = is_revoked = holds_write = has_credit = False
     awaits_change = property(lambda it: it.sends_changes and it.in_flight and it.can_forward and not it.has_left)
     has_waiting_input = property(lambda it: it.request == "waiting")
     is_departed = property(lambda it: it.has_ended or it.transport == "gone")

@@ -136,6 +136,7 @@ def ending(state, *events, facts=""):
         ("OPEN", "CLIENT_EOF", "needs_no_response has_waiting_input", "CLIENT_DONE"),
         ("OPEN", "CLIENT_RESET", "has_waiting_input sent_records", "FORWARDING"),
         ("OPEN", "CLIENT_RESET", "has_records_at_broker sent_records", "FORWARDING"),
+        ("OPEN", "CLIENT_RESET", "has_credit", "FORWARDING"),
         ("OPEN", "CLIENT_RESET", "has_waiting_input sent_records has_abandoned_requests", "CLOSED"),
         ("OPEN", "CLIENT_RESET", "has_waiting_input", "CLOSED"),
         ("OPEN", "CLIENT_RESET", "sent_records", "CLOSED"),

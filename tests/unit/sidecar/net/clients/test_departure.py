@@ -146,6 +146,27 @@ async def test_other_uses_still_wait(network):
 
 
 @in_simulated_time
+async def test_other_requests_get_credit(network):
+    """A consumer's held commits fare like these requests."""
+    async with late_leader(network) as (sidecar, consumer):
+        answered_s = []
+
+        async def answer(_):
+            await asyncio.sleep(RESPONSE_S)
+            answered_s.extend([elapsed_s()] * (not consumer.upstream.ended))
+            return {}
+
+        sidecar.brokers[2].handlers[ApiKey.LIST_OFFSETS] = answer
+        await consumer.send(LIST_OFFSETS * 8)
+        await wait(1)
+        consumer.close()
+        sidecar.catch_up()
+        await wait(3)
+        assert len(answered_s) == 8
+        assert consumer.upstream.ended
+
+
+@in_simulated_time
 async def test_acks_zero_waits_behind_released_produce(network):
     async with late_leader(network) as (sidecar, producer):
         taken = answer_in_turn(sidecar, producer)
