@@ -181,9 +181,7 @@ class OfferedSecrets:
         refused = pool.cluster.obstacles.refused_logins
         for node_id in list(refused):
             with contextlib.suppress(BrokerUnavailable):
-                broker = pool.broker(node_id)
-                if broker.probed_address is None:
-                    broker._reconnect_now()
+                pool.broker(node_id).retry_login()
         pool.discovery.refresh()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RECONNECT_S):

@@ -213,6 +213,11 @@ class BrokerProbe:
             self.address.keep(address)
             self._admission.handle(Event.PORT_BACK if self._cluster.live else Event.OUTAGE)
 
+    def retry_login(self) -> None:
+        """Ends the backoff after a rejected login, because the secret has been replaced."""
+        if self.probed_address is None:
+            self._reconnect_now()
+
     def _reconnect_now(self) -> None:
         """Begins a new first attempt, without the backoff and the rate limit that the outage has built up."""
         self._admission.handle(Event.BEGUN)
