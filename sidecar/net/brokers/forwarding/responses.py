@@ -1,15 +1,16 @@
 """Reads responses, replaces the brokers' addresses in them, and reports them to the core.
 
 Long responses are read in pieces (`sidecar.net.piecewise_tasks`); later ones may be finished first, and the core
-restores the order. Repeated responses come from a cache, and most of them take the fast path: they are delivered
-without an event.
+restores the order. Responses to pipelined reads are read a few in each iteration. Repeated responses come from a
+cache, and most of them take the fast path: they are delivered without an event.
 """
 
 import contextlib
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from functools import lru_cache, partial
+from typing import NamedTuple
 
 from tidegate.codec import CodecError
 from tidegate.codec.api_keys import ApiKey
@@ -24,6 +25,7 @@ from tidegate.sidecar.core.cluster.checks.known_topics import NewTopics
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen
 from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.cluster.view import Channel
+from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, rejection_in, state_in
 from tidegate.sidecar.core.exchanges.events import ChannelThrottled, LeaderChanged, ResponseBlocked, ResponseReceived
 from tidegate.sidecar.core.exchanges.exchange import DELIVERED, Exchange, Request
@@ -52,6 +54,7 @@ from tidegate.sidecar.net.admin.timings import note_queued
 from tidegate.sidecar.net.credentials.identities import LOGIN_KEYS
 from tidegate.sidecar.net.driver import Driver
 from tidegate.sidecar.net.interfaces import ClientHandle
+from tidegate.sidecar.net.iteration_limit import PipelineLimit
 from tidegate.sidecar.net.response_budget import LARGE_BYTES_MIN, Claim, ResponseBudget
 
 log = logging.getLogger("tidegate.sidecar")
@@ -60,6 +63,26 @@ _READ = Kind.READ
 """Looked up once, because that takes longer than a call in Python 3.11."""
 _THROTTLE = "throttle_time_ms"
 _NO_THROTTLE = bytes(4)
+
+
+class _Arrival(NamedTuple):
+    """A response, and how its request was sent. The exchange may be sent again before the response has been read."""
+
+    exchange: Exchange
+    payload: bytes
+    ports: NodePorts
+    api_version: int
+    channel: Channel | None
+    sent: Seq
+
+    @classmethod
+    def of(cls, exchange: Exchange, payload: bytes, ports: NodePorts) -> "_Arrival":
+        return cls(exchange, payload, ports, version_sent(exchange), exchange.channel, exchange.sent)
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the channel was lost, and the read was routed again."""
+        return self.exchange.channel is not self.channel or self.exchange.sent != self.sent
 
 
 class Responses:
@@ -73,6 +96,9 @@ class Responses:
         self._cache = ResponseCache()
         self._log = driver.core.cluster.log
         self.budget = ResponseBudget()
+        # A client's burst of reads is sent before its responses are read. Records may wait unread behind the burst,
+        # and the responses would start waits and raise the bound, which takes the remaining reads off the fast path.
+        self._pipelined = PipelineLimit(after=driver.pipelined_reads, run_batch=self._in_one_write)
         self._topics_revision = 0
         self._driver = driver
 
@@ -156,7 +182,8 @@ class Responses:
 
     def received(self, exchange: Exchange, payload: bytes, ports: NodePorts) -> None:
         """Handles a response from the client's own broker; ``payload`` has the client's correlation id."""
-        self._driver.piecewise_tasks.start(exchange.connection, self._handle(exchange, payload, ports))
+        self._note_times(exchange)
+        self._start(exchange, self._handle(_Arrival.of(exchange, payload, ports)), len(payload))
 
     def received_routed(
         self, exchange: Exchange, sent: Seq, channel: Channel, ports: NodePorts, payload: bytes
@@ -176,9 +203,10 @@ class Responses:
             payload = with_response_correlation_id(payload, exchange.correlation_id)
             if self._deliver_routed(exchange, payload):
                 return
-        self._driver.piecewise_tasks.start(
-            exchange.connection, self._handle_routed(exchange, channel, payload, ports, is_awaited=is_awaited)
-        )
+            self._note_times(exchange)
+            self._driver.core.gate.channels.response_waits(channel, exchange)
+        arrival = _Arrival.of(exchange, payload, ports)
+        self._start(exchange, self._handle_routed(arrival, channel, is_awaited=is_awaited), len(payload))
 
     def streamed_tail(
         self, exchange: Exchange, tail: bytes, errors: frozenset[int], state: ConsistencyState | None, ports: NodePorts
@@ -198,30 +226,35 @@ class Responses:
             return tail
         return fit_node_endpoints(tail, walk, rewrite_endpoints([dict(each) for each in walk.endpoints], ports))
 
-    def _handle_routed(
-        self, exchange: Exchange, channel: Channel, payload: bytes, ports: NodePorts, *, is_awaited: bool
-    ) -> Pausing[None]:
-        # Read now: the exchange may change while the response is read.
-        api_key, api_version = exchange.request.api_key, version_sent(exchange)
+    def _start(self, exchange: Exchange, work: Pausing[None], size: int) -> None:
+        """Starts to read a response, unless it is one of many that have arrived together for its client."""
+        connection = exchange.connection
+        tasks = self._driver.piecewise_tasks
+        if self._pipelined.admits(connection):
+            tasks.start(connection, work, size)
+        else:
+            self._pipelined.defer(connection, tasks.defer(connection, work, size))
+
+    def _in_one_write(self, connection: ClientConnection, batch: Callable[[], None]) -> None:
+        if (client := self._driver.client_of(connection)) is None:
+            batch()
+        else:
+            client.relay.respond_together(batch)
+
+    def _handle_routed(self, arrival: _Arrival, channel: Channel, *, is_awaited: bool) -> Pausing[None]:
+        exchange = arrival.exchange
         if is_awaited:
-            with self._waiting_on(channel, exchange):
-                yield from self._handle(exchange, payload, ports)
+            try:
+                yield from self._handle(arrival)
+            except Exception:
+                # Not `finally`, which would also run when an unfinished task is freed after the event loop has ended.
+                self._driver.routed_response_goes_on(channel, exchange)
+                raise
+            self._driver.routed_response_goes_on(channel, exchange)
         with contextlib.suppress(CodecError):
             # The broker mutes the sidecar's channel for this time, and not the client's connection.
-            if (yield from throttle_time_ms(payload, api_key, api_version)) > 0:
+            if (yield from throttle_time_ms(arrival.payload, exchange.request.api_key, arrival.api_version)) > 0:
                 self._driver.handle(ChannelThrottled(channel))
-
-    @contextlib.contextmanager
-    def _waiting_on(self, channel: Channel, exchange: Exchange) -> Iterator[None]:
-        """Keeps the core from taking a channel for silent while its response is being read."""
-        self._driver.core.gate.channels.response_waits(channel, exchange)
-        try:
-            yield
-        except Exception:
-            # Not `finally`, which would also run when an unfinished task is freed after the event loop has ended.
-            self._driver.routed_response_goes_on(channel, exchange)
-            raise
-        self._driver.routed_response_goes_on(channel, exchange)
 
     def _deliver_routed(self, exchange: Exchange, payload: bytes) -> bool:
         """Delivers a response from another broker if it can take the fast path; returns whether it could."""
@@ -233,15 +266,14 @@ class Responses:
             return False
         return self._deliver_read(client, exchange, payload, self._driver.now_ms(), None)
 
-    def _handle(self, exchange: Exchange, payload: bytes, ports: NodePorts) -> Pausing[None]:
+    def _handle(self, arrival: _Arrival) -> Pausing[None]:
+        exchange, payload, ports, api_version, _, _ = arrival
         driver, connection, request = self._driver, exchange.connection, exchange.request
         client = driver.client_of(connection)
-        if client is None:
+        if client is None or arrival.is_outdated:
             return
-        self._note_times(exchange)
-        api_key, api_version = request.api_key, version_sent(exchange)
+        api_key = request.api_key
         state = state_in(payload, api_key, api_version)
-        channel, sent = exchange.channel, exchange.sent
         if state is not None and exchange.kind is not Kind.PLAIN:
             self._count_state(exchange, payload, state)
         try:
@@ -258,8 +290,7 @@ class Responses:
         except (CodecError, PortsExhausted) as error:
             self._close(client, error)
             return
-        if driver.client_of(connection) is None or exchange.channel is not channel or exchange.sent != sent:
-            # Meanwhile the client has disconnected, or the channel was lost and the read was routed again.
+        if driver.client_of(connection) is None or arrival.is_outdated:
             return
         if reading is None:
             driver.handle(ResponseReceived(exchange, b"", creates=True, state=state))
@@ -329,7 +360,7 @@ class Responses:
         if (known := self.cache.find(ports, request, payload)) is not None:
             return RewrittenResponse(known)
         if len(payload) >= LARGE_BYTES_MIN and exchange.kind is Kind.READ:
-            # Tasks run one after the other, so only one response at a time is in memory together with its copy.
+            # Queued tasks of a size run one after the other, so only one is in memory together with its copy.
             yield
         is_missing = may_create and (yield from misses_topics(payload, api_version))
         if is_missing and is_read_only:

@@ -42,11 +42,12 @@ def _read_next_chunk(wire):
 
 
 class Listings:
-    """A sidecar with room for one listing.
+    """A sidecar with room for a few listings, by default one.
 
     Attributes:
         hangs_after: by node id, after how many bytes of a listing that broker sends no more of it.
         delay_s: how long a broker needs for a listing.
+        other_topics: those in the responses to other Metadata requests.
         peak: the most listings that were in the sidecar at once, by the bytes that it has read and not passed on.
     """
 
@@ -54,6 +55,7 @@ class Listings:
         self.sidecar = sidecar
         self.hangs_after = {}
         self.delay_s = 0
+        self.other_topics = []
         self.peak = 0
         self._network = network
         self._body = cache(
@@ -64,7 +66,7 @@ class Listings:
 
     async def _respond(self, node_id, asked):
         if asked.client_id != "lister":
-            return self.sidecar.cluster.metadata()
+            return self.sidecar.cluster.metadata() | {"topics": self.other_topics}
         await asyncio.sleep(self.delay_s)
         await asked.send(frame(asked.payload[4:8] + b"\0" + self._body())[: self.hangs_after.get(node_id)])
         return None
@@ -116,9 +118,9 @@ def ask_for_listings(clients):
 
 
 @contextlib.asynccontextmanager
-async def listings(network, monkeypatch, *, is_routed, **sections):
+async def listings(network, monkeypatch, *, is_routed, room=1, **sections):
     """Yields `Listings`. If they are routed, broker 2 lacks a write, so that broker 1 answers its clients."""
-    monkeypatch.setattr(response_budget, "BYTES_MAX", LISTING_BYTES)
+    monkeypatch.setattr(response_budget, "BYTES_MAX", (room + 0.5) * LISTING_BYTES)
     monkeypatch.setattr(Wire, "_read", _read_one_chunk)
     async with simulated(network, consistency=NO_BARRIER, **sections) as sidecar:
         found = Listings(network, sidecar)

@@ -19,7 +19,7 @@ from tests.unit.sidecar.net.messages import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.actions import Action
 from tidegate.sidecar.core.exchanges.events import ClientClosed, Event, RequestReceived, UpstreamClosed
-from tidegate.sidecar.net.iteration_limit import PER_ITERATION, IterationLimit
+from tidegate.sidecar.net.iteration_limit import PER_ITERATION, IterationLimit, PipelineLimit
 
 CLIENTS: Final = 4 * PER_ITERATION
 
@@ -132,3 +132,20 @@ async def test_sixteen_pieces_of_work_are_done_in_each_iteration_and_in_their_or
             counts.append(len(done))
             await asyncio.sleep(0)
         assert (counts, done) == ([16, 32, 40, 40], list(range(40)))
+
+
+async def test_pipelines_keep_order_and_outlive_an_error(monkeypatch):
+    limit = PipelineLimit()
+    done = []
+    errors = []
+    monkeypatch.setattr(asyncio.get_running_loop(), "call_exception_handler", errors.append)
+    while limit.admits("busy"):
+        pass
+    limit.defer("busy", lambda: 1 / 0)
+    for number in range(10):
+        limit.defer("busy", partial(done.append, number))
+    assert limit.admits("another")
+    await asyncio.sleep(0)
+    assert (done, len(errors), limit.admits("busy")) == (list(range(7)), 1, False)
+    await asyncio.sleep(0)
+    assert (done, limit.admits("busy")) == (list(range(10)), True)

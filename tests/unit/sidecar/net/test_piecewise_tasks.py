@@ -86,9 +86,10 @@ async def test_each_turn_of_the_loop_runs_one_piece() -> None:
     piecewise_tasks.run_after("a", lambda: done.append("after a"))
     piecewise_tasks.run_after("c", lambda: done.append("after c"))
     assert done == ["a0", "b0", "c0", "after c"]
-    for expected in ("a1", "a2", "b1", "after a"):
+    for expected in (["a1"], ["a2", "after a"], ["b1"]):
+        done.clear()
         await asyncio.sleep(0)
-        assert done[-1] == expected
+        assert done == expected
     assert not piecewise_tasks._waiting
 
 
@@ -193,10 +194,30 @@ async def test_a_callback_waits_only_for_the_tasks_of_its_owner():
     tasks.run_after(owner, lambda: done.append("after a"))
     tasks.run_after("c", lambda: done.append("after c"))
     assert done == ["a1", "b1", "after c"]
-    for expected in ("a2", "a3", "b2", "after a"):
+    for expected in (["a2"], ["a3", "after a"], ["b2"]):
         done.clear()
         await asyncio.sleep(0)
-        assert done == [expected]
+        assert done == expected
+
+
+async def test_shortest_and_oldest_take_turns():
+    tasks = PiecewiseTasks()
+    done = []
+    for name, size in (("long", 20 << 20), ("same", 19 << 20), ("medium", 200_000), ("short", 9000)):
+        tasks.start(name, pieces(done, "first", *[name] * (3 if name == "long" else 1)), size)
+    for _ in range(6):
+        await asyncio.sleep(0)
+    assert done[4:] == ["short", "long", "medium", "long", "long", "same"]
+
+
+async def test_short_tasks_do_not_starve_a_long_one():
+    tasks = PiecewiseTasks()
+    done = []
+    tasks.start("long", pieces(done, *["long"] * 11), 20 << 20)
+    for _ in range(20):
+        tasks.start(object(), pieces(done, "short", "short", "short"), 9000)
+        await asyncio.sleep(0)
+    assert done.count("long") == 11
 
 
 async def test_a_task_that_fails_does_not_hold_up_the_next(monkeypatch):

@@ -64,6 +64,8 @@ async def test_a_read_is_known_only_if_all_bytes_repeat(wire):
         assert wire.is_new(frame(metadata("orders", correlation_id=7)))
         assert not wire.is_new(frame(metadata("orders", correlation_id=8)))
         assert wire.is_new(frame(other))
+        # Only a few reads of a connection are handled in one iteration.
+        await asyncio.sleep(0)
 
 
 async def test_long_requests_are_not_remembered(wire):
