@@ -10,6 +10,7 @@ import gc
 import multiprocessing
 import socket
 import zlib
+from collections import deque
 from contextlib import contextmanager
 from functools import cache, partial
 
@@ -126,18 +127,29 @@ def _served(topic, asked_field, answered_field, index_field):
 
 
 class Connection(asyncio.Protocol):
+    """Handles one request in each turn, as Kafka does, so that a client's backlog does not delay other clients."""
+
     def __init__(self, responses):
         self._responses = responses
         self._frames = FrameReader(1 << 20)
+        self._requests = deque()
 
     def connection_made(self, transport):
         self._transport = transport
 
     def data_received(self, data):
-        for payload in self._frames.feed(data):
-            pieces = self._responses.to(payload)
-            if pieces is not None and not self._transport.is_closing():
-                self._transport.writelines([(4 + sum(map(len, pieces))).to_bytes(4) + payload[4:8], *pieces])
+        was_idle = not self._requests
+        self._requests.extend(self._frames.feed(data))
+        if was_idle and self._requests:
+            self._respond()
+
+    def _respond(self):
+        payload = self._requests.popleft()
+        pieces = self._responses.to(payload)
+        if pieces is not None and not self._transport.is_closing():
+            self._transport.writelines([(4 + sum(map(len, pieces))).to_bytes(4) + payload[4:8], *pieces])
+        if self._requests:
+            asyncio.get_running_loop().call_soon(self._respond)
 
 
 def _serve(pipe, topic_count):
