@@ -4,6 +4,8 @@ A bound is an offset, or a *promise* that a later probe turns into an offset. A 
 head as of any probe sent after event s"; a promise *on a broker* is "at least what that broker had at event s". A
 promise costs no probe of its own: the first probe that is sent after event s resolves the promise for all reads.
 
+Only this module assigns the fields of a `Bound`, so every way in which a bound can change is a method here.
+
 Pure values; knows nothing of when probes are sent. `sidecar.core` defines head, position, incarnation and event.
 """
 
@@ -44,6 +46,31 @@ class AcknowledgedWrite:
     api_key: int
     client_id: str
     at_ms: float
+
+
+@dataclass(slots=True)
+class BoundReport:
+    """Where a bound comes from, for `/held`, `/recent` and the metrics. Has no say in which brokers satisfy the bound.
+
+    `Sender.yields_at_once` reads the two reasons too, to tell whether a read waits for a write.
+
+    Attributes:
+        why: what last raised `Bound.visible`.
+        head_why: what made the latest promise on the head.
+        write: the latest acknowledged write.
+        change: the first head after the latest write that changed something, for the metric of prevented stale reads.
+        change_seq: the event of such a write whose head is not known yet; otherwise `NEVER`.
+    """
+
+    why: WaitReason = WaitReason.EARLIER_READ
+    head_why: WaitReason = WaitReason.NEW_SESSION
+    write: AcknowledgedWrite | None = None
+    change: Offset = UNKNOWN_OFFSET
+    change_seq: Seq = NEVER
+
+    def copy(self) -> "BoundReport":
+        """Returns a copy; several times faster than `replace`."""
+        return BoundReport(self.why, self.head_why, self.write, self.change, self.change_seq)
 
 
 _BEST_EFFORT: Final = frozenset({WaitReason.NEW_SESSION, WaitReason.LOST_BROKER, WaitReason.EARLIER_READ})
@@ -99,7 +126,7 @@ class Bound:
     Invariants:
 
     1. The bound of a session only grows. Resolving a promise replaces it by an offset that covers all that the promise
-       stood for. The exceptions are `fall_back_to_highest_offset`, `relax_for_outage` and `UnresolvedWrites.relax`.
+       stood for. The exceptions are `fall_back_to_highest_offset`, `relax_for_outage` and `resolve_by_position`.
        These change only the copy of a read, and never drop an acknowledged write.
     2. A read `capture`s a copy. The copy resolves its promises, but gains none from later responses.
     3. Every offset is committed in the present metadata log, so every live broker reaches it. A client's token counts
@@ -108,6 +135,8 @@ class Bound:
     5. A promise on a broker refers to one incarnation, and becomes a promise on the head when the incarnation ends.
 
     ``effective``, ``applied`` and ``written`` are all offsets that a broker must have applied, but for different reads.
+    A field that ends in ``_seq`` is a promise on the head. Its value is the sequence number of the event that made the
+    latest such promise, or `NEVER` if none is unresolved.
 
     Attributes:
         visible: the offset that the broker's image must have, for every read.
@@ -121,23 +150,20 @@ class Bound:
         replaying: the brokers that must have applied ``visible``, in place of the offsets that `relax_for_outage` has
             dropped; only in the bound of one read.
 
-        head: the event of the latest unresolved promise on the head; `NEVER` if there is none.
-        head_best_effort: like ``head``, for promises that the highest position may resolve while controllers are down.
-        head_failed: like ``head``, for writes that were not acknowledged. Such a write may be committed all the same.
-        head_effective, head_applied: like ``head``, for promises that also raise ``effective`` or ``applied``.
-        lost: the last known position of a broker that has restarted or left while a promise was on it. That promise
-            has become ``head_best_effort``, and never resolves to less than this position.
+        strict_seq: a promise that waits for the controllers, as after an acknowledged write.
+        best_effort_seq: a promise that the highest position may resolve while the controllers are down.
+        failed_write_seq: the promise of a write that was not acknowledged. Such a write may be committed all the same.
+        effective_seq, applied_seq: promises whose head also raises ``effective`` or ``applied``.
+        lost_position: the last known position of a broker that has restarted or left while a promise was on that
+            broker. The promise has become ``best_effort_seq``, and never resolves to less than this position.
         brokers: the latest promise on each broker, for what its image had.
         effective_brokers: the latest promise on each broker, for what the broker had applied.
 
         client_token: the offset in the client's own ConsistencyState; only in the bound of one read.
-        client_token_since: when that read arrived; `NEVER` once the token is confirmed, or without a token.
+        client_token_seq: when that read arrived; `NEVER` once the token is confirmed, or without a token.
         unreachable: the client's token is above a later head, so waiting does not help.
 
-        why, head_why: for reports: what last raised ``visible``, and what made the latest promise on the head.
-        write: for reports: the latest acknowledged write.
-        change: for the metric of prevented stale reads: the first head after the latest write that changed something.
-        change_since: the event of such a write whose head is not known yet; otherwise `NEVER`.
+        report: where the bound comes from.
     """
 
     visible: Offset = UNKNOWN_OFFSET
@@ -146,22 +172,18 @@ class Bound:
     written: Offset = UNKNOWN_OFFSET
     in_effect_on: Mapping[NodeId, int] = field(default_factory=lambda: NO_PROCESSES)
     replaying: frozenset[NodeId] = frozenset()
-    head: Seq = NEVER
-    head_best_effort: Seq = NEVER
-    head_failed: Seq = NEVER
-    lost: Offset = UNKNOWN_OFFSET
-    head_why: WaitReason = WaitReason.NEW_SESSION
-    head_effective: Seq = NEVER
-    head_applied: Seq = NEVER
+    strict_seq: Seq = NEVER
+    best_effort_seq: Seq = NEVER
+    failed_write_seq: Seq = NEVER
+    effective_seq: Seq = NEVER
+    applied_seq: Seq = NEVER
+    lost_position: Offset = UNKNOWN_OFFSET
     brokers: dict[NodeId, AfterBroker] = field(default_factory=dict)
     effective_brokers: dict[NodeId, AfterEffective] = field(default_factory=dict)
     client_token: Offset = UNKNOWN_OFFSET
-    client_token_since: Seq = NEVER
+    client_token_seq: Seq = NEVER
     unreachable: bool = False
-    why: WaitReason = WaitReason.EARLIER_READ
-    write: AcknowledgedWrite | None = None
-    change: Offset = UNKNOWN_OFFSET
-    change_since: Seq = NEVER
+    report: BoundReport = field(default_factory=BoundReport)
 
     def capture(self) -> "Bound":
         """Returns a copy for one read, unaffected by later changes to the session's bound."""
@@ -171,19 +193,24 @@ class Bound:
             applied=self.applied,
             written=self.written,
             in_effect_on=self.in_effect_on,
-            head=self.head,
-            head_best_effort=self.head_best_effort,
-            head_failed=self.head_failed,
-            lost=self.lost,
-            head_why=self.head_why,
-            head_effective=self.head_effective,
-            head_applied=self.head_applied,
-            brokers=dict(self.brokers),
-            effective_brokers=dict(self.effective_brokers),
-            why=self.why,
-            write=self.write,
-            change=self.change,
-            change_since=self.change_since,
+            strict_seq=self.strict_seq,
+            best_effort_seq=self.best_effort_seq,
+            failed_write_seq=self.failed_write_seq,
+            effective_seq=self.effective_seq,
+            applied_seq=self.applied_seq,
+            lost_position=self.lost_position,
+            brokers=self.brokers.copy(),
+            effective_brokers=self.effective_brokers.copy(),
+            report=self.report.copy(),
+        )
+
+    def copy(self) -> "Bound":
+        """Returns a copy of a read's bound. Unlike `capture`, this keeps the fields that only a read's bound has."""
+        return replace(
+            self,
+            brokers=self.brokers.copy(),
+            effective_brokers=self.effective_brokers.copy(),
+            report=self.report.copy(),
         )
 
     # Raising a bound
@@ -198,18 +225,31 @@ class Bound:
             applied: reads of applied state, such as DescribeAcls, wait until their broker has applied that head.
             failed: the promise stands for a write that was not acknowledged.
         """
-        if seq > max(self.head, self.head_best_effort, self.head_failed):
-            self.head_why = why
+        if seq > max(self.strict_seq, self.best_effort_seq, self.failed_write_seq):
+            self.report.head_why = why
         if why in _BEST_EFFORT:
-            self.head_best_effort = max(self.head_best_effort, seq)
+            self.best_effort_seq = max(self.best_effort_seq, seq)
         elif failed:
-            self.head_failed = max(self.head_failed, seq)
+            self.failed_write_seq = max(self.failed_write_seq, seq)
         else:
-            self.head = max(self.head, seq)
+            self.strict_seq = max(self.strict_seq, seq)
         if applied and why not in _ONLY_SHOWN:
-            self.head_applied = max(self.head_applied, seq)
+            self.applied_seq = max(self.applied_seq, seq)
         if effective:
-            self.head_effective = max(self.head_effective, seq)
+            self.effective_seq = max(self.effective_seq, seq)
+
+    def after_head_applied(self, seq: Seq) -> None:
+        """Makes reads of applied state wait until their broker has applied the first head probed after ``seq``."""
+        self.applied_seq = max(self.applied_seq, seq)
+
+    def make_linearizable(self, arrived: Seq) -> None:
+        """Requires the head as of a read's arrival, in place of the promises on brokers."""
+        # A head probed after the latest of these events includes what any broker had at any of the events.
+        promises = [*self.brokers.values(), *self.effective_brokers.values()]
+        latest = max([arrived, *(promise.seq for promise in promises)])
+        self.brokers.clear()
+        self.effective_brokers.clear()
+        self.after_head(latest, WaitReason.LINEARIZABLE)
 
     def after_broker(self, broker: Broker, seq: Seq) -> None:
         """Adds a promise that requires the position that ``broker`` had at the event ``seq``.
@@ -247,8 +287,7 @@ class Bound:
     def at_least(self, offset: Offset, *, effective: bool = False) -> None:
         """Requires an offset that a broker of this cluster has reported."""
         if offset > self.visible:
-            self.visible = offset
-            self.why = WaitReason.EARLIER_READ
+            self._raise_visible(offset, WaitReason.EARLIER_READ)
         if effective:
             self.effective = max(self.effective, offset)
 
@@ -257,6 +296,20 @@ class Bound:
         self.at_least(offset)
         self.applied = max(self.applied, offset)
 
+    def at_least_own_write(self, offset: Offset) -> None:
+        """Requires an offset that is known to show a write of the session, so that the write needs no promise."""
+        if offset >= self.visible:
+            self._raise_visible(offset, WaitReason.OWN_WRITE)
+        self.raise_written(offset)
+
+    def raise_written(self, offset: Offset) -> None:
+        """Makes reads of a broker's log directories wait until the broker has applied ``offset``."""
+        self.written = max(self.written, offset)
+
+    def _raise_visible(self, offset: Offset, why: WaitReason) -> None:
+        self.visible = offset
+        self.report.why = why
+
     def include(self, writes: "Bound", *, with_effect: bool = True) -> None:
         """Raises this bound to cover ``writes``, the bound of one or more writes.
 
@@ -264,12 +317,12 @@ class Bound:
         ``with_effect`` is set.
         """
         self.at_least_applied(writes.visible)
-        self.after_head(writes.head, WaitReason.OWN_WRITE)
-        self.after_head(writes.head_failed, WaitReason.OWN_WRITE, failed=True)
-        if with_effect and (writes.head_effective or writes.effective != UNKNOWN_OFFSET):
+        self.after_head(writes.strict_seq, WaitReason.OWN_WRITE)
+        self.after_head(writes.failed_write_seq, WaitReason.OWN_WRITE, failed=True)
+        if with_effect and (writes.effective_seq or writes.effective != UNKNOWN_OFFSET):
             self.effective = max(self.effective, writes.effective)
             self.in_effect_on = NO_PROCESSES
-            self.head_effective = max(self.head_effective, writes.head_effective)
+            self.effective_seq = max(self.effective_seq, writes.effective_seq)
 
     def require_client_token(self, offset: Offset, arrived: Seq, head: Head | None) -> None:
         """Requires the offset in the client's own ConsistencyState, once a head has confirmed that the offset exists.
@@ -279,45 +332,79 @@ class Bound:
             head: the present head.
         """
         self.client_token = offset
-        self.client_token_since = arrived
+        self.client_token_seq = arrived
         if head is not None:
             self._check_client_token(head)
+
+    def refuse_client_token(self, arrived: Seq) -> None:
+        """Lets no broker satisfy a read, because the client's own ConsistencyState is from another cluster."""
+        self.client_token_seq = arrived
+        self.unreachable = True
+
+    # What has to be applied
+
+    def require_effect(self) -> None:
+        """Requires brokers to apply all that they have to show; for the bound of a write."""
+        self.effective = self.visible
+        self.effective_seq = max(self.strict_seq, self.failed_write_seq)
+
+    def waive_effect(self) -> None:
+        """Requires brokers only to show a write; for the bound of a write."""
+        self.effective = UNKNOWN_OFFSET
+        self.effective_seq = NEVER
+
+    def exempt_from_effect(self, incarnations: Mapping[NodeId, int]) -> None:
+        """Sets ``in_effect_on``. The mapping is shared, so that the caller's later proofs reach the held reads too."""
+        self.in_effect_on = incarnations
+
+    def require_replay(self, node_ids: frozenset[NodeId]) -> None:
+        """Sets ``replaying``: these brokers must have applied ``visible``, even after `relax_for_outage`."""
+        self.replaying = node_ids
+
+    # Reports
+
+    def note_write(self, write: AcknowledgedWrite) -> None:
+        """Records the latest acknowledged write."""
+        self.report.write = write
+
+    def note_change(self, seq: Seq) -> None:
+        """Records that the write whose response arrived with the event ``seq`` may have changed something."""
+        self.report.change_seq = max(self.report.change_seq, seq)
 
     # Resolving promises
 
     def resolve_head(self, head: Head) -> None:
         """Resolves the promises on the head that were made before this head's probe was sent."""
-        if (self.head or self.head_failed) and NEVER < self.change_since < head.probe_sent:
-            self.change = head.offset
-            self.change_since = NEVER
-        if NEVER < self.head_applied < head.probe_sent:
-            lost = self.lost if head.is_tentative else UNKNOWN_OFFSET
+        if (self.strict_seq or self.failed_write_seq) and NEVER < self.report.change_seq < head.probe_sent:
+            self.report.change = head.offset
+            self.report.change_seq = NEVER
+        if NEVER < self.applied_seq < head.probe_sent:
+            lost = self.lost_position if head.is_tentative else UNKNOWN_OFFSET
             self.at_least_applied(lost)
             self.applied = max(self.applied, head.offset)
-            self.head_applied = NEVER
-        has_write = NEVER < self.head < head.probe_sent or NEVER < self.head_failed < head.probe_sent
-        if has_write or NEVER < self.head_best_effort < head.probe_sent:
+            self.applied_seq = NEVER
+        has_write = NEVER < self.strict_seq < head.probe_sent or NEVER < self.failed_write_seq < head.probe_sent
+        if has_write or NEVER < self.best_effort_seq < head.probe_sent:
             if head.offset >= self.visible:
-                self.visible = head.offset
-                self.why = self.head_why
+                self._raise_visible(head.offset, self.report.head_why)
             if has_write:
                 self.written = max(self.written, head.offset)
-            if self.head < head.probe_sent:
-                self.head = NEVER
-            if self.head_failed < head.probe_sent:
-                self.head_failed = NEVER
-            if self.head_best_effort < head.probe_sent:
+            if self.strict_seq < head.probe_sent:
+                self.strict_seq = NEVER
+            if self.failed_write_seq < head.probe_sent:
+                self.failed_write_seq = NEVER
+            if self.best_effort_seq < head.probe_sent:
                 if head.is_tentative:
-                    self.at_least(self.lost)
-                self.head_best_effort = NEVER
-                self.lost = UNKNOWN_OFFSET
+                    self.at_least(self.lost_position)
+                self.best_effort_seq = NEVER
+                self.lost_position = UNKNOWN_OFFSET
             # The head includes all that any broker had before its probe was sent.
             self.brokers = {node_id: p for node_id, p in self.brokers.items() if p.seq >= head.probe_sent}
             self.effective_brokers = {node_id: p.limited_to(head) for node_id, p in self.effective_brokers.items()}
-        if NEVER < self.head_effective < head.probe_sent:
+        if NEVER < self.effective_seq < head.probe_sent:
             self.effective = max(self.effective, head.offset)
-            self.head_effective = NEVER
-        if self.client_token_since:
+            self.effective_seq = NEVER
+        if self.client_token_seq:
             self._check_client_token(head)
 
     def resolve_confirmed_head(self, head: Head | None) -> None:
@@ -345,33 +432,44 @@ class Bound:
         if (effective := self.effective_brokers.get(node_id)) is not None:
             self.effective_brokers[node_id] = effective.limited_to(head)
 
+    def lower_by_one_record(self, *, effective: bool) -> None:
+        """Requires the record before the head that has just resolved the bound of a write."""
+        self.visible -= 1
+        if effective:
+            self.effective -= 1
+
+    def resolve_by_position(self, position: Offset) -> None:
+        """Takes a position in place of the head, because checks have found the acknowledged writes at that position."""
+        self.at_least(position)
+        self.strict_seq = NEVER
+
     def fall_back_to_highest_offset(self, offset: Offset) -> None:
         """Takes the highest position of any broker in place of the head, because the controllers are down.
 
         Only the promises that stem from reads or a session's start are resolved. The promise of a write keeps waiting
         for a real head, because no broker may show that write yet.
         """
-        if self.head_best_effort:
-            self.at_least(max(offset, self.lost))
-            last_write = max(self.head, self.head_failed)
-            if self.head_applied > last_write:
-                self.applied = max(self.applied, offset, self.lost)
-                self.head_applied = last_write
-            self.head_best_effort = NEVER
-            self.lost = UNKNOWN_OFFSET
+        if self.best_effort_seq:
+            self.at_least(max(offset, self.lost_position))
+            last_write = max(self.strict_seq, self.failed_write_seq)
+            if self.applied_seq > last_write:
+                self.applied = max(self.applied, offset, self.lost_position)
+                self.applied_seq = last_write
+            self.best_effort_seq = NEVER
+            self.lost_position = UNKNOWN_OFFSET
 
     def relax_for_outage(self, offset: Offset) -> None:
         """Drops what only the controllers could prove, because they have been away for longer than an election.
 
         The highest position of any broker, ``offset``, replaces the head for writes that were not acknowledged. What
         had to be applied only has to be shown: no later record will prove the effect, and the brokers have had seconds
-        to apply what they show. The caller names the exceptions in ``replaying``. Nothing changes while an acknowledged
-        write or a client's token needs the head.
+        to apply what they show. The caller names the exceptions with `require_replay`. Nothing changes while an
+        acknowledged write or a client's token needs the head.
         """
-        if self.head or self.client_token_since:
+        if self.strict_seq or self.client_token_seq:
             return
         self.fall_back_to_highest_offset(offset)
-        if self.head_failed or self.head_effective:
+        if self.failed_write_seq or self.effective_seq:
             self.at_least(offset)
         self.at_least(max(self.effective, self.applied, self.written))
         for node_id, promise in list(self.effective_brokers.items()):
@@ -379,9 +477,9 @@ class Bound:
                 # The promise's offset may be that of a head, which no broker will reach.
                 self.at_least(min(promise.offset, offset))
                 del self.effective_brokers[node_id]
-        self.head_failed = NEVER
-        self.head_effective = NEVER
-        self.head_applied = NEVER
+        self.failed_write_seq = NEVER
+        self.effective_seq = NEVER
+        self.applied_seq = NEVER
         self.effective = UNKNOWN_OFFSET
         self.applied = UNKNOWN_OFFSET
         self.written = UNKNOWN_OFFSET
@@ -389,11 +487,10 @@ class Bound:
     def _check_client_token(self, head: Head) -> None:
         if head.offset >= self.client_token:
             if self.client_token > self.visible:
-                self.visible = self.client_token
-                self.why = WaitReason.CLIENT_STATE
+                self._raise_visible(self.client_token, WaitReason.CLIENT_STATE)
             self.applied = max(self.applied, self.client_token)
-            self.client_token_since = NEVER
-        elif self.client_token_since < head.probe_sent and head.is_confirmed:
+            self.client_token_seq = NEVER
+        elif self.client_token_seq < head.probe_sent and head.is_confirmed:
             self.unreachable = True
 
     def broker_changed(self, before: Broker, broker: Broker) -> None:
@@ -428,14 +525,14 @@ class Bound:
         promise = self.brokers.get(node_id)
         if promise is not None and promise.incarnation != incarnation:
             self.after_head(promise.seq, WaitReason.LOST_BROKER)
-            self.lost = max(self.lost, position)
+            self.lost_position = max(self.lost_position, position)
             del self.brokers[node_id]
         from_effective = self.effective_brokers.get(node_id)
         if from_effective is not None and from_effective.incarnation != incarnation:
             if from_effective.offset == UNKNOWN_OFFSET:
                 self.after_head(from_effective.seq, WaitReason.LOST_BROKER)
-                self.head_applied = max(self.head_applied, from_effective.seq)
-                self.lost = max(self.lost, position)
+                self.after_head_applied(from_effective.seq)
+                self.lost_position = max(self.lost_position, position)
             self.at_least_applied(from_effective.offset)
             del self.effective_brokers[node_id]
 
@@ -451,7 +548,7 @@ class Bound:
 
     def is_effective_on(self, broker: Broker) -> bool:
         """Returns whether a broker is known to have applied the offset ``effective``, by position or by checks."""
-        if self.head_effective:
+        if self.effective_seq:
             return False
         return broker.effective >= self.effective or self.in_effect_on.get(broker.node_id) == broker.incarnation
 
@@ -464,6 +561,9 @@ class Bound:
     @property
     def to_probe(self) -> set[NodeId]:
         """The brokers with unresolved promises."""
+        if not self.effective_brokers:
+            # Most sessions read no applied state, and every read asks for this set.
+            return {*self.brokers}
         return {
             *self.brokers,
             *(node_id for node_id, p in self.effective_brokers.items() if p.offset == UNKNOWN_OFFSET),
@@ -477,7 +577,9 @@ class Bound:
     @property
     def head_promised(self) -> Seq:
         """The latest unresolved promise on the head, of any kind; `NEVER` if there is none."""
-        return max(self.head, self.head_best_effort, self.head_failed, self.head_effective, self.client_token_since)
+        return max(
+            self.strict_seq, self.best_effort_seq, self.failed_write_seq, self.effective_seq, self.client_token_seq
+        )
 
 
 def position_covers(broker: Broker, channel: Channel) -> bool:

@@ -3,7 +3,7 @@
 from enum import Enum
 
 from tidegate.sidecar.core.cluster.ids import Seq
-from tidegate.sidecar.core.sessions.bounds import Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import Bound
 
 
 class Level(Enum):
@@ -28,10 +28,5 @@ def required(level: Level, session: Bound, arrived: Seq) -> Bound:
             return session.capture()
         case Level.LINEARIZABLE:
             bound = session.capture()
-            # A head probed after the latest of these events includes what any broker had at any of them.
-            promises = [*bound.brokers.values(), *bound.effective_brokers.values()]
-            latest = max([arrived, *(promise.seq for promise in promises)])
-            bound.brokers.clear()
-            bound.effective_brokers.clear()
-            bound.after_head(latest, WaitReason.LINEARIZABLE)
+            bound.make_linearizable(arrived)
             return bound

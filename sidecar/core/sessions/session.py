@@ -41,7 +41,8 @@ class Session:
             self._in_effect_on = {b.node_id: b.incarnation for b in brokers if self.bound.is_effective_on(b)}
         self._access_writes.add(write)
         # The reads that capture the bound from now on share this, so they learn what is proven while they are held.
-        self.bound.in_effect_on = self._proven = {}
+        self._proven = {}
+        self.bound.exempt_from_effect(self._proven)
 
     @property
     def can_prove_effect(self) -> bool:
@@ -206,7 +207,7 @@ class Sessions:
         for session in self:
             former = session.bound
             session.reset()
-            effective = former.head_effective != NEVER or former.effective != UNKNOWN_OFFSET
+            effective = former.effective_seq != NEVER or former.effective != UNKNOWN_OFFSET
             self.require_head(session, seq, WaitReason.NEW_SESSION, effective=effective)
 
     @property

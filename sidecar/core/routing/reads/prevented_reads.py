@@ -2,7 +2,7 @@
 
 That a broker is below a bound says little, because NoOp records and other people's changes move offsets too; and a
 position may be a second old. So a read counts only if a probe that was sent after it arrived finds its broker below
-`Bound.change`. What a broker lacks then, it lacked when the read arrived.
+`BoundReport.change`. What a broker lacks then, it lacked when the read arrived.
 """
 
 from collections import deque
@@ -36,8 +36,8 @@ class PreventedReads:
         """A read is held, or is sent to a broker that has caught up."""
         if own is None or exchange.counted:
             return
-        is_behind = own.up and own.positions and own.visible < bound.change
-        exchange.prevented |= own.up and own.was_below(bound.change, exchange.arrived)
+        is_behind = own.up and own.positions and own.visible < bound.report.change
+        exchange.prevented |= own.up and own.was_below(bound.report.change, exchange.arrived)
         if not is_sent or not (exchange.prevented or is_behind):
             return
         exchange.counted = True
@@ -46,7 +46,7 @@ class PreventedReads:
             self._turn.add(Prevented(api_key))
             return
         reads = self._unconfirmed.setdefault(own.node_id, deque(maxlen=_UNCONFIRMED_MAX))
-        reads.append(_Read(api_key, exchange.arrived, bound.change))
+        reads.append(_Read(api_key, exchange.arrived, bound.report.change))
 
     def broker_changed(self, broker: Broker) -> None:
         """Judges the reads that arrived before the latest probe of their broker was sent."""

@@ -5,11 +5,9 @@ eligible (ARCHITECTURE.md, "Promises") or earlier (`shared_bounds`). The respons
 barrier lets it leave: until then no client knows of it, so only reads behind it on its own connection have to show it.
 """
 
-from copy import copy
-
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
+from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Channel, Head
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.consistency_state import Rejection, stamp_of
@@ -93,9 +91,9 @@ class Requirements:
         if has_one_broker and node_id in replaying:
             # With a relaxed bound, the read would time out sooner, because another broker has caught up.
             return
-        needs_effect = exchange.request.effective or bound.head_effective or bound.effective != UNKNOWN_OFFSET
+        needs_effect = exchange.request.effective or bound.effective_seq or bound.effective != UNKNOWN_OFFSET
         if needs_effect or bound.replaying:
-            bound.replaying = replaying
+            bound.require_replay(replaying)
         # Skip the checks if the read also awaits pending writes of other sessions. Such a write may be a merge of
         # several writes, or a topic's auto-creation, and then has no objects to look up.
         if exchange.session_bound is None:
@@ -119,9 +117,7 @@ class Requirements:
             # even if the client's login becomes repeatable, because any other broker would need the writes.
             exchange.pinned = True
             return
-        exchange.session_bound = copy(bound)
-        bound.brokers = dict(bound.brokers)
-        bound.effective_brokers = dict(bound.effective_brokers)
+        exchange.session_bound = bound.copy()
         bound.include(writes)
 
     def _add_client_token(self, exchange: Exchange, bound: Bound) -> None:
@@ -131,8 +127,8 @@ class Requirements:
             return
         if cluster.members.is_foreign(state):
             # Brokers without KIP-1243 ignore the cluster id; those with it refuse the request themselves.
-            bound.unreachable = self.broker_checks_state(exchange)
-            bound.client_token_since = exchange.arrived if bound.unreachable else NEVER
+            if self.broker_checks_state(exchange):
+                bound.refuse_client_token(exchange.arrived)
         elif state.consistency_token >= 0:
             bound.require_client_token(state.consistency_token, exchange.arrived, cluster.view.head)
 
@@ -180,7 +176,7 @@ class Requirements:
         else:
             self.record(write, received, leader_changed=False, failed=not outcome.is_acknowledged)
         if outcome in (WriteOutcome.CHANGED, WriteOutcome.FAILED) and (session := write.connection.session) is not None:
-            session.bound.change_since = max(session.bound.change_since, received)
+            session.bound.note_change(received)
         if head is not None:
             self._sessions.head_confirmed(head)
 
@@ -190,12 +186,8 @@ class Requirements:
         That offset is below the head, which brokers of Kafka 3.9 reach only half a second later.
         """
         bound = self.join(write.connection).bound
-        offset = max(offset, write.token)
-        if offset >= bound.visible:
-            bound.visible = offset
-            bound.why = WaitReason.OWN_WRITE
-        bound.written = max(bound.written, offset)
-        bound.write = AcknowledgedWrite(write.request.api_key, write.request.client_id, self._turn.now_ms)
+        bound.at_least_own_write(max(offset, write.token))
+        bound.note_write(AcknowledgedWrite(write.request.api_key, write.request.client_id, self._turn.now_ms))
 
     def acknowledge_all(self, connection: ClientConnection) -> None:
         """Records the writes of a connection, although their responses are still held."""
@@ -230,7 +222,7 @@ class Requirements:
                 # The process that responded may be gone: only the head is certain to include what it had.
                 self._sessions.require_head(session, received, WaitReason.LOST_BROKER)
                 if from_effective:
-                    session.bound.head_applied = max(session.bound.head_applied, received)
+                    session.bound.after_head_applied(received)
                 if incarnation == GONE and broker is not None and broker.up and broker.positions:
                     # The connection was opened before the broker was up, so the same process may well be running.
                     # Without a head, only a later probe of that process can tell what the response has shown.
@@ -252,7 +244,7 @@ class Requirements:
                 session, received, why, effective=effective, applied=raises_applied(request), failed=failed
             )
             if exchange.kind is Kind.WRITE:
-                session.bound.write = AcknowledgedWrite(request.api_key, request.client_id, self._turn.now_ms)
+                session.bound.note_write(AcknowledgedWrite(request.api_key, request.client_id, self._turn.now_ms))
             else:
                 self._cluster.head_tracker.prefer(channel.node_id, received)
 

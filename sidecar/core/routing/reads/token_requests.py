@@ -62,7 +62,7 @@ class TokenRequest(DelayedOperation):
         if cluster.view.head is not None:
             bound.resolve_head(cluster.view.head)
         # Positions may lack what the session has seen, so a request that needs a head anyway does not use them.
-        needs_head = bound.head or bound.head_failed or bound.head_effective or bound.client_token_since
+        needs_head = bound.strict_seq or bound.failed_write_seq or bound.effective_seq or bound.client_token_seq
         if cluster.head_tracker.unavailable and not needs_head:
             bound.fall_back_to_highest_offset(cluster.highest_position)
         elif self._purgatory.is_outage:

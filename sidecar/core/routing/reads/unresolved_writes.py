@@ -82,8 +82,8 @@ class UnresolvedWrites(DelayedOperation):
         """Replaces a read's promise on the head by a position that shows the writes, or else starts their checks."""
         purgatory = self._purgatory
         position = purgatory.cluster.highest_position
-        required = [write.received for write in self._writes if write.received <= bound.head]
-        if bound.head not in required or self._untracked or position < max(bound.visible, self._last_head):
+        required = [write.received for write in self._writes if write.received <= bound.strict_seq]
+        if bound.strict_seq not in required or self._untracked or position < max(bound.visible, self._last_head):
             return
         if position != self._position:
             self._forget_proofs()
@@ -92,8 +92,7 @@ class UnresolvedWrites(DelayedOperation):
         if len(required) <= self._shown:
             # A promise on a broker may still resolve to a higher position, where the writes were not checked.
             if not bound.to_probe:
-                bound.at_least(position)
-                bound.head = NEVER
+                bound.resolve_by_position(position)
         elif not self.is_waiting:
             self.deadline_ms = purgatory.turn.now_ms + purgatory.settings.wait_timeout_ms
             self._verifier = None

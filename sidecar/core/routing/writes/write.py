@@ -8,7 +8,7 @@ from typing import Final, Self
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.checks.write_checks import WRITES, CheckResult
-from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Offset
+from tidegate.sidecar.core.cluster.ids import NEVER, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker, Head, View
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import Exchange
@@ -150,7 +150,7 @@ class Write(DelayedOperation):
     @property
     def may_not_exist(self) -> bool:
         """Whether the write was not acknowledged, and no head has shown since that the controllers work."""
-        return bool(self.bound.head_failed) and not self.bound.head
+        return bool(self.bound.failed_write_seq) and not self.bound.strict_seq
 
     @property
     def lacks_list(self) -> bool:
@@ -217,9 +217,7 @@ class Write(DelayedOperation):
         A topic and its partitions are at least two records of one batch, and brokers publish whole batches. Brokers of
         Kafka 3.9 get the last record half a second late, so this saves that wait for a topic that has long existed.
         """
-        self.bound.visible -= 1
-        if self.needs_effect:
-            self.bound.effective -= 1
+        self.bound.lower_by_one_record(effective=self.needs_effect)
 
     def locate(self, offset: Offset) -> None:
         """Sets the write's offset to a broker position that includes the write."""
@@ -230,8 +228,7 @@ class Write(DelayedOperation):
     def waive_effect(self) -> None:
         """Requires brokers only to show the write, not to apply it, after a reload has lowered ``write_barrier``."""
         self.needs_effect = False
-        self.bound.effective = UNKNOWN_OFFSET
-        self.bound.head_effective = NEVER
+        self.bound.waive_effect()
 
     def merged_with(self, later: "Write") -> "Write":
         """Returns one record that stands for both writes. Only a position can prove a merged record."""
@@ -253,10 +250,8 @@ class Write(DelayedOperation):
     def until_applied(self) -> "Write":
         """Returns a copy that a broker has to apply, also if showing the write itself is enough."""
         copy = self.without_checks()
-        bound = copy.bound
         copy.needs_effect = True
-        bound.effective = bound.visible
-        bound.head_effective = max(bound.head, bound.head_failed)
+        copy.bound.require_effect()
         return copy
 
     # Checks

@@ -157,7 +157,7 @@ class WriteSearch(DelayedOperation):
                     # a broker that lacks the write, even after the barrier has given up that broker.
                     effective = self._exchange.request.session_effect is SessionEffect.HEAD_EFFECTIVE
                     session.bound.at_least(offset, effective=effective)
-                    session.bound.written = max(session.bound.written, offset)
+                    session.bound.raise_written(offset)
                     if raises_applied(self._exchange.request):
                         session.bound.at_least_applied(offset)
                 self._purgatory.wake(self._held)

@@ -15,6 +15,7 @@ from tidegate.sidecar.core.sessions.bounds import (
     AfterBroker,
     AfterEffective,
     Bound,
+    BoundReport,
     WaitReason,
     is_visible,
     satisfies,
@@ -48,9 +49,9 @@ def test_a_later_promise_includes_an_earlier_one() -> None:
     bound = Bound()
     bound.after_head(Seq(30), WaitReason.OWN_WRITE)
     bound.after_head(Seq(20), WaitReason.NEW_SESSION)
-    assert (bound.head, bound.head_why) == (30, WaitReason.OWN_WRITE)
+    assert (bound.strict_seq, bound.report.head_why) == (30, WaitReason.OWN_WRITE)
     bound.after_head(Seq(40), WaitReason.LINEARIZABLE)
-    assert (bound.head, bound.head_why) == (40, WaitReason.LINEARIZABLE)
+    assert (bound.strict_seq, bound.report.head_why) == (40, WaitReason.LINEARIZABLE)
 
 
 def test_an_effective_promise_redeems_visible_and_effective_offsets() -> None:
@@ -89,7 +90,7 @@ def test_an_ended_incarnation_turns_promises_to_the_head() -> None:
     bound.give_up_broker(NodeId(1), 0)
     assert list(bound.brokers) == [1], "that is the present one"
     bound.give_up_broker(NodeId(1), GONE)
-    assert (bound.brokers, bound.head_best_effort, bound.head_why) == ({}, 60, WaitReason.LOST_BROKER)
+    assert (bound.brokers, bound.best_effort_seq, bound.report.head_why) == ({}, 60, WaitReason.LOST_BROKER)
 
 
 def test_a_new_incarnation_keeps_the_former_promise() -> None:
@@ -165,7 +166,7 @@ def test_without_a_head_a_session_starts_with_the_highest_position_in_effect() -
     bound = Bound()
     bound.after_head(Seq(30), WaitReason.NEW_SESSION)
     bound.fall_back_to_highest_offset(9)
-    assert (bound.applied, bound.head_applied) == (9, NEVER)
+    assert (bound.applied, bound.applied_seq) == (9, NEVER)
 
 
 @pytest.mark.parametrize("is_probed", [True, False])
@@ -269,18 +270,18 @@ def take(bound: Bound, step: tuple[object, ...]) -> None:
 
 
 def state(bound: Bound) -> tuple[object, ...]:
-    return bound.visible, bound.effective, bound.head, bound.head_effective, dict(bound.brokers)
+    return bound.visible, bound.effective, bound.strict_seq, bound.effective_seq, dict(bound.brokers)
 
 
 @given(st.lists(STEPS, max_size=12))
 def test_offsets_never_decrease_and_promises_are_never_lost(steps: list[tuple[object, ...]]) -> None:
     bound = Bound()
     for step in steps:
-        visible, effective, promised, brokers = bound.visible, bound.effective, bound.head, dict(bound.brokers)
+        visible, effective, promised, brokers = bound.visible, bound.effective, bound.strict_seq, dict(bound.brokers)
         take(bound, step)
         assert bound.visible >= visible
         assert bound.effective >= effective
-        if bound.head < promised:
+        if bound.strict_seq < promised:
             assert step[0] == "resolve_head"
             assert isinstance(step[2], int)
             assert step[2] > promised
@@ -316,7 +317,7 @@ def test_a_response_that_is_recorded_late_does_not_replace_a_later_promise(requi
 
 @pytest.mark.parametrize(("is_tentative", "required"), [(True, 15), (False, 12)])
 def test_only_a_tentative_head_may_lack_what_a_lost_broker_has_shown(is_tentative: bool, required: int) -> None:
-    bound = Bound(lost=15)
+    bound = Bound(lost_position=15)
     bound.after_head(Seq(30), WaitReason.OWN_WRITE)
     bound.resolve_head(replace(head(12, sent=31), is_tentative=is_tentative))
     assert (bound.visible, bound.applied) == (required, required)
@@ -335,13 +336,26 @@ def test_a_bound_names_its_offset_once_no_promise_on_the_head_can_raise_it() -> 
 
 def required(bound: Bound) -> dict[str, object]:
     """Returns all that tells a bound from one that requires nothing."""
-    empty, names = Bound(), (field.name for field in fields(bound))
-    return {name: getattr(bound, name) for name in names if getattr(bound, name) != getattr(empty, name)}
+    empty = values_of(Bound())
+    return {name: value for name, value in values_of(bound).items() if value != empty[name]}
+
+
+def values_of(bound):
+    """Returns the fields of a bound and of its report."""
+    values = {field.name: getattr(each, field.name) for each in (bound, bound.report) for field in fields(each)}
+    del values["report"]
+    return values
+
+
+def bound_of(values):
+    """The reverse of `values_of`."""
+    report = {name: value for name, value in values.items() if name in BoundReport.__slots__}
+    return Bound(**{name: values[name] for name in values.keys() - report}, report=BoundReport(**report))
 
 
 def test_a_read_captures_all_that_its_session_requires() -> None:
-    offsets = {"visible": 1, "effective": 2, "applied": 3, "lost": 4, "change": 5}
-    promises = {"head": 6, "head_best_effort": 7, "head_effective": 8, "head_applied": 9, "change_since": 10}
+    offsets = {"visible": 1, "effective": 2, "applied": 3, "lost_position": 4, "change": 5}
+    promises = {"strict_seq": 6, "best_effort_seq": 7, "effective_seq": 8, "applied_seq": 9, "change_seq": 10}
     reasons = {"why": WaitReason.TOKEN, "head_why": WaitReason.OWN_WRITE, "write": AcknowledgedWrite(19, "app", 0)}
     brokers = {
         "brokers": {1: AfterBroker(0, 11)},
@@ -349,7 +363,24 @@ def test_a_read_captures_all_that_its_session_requires() -> None:
         "in_effect_on": {3: 0},
     }
     everything = offsets | promises | reasons | brokers
-    assert required(Bound(**everything).capture()) == everything
+    assert required(bound_of(everything).capture()) == everything
+
+
+def test_a_copy_keeps_the_token_of_a_read_and_shares_no_promises():
+    values = {"client_token": 12, "client_token_seq": 30, "replaying": frozenset({2})}
+    bound = bound_of(values)
+    copy = bound.copy()
+    bound.after_broker(broker(), Seq(40))
+    bound.after_effective(broker(), Seq(40))
+    bound.note_change(Seq(40))
+    assert required(copy) == values
+
+
+def test_a_captured_report_does_not_move_with_its_session():
+    session = Bound()
+    captured = session.capture()
+    session.after_head(Seq(30), WaitReason.OWN_WRITE)
+    assert required(captured) == {}
 
 
 def test_a_promise_on_the_head_that_is_no_later_changes_neither_requirement_nor_reason() -> None:
@@ -358,7 +389,7 @@ def test_a_promise_on_the_head_that_is_no_later_changes_neither_requirement_nor_
     for seq in (30, 20):
         bound.after_head(Seq(seq), WaitReason.LOST_BROKER)
         bound.after_head(Seq(seq), WaitReason.TOKEN, effective=True)
-    promises = dict.fromkeys(("head", "head_best_effort", "head_applied", "head_effective"), 30)
+    promises = dict.fromkeys(("strict_seq", "best_effort_seq", "applied_seq", "effective_seq"), 30)
     assert required(bound) == promises | {"head_why": WaitReason.OWN_WRITE}
 
 
@@ -377,7 +408,7 @@ def test_limited_promise_is_not_renewed() -> None:
 
 
 def test_an_offset_explains_a_bound_only_if_it_raises_it_and_is_effective_only_on_request() -> None:
-    bound = Bound(visible=10, why=WaitReason.OWN_WRITE)
+    bound = Bound(visible=10, report=BoundReport(why=WaitReason.OWN_WRITE))
     for offset in (10, 9):
         bound.at_least(offset, effective=True)
         bound.at_least_applied(offset)
@@ -391,15 +422,18 @@ def test_an_offset_explains_a_bound_only_if_it_raises_it_and_is_effective_only_o
     ("writes", "expected"),
     [
         (Bound(visible=12), {"visible": 12, "applied": 12, "in_effect_on": {1: 0}}),
-        (Bound(head=30), {"head": 30, "head_applied": 30, "head_why": WaitReason.OWN_WRITE, "in_effect_on": {1: 0}}),
+        (
+            Bound(strict_seq=30),
+            {"strict_seq": 30, "applied_seq": 30, "head_why": WaitReason.OWN_WRITE, "in_effect_on": {1: 0}},
+        ),
         (Bound(effective=12), {"effective": 12}),
-        (Bound(head_effective=30), {"head_effective": 30}),
+        (Bound(effective_seq=30), {"effective_seq": 30}),
     ],
 )
 def test_included_writes_raise_a_bound_and_those_with_an_effect_void_what_checks_have_proven(writes, expected) -> None:
-    bound = Bound(effective=8, head_effective=20, in_effect_on={1: 0})
+    bound = Bound(effective=8, effective_seq=20, in_effect_on={1: 0})
     bound.include(writes)
-    assert required(bound) == {"effective": 8, "head_effective": 20} | expected
+    assert required(bound) == {"effective": 8, "effective_seq": 20} | expected
 
 
 @pytest.mark.parametrize(
@@ -430,18 +464,18 @@ def test_only_a_later_head_that_a_leader_has_confirmed_refutes_a_token(changes, 
 
 
 def test_a_head_changes_nothing_in_a_bound_without_an_earlier_promise() -> None:
-    promises = dict.fromkeys(("head", "head_best_effort", "head_applied", "head_effective", "change_since"), 30)
+    promises = dict.fromkeys(("strict_seq", "best_effort_seq", "applied_seq", "effective_seq", "change_seq"), 30)
     for before in ({}, promises):
-        bound = Bound(**before)
+        bound = bound_of(before)
         bound.resolve_head(head(12, sent=30))
         assert required(bound) == before
 
 
-@pytest.mark.parametrize(("earlier", "later"), [("head", "head_best_effort"), ("head_best_effort", "head")])
+@pytest.mark.parametrize(("earlier", "later"), [("strict_seq", "best_effort_seq"), ("best_effort_seq", "strict_seq")])
 def test_of_two_promises_on_the_head_the_one_made_with_its_probe_remains(earlier, later) -> None:
     bound = Bound(**{earlier: 20, later: 30})
     bound.resolve_head(head(12, sent=30))
-    written = {"written": 12} if earlier == "head" else {}
+    written = {"written": 12} if earlier == "strict_seq" else {}
     assert required(bound) == {later: 30, "visible": 12, "why": WaitReason.NEW_SESSION} | written
 
 
@@ -457,14 +491,14 @@ def test_a_head_explains_a_bound_that_it_is_level_with_and_lowers_nothing() -> N
     ("promised", "since", "expected"), [(30, 30, (12, NEVER)), (30, NEVER, (7, NEVER)), (NEVER, 30, (7, 30))]
 )
 def test_the_offset_of_a_change_is_that_of_the_first_head_that_a_write_waited_for(promised, since, expected) -> None:
-    bound = Bound(head=promised, change=7, change_since=since)
+    bound = Bound(strict_seq=promised, report=BoundReport(change=7, change_seq=since))
     bound.resolve_head(head(12, sent=31))
-    assert (bound.change, bound.change_since) == expected
+    assert (bound.report.change, bound.report.change_seq) == expected
 
 
 def test_a_head_resolves_the_promises_on_brokers_that_are_earlier_and_still_open() -> None:
     effective = {1: AfterEffective(0, 39), 2: AfterEffective(0, 40), 3: AfterEffective(0, 39, offset=9)}
-    bound = Bound(head=30, brokers={1: AfterBroker(0, 39), 2: AfterBroker(0, 40)}, effective_brokers=effective)
+    bound = Bound(strict_seq=30, brokers={1: AfterBroker(0, 39), 2: AfterBroker(0, 40)}, effective_brokers=effective)
     bound.resolve_head(head(12, sent=40))
     assert list(bound.brokers) == [2]
     assert [promise.offset for promise in bound.effective_brokers.values()] == [12, -1, 9]
@@ -472,14 +506,14 @@ def test_a_head_resolves_the_promises_on_brokers_that_are_earlier_and_still_open
 
 @pytest.mark.parametrize(("epoch", "offset"), [(0, 12), (-1, None)])
 def test_the_highest_position_is_no_confirmed_head(epoch, offset) -> None:
-    bound = Bound(head=30)
+    bound = Bound(strict_seq=30)
     bound.resolve_confirmed_head(None)
     bound.resolve_confirmed_head(replace(head(12, sent=31), leader_epoch=epoch))
     assert bound.offset == offset
 
 
 def test_a_view_resolves_the_promises_on_its_brokers_and_on_its_head() -> None:
-    bound = Bound(head=30, brokers={1: AfterBroker(0, 40), 9: AfterBroker(0, 40)})
+    bound = Bound(strict_seq=30, brokers={1: AfterBroker(0, 40), 9: AfterBroker(0, 40)})
     bound.resolve(View(brokers={1: broker(1), 2: broker(2, visible=99)}))
     assert (bound.visible, bound.to_probe, bound.head_promised) == (10, {9}, 30)
     bound.resolve(View(head=head(12, sent=31)))
@@ -489,16 +523,16 @@ def test_a_view_resolves_the_promises_on_its_brokers_and_on_its_head() -> None:
 @pytest.mark.parametrize(
     ("before", "after"),
     [
-        pytest.param({"head": 30, "head_applied": 30}, {"head": 30, "head_applied": 30}, id="a write"),
-        pytest.param({"head_best_effort": 30, "lost": 15}, {"visible": 15}, id="a lost broker"),
+        pytest.param({"strict_seq": 30, "applied_seq": 30}, {"strict_seq": 30, "applied_seq": 30}, id="a write"),
+        pytest.param({"best_effort_seq": 30, "lost_position": 15}, {"visible": 15}, id="a lost broker"),
         pytest.param(
-            {"head": 20, "head_applied": 20, "head_best_effort": 30},
-            {"head": 20, "head_applied": 20, "visible": 12},
+            {"strict_seq": 20, "applied_seq": 20, "best_effort_seq": 30},
+            {"strict_seq": 20, "applied_seq": 20, "visible": 12},
             id="a write, then a read",
         ),
         pytest.param(
-            {"head": 20, "head_applied": 30, "head_best_effort": 30, "lost": 15},
-            {"head": 20, "head_applied": 20, "visible": 15, "applied": 15},
+            {"strict_seq": 20, "applied_seq": 30, "best_effort_seq": 30, "lost_position": 15},
+            {"strict_seq": 20, "applied_seq": 20, "visible": 15, "applied": 15},
             id="a write, then a lost authorizer",
         ),
     ],
@@ -515,9 +549,9 @@ def test_a_tentative_head_is_raised_to_the_highest_last_position_of_the_lost_bro
     for node_id, seq, position in ((1, 40, 15), (2, 30, 14)):
         require(bound, broker(node_id), Seq(seq))
         bound.broker_changed(broker(node_id, visible=position), broker(node_id, incarnation=1))
-    assert bound.head_applied == (NEVER if applied < 0 else 40)
+    assert bound.applied_seq == (NEVER if applied < 0 else 40)
     bound.resolve_head(replace(head(12, sent=41), is_tentative=True))
-    assert (bound.visible, bound.applied, bound.lost, bound.head_promised) == (15, applied, -1, NEVER)
+    assert (bound.visible, bound.applied, bound.lost_position, bound.head_promised) == (15, applied, -1, NEVER)
 
 
 def test_what_was_effective_on_a_broker_is_fixed_by_its_first_later_probe() -> None:
@@ -533,7 +567,7 @@ def test_what_was_effective_on_a_broker_is_fixed_by_its_first_later_probe() -> N
     [
         (Bound(visible=10, effective=8), True, True),
         (Bound(visible=11), False, False),
-        (Bound(head=30), False, False),
+        (Bound(strict_seq=30), False, False),
         (Bound(effective=9), True, False),
         (Bound(effective=9, in_effect_on={1: 0}), True, True),
         (Bound(effective=9, in_effect_on={1: 1, 2: 0}), True, False),
@@ -545,7 +579,7 @@ def test_a_broker_meets_a_bound_that_it_shows_if_its_position_or_a_check_proves_
 
 
 def test_no_effect_is_proven_while_its_offset_is_unknown_or_on_a_connection_that_no_probe_covers() -> None:
-    assert not Bound(head_effective=30, in_effect_on={1: 0}).is_effective_on(broker())
+    assert not Bound(effective_seq=30, in_effect_on={1: 0}).is_effective_on(broker())
     later = channel(established=60, position=10)
     assert not satisfies(Bound(effective=9, in_effect_on={1: 0}), broker(), later, effective=False)
 

@@ -28,14 +28,19 @@ def test_session_requires_the_offsets_of_the_session() -> None:
 def test_linearizable_requires_the_head_after_arrival_and_earlier_reads() -> None:
     for arrived, latest in ((20, 30), (40, 40)):
         bound = required(Level.LINEARIZABLE, session(), Seq(arrived))
-        assert (bound.visible, bound.head, bound.head_why, bound.brokers) == (7, latest, WaitReason.LINEARIZABLE, {})
+        assert (bound.visible, bound.strict_seq, bound.report.head_why, bound.brokers) == (
+            7,
+            latest,
+            WaitReason.LINEARIZABLE,
+            {},
+        )
 
 
 def test_linearizable_keeps_a_later_promise_of_the_session() -> None:
     bound = session()
     bound.after_head(Seq(50), WaitReason.OWN_WRITE, effective=True)
     read = required(Level.LINEARIZABLE, bound, Seq(40))
-    assert (read.head, read.head_effective, read.head_why) == (50, 50, WaitReason.OWN_WRITE)
+    assert (read.strict_seq, read.effective_seq, read.report.head_why) == (50, 50, WaitReason.OWN_WRITE)
 
 
 @pytest.mark.parametrize("level", [Level.SESSION, Level.LINEARIZABLE])
@@ -43,11 +48,11 @@ def test_the_session_itself_is_not_touched(level: Level) -> None:
     bound = session()
     read = required(level, bound, Seq(40))
     read.after_head(Seq(99), WaitReason.OWN_WRITE)
-    assert (bound.head, list(bound.brokers)) == (0, [1])
+    assert (bound.strict_seq, list(bound.brokers)) == (0, [1])
 
 
 def test_linearizable_replaces_a_promise_on_what_was_effective_by_one_on_the_head() -> None:
     bound = session()
     bound.after_effective(Broker(node_id=NodeId(2), up=True), Seq(50))
     read = required(Level.LINEARIZABLE, bound, Seq(40))
-    assert (read.head, read.to_probe) == (50, set())
+    assert (read.strict_seq, read.to_probe) == (50, set())

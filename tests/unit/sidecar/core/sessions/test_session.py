@@ -29,7 +29,7 @@ def test_clients_without_an_id_share_one_session() -> None:
 def test_a_new_session_requires_the_head_at_its_creation() -> None:
     sessions = Sessions(10, 1000)
     session = sessions.of("a", Seq(5), 0)
-    assert (session.bound.head_promised, session.bound.head_why) == (5, WaitReason.NEW_SESSION)
+    assert (session.bound.head_promised, session.bound.report.head_why) == (5, WaitReason.NEW_SESSION)
     assert sessions.awaits_head
     assert sessions.of("a", Seq(9), 1) is session
     assert session.bound.head_promised == 5
@@ -111,7 +111,7 @@ def test_a_removed_broker_moves_its_promises_to_the_head() -> None:
     sessions.require_broker(session, Broker(node_id=NodeId(1), up=True, visible=8, probe_sent=Seq(2)), Seq(3))
     sessions.broker_gone(NodeId(1))
     sessions.broker_gone(NodeId(2))
-    assert (session.bound.brokers, session.bound.head_best_effort, sessions.awaits_head) == ({}, 3, True)
+    assert (session.bound.brokers, session.bound.best_effort_seq, sessions.awaits_head) == ({}, 3, True)
 
 
 def test_a_reset_keeps_only_the_need_for_effect() -> None:
@@ -121,8 +121,8 @@ def test_a_reset_keeps_only_the_need_for_effect() -> None:
     sessions.head_confirmed(Head(offset=50, leader_epoch=1, probe_sent=Seq(3)))
     sessions.reset(Seq(9))
     for session in (reader, writer):
-        assert (session.bound.visible, session.bound.effective, session.bound.head_best_effort) == (-1, -1, 9)
-    assert (reader.bound.head_effective, writer.bound.head_effective) == (0, 9)
+        assert (session.bound.visible, session.bound.effective, session.bound.best_effort_seq) == (-1, -1, 9)
+    assert (reader.bound.effective_seq, writer.bound.effective_seq) == (0, 9)
 
 
 def test_a_broker_is_probed_until_a_probe_has_redeemed_its_promises() -> None:
@@ -210,7 +210,7 @@ def test_a_response_requires_what_its_broker_had_and_a_write_the_head_but_neithe
     sessions.require_broker(session, ONE, Seq(3))
     assert (list(session.bound.brokers), sessions.promised, sessions.awaits_head) == ([1], {1}, False)
     sessions.require_head(session, Seq(4), WaitReason.OWN_WRITE)
-    assert (session.bound.head, session.bound.head_effective, sessions.awaits_head) == (4, 0, True)
+    assert (session.bound.strict_seq, session.bound.effective_seq, sessions.awaits_head) == (4, 0, True)
 
 
 @pytest.mark.parametrize("from_effective", [False, True])
@@ -267,4 +267,4 @@ def test_a_reset_keeps_the_need_for_an_effect_whose_offset_is_not_known_yet() ->
     sessions, session = started()
     sessions.require_head(session, Seq(3), WaitReason.OWN_WRITE, effective=True)
     sessions.reset(Seq(9))
-    assert session.bound.head_effective == 9
+    assert session.bound.effective_seq == 9

@@ -6,7 +6,7 @@ from tests.unit.sidecar.core.routing.reads.scene import LATER, Scene
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.routing.purgatory import Awaited, Probes, Progress
 from tidegate.sidecar.core.routing.reads.held_reads import explain, reason
-from tidegate.sidecar.core.sessions.bounds import AfterBroker, AfterEffective, Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import AfterBroker, AfterEffective, Bound, BoundReport, WaitReason
 
 ON_3 = {3: AfterBroker(0, LATER)}
 
@@ -19,12 +19,18 @@ def awaited(scene, held, opening=None):
 def test_a_read_with_a_promise_on_the_head_awaits_nothing_but_its_promises():
     scene = Scene()
     expected = Awaited(Probes(head=True, brokers={3}), next_head=True, next_probe={3})
-    assert awaited(scene, scene.held(Bound(visible=11, head=LATER, brokers=ON_3)), opening=2) == expected
+    assert awaited(scene, scene.held(Bound(visible=11, strict_seq=LATER, brokers=ON_3)), opening=2) == expected
 
 
 def test_a_read_that_any_broker_may_answer_awaits_each_of_its_offsets_anywhere():
     scene = Scene(channels=(2,))
-    bound = Bound(visible=14, effective=13, applied=12, change=11, effective_brokers={2: AfterEffective(0, 1, 15)})
+    bound = Bound(
+        visible=14,
+        effective=13,
+        applied=12,
+        report=BoundReport(change=11),
+        effective_brokers={2: AfterEffective(0, 1, 15)},
+    )
     assert awaited(scene, scene.held(bound)) == Awaited(Probes(nearest=1), offsets=(11, 12, 13, 14, 15))
 
 
@@ -55,8 +61,12 @@ def test_a_read_requires_no_offset_of_a_former_log():
 @pytest.mark.parametrize(
     ("bound", "own", "why"),
     [
-        (Bound(client_token_since=5, head=5), {}, WaitReason.CLIENT_STATE),
-        (Bound(head=5, head_why=WaitReason.OWN_WRITE, brokers=ON_3), {}, WaitReason.OWN_WRITE),
+        (Bound(client_token_seq=5, strict_seq=5), {}, WaitReason.CLIENT_STATE),
+        (
+            Bound(strict_seq=5, report=BoundReport(head_why=WaitReason.OWN_WRITE), brokers=ON_3),
+            {},
+            WaitReason.OWN_WRITE,
+        ),
         (Bound(visible=11, brokers=ON_3), {}, WaitReason.EARLIER_READ),
         (Bound(visible=11), {}, WaitReason.BROKER_BEHIND),
         (Bound(visible=10, effective=11), {}, WaitReason.BROKER_BEHIND),
@@ -89,7 +99,7 @@ def test_only_a_read_that_needs_its_own_broker_waits_for_the_connection_to_that(
     [
         (Bound(visible=11), "no broker had caught up with the session within 3000 ms"),
         (
-            Bound(client_token=99, client_token_since=5, unreachable=True),
+            Bound(client_token=99, client_token_seq=5, unreachable=True),
             "the client requires metadata offset 99, which is above the head of the log",
         ),
     ],

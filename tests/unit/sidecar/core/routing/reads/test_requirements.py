@@ -48,7 +48,7 @@ def sent(scene, api_key, *, token=-1, **fields):
 
 def promises(bound):
     """The promises that the response has left."""
-    made = {name for name in ("head", "head_best_effort", "head_effective", "head_applied") if getattr(bound, name)}
+    made = {name for name in ("strict_seq", "best_effort_seq", "effective_seq", "applied_seq") if getattr(bound, name)}
     assert all(getattr(bound, name) == RECEIVED for name in made)
     return made | {name for name in ("brokers", "effective_brokers") if getattr(bound, name)}
 
@@ -62,10 +62,10 @@ def promises(bound):
         (ApiKey.DESCRIBE_ACLS, {"token": 12}, {"effective_brokers"}, (10, -1)),
         (ApiKey.FIND_COORDINATOR, {"token": 12}, {"brokers"}, (10, -1)),
         (ApiKey.PRODUCE, {"token": 12}, set(), (10, -1)),
-        (ApiKey.DESCRIBE_QUORUM, {}, {"head_best_effort"}, (10, -1)),
-        (ApiKey.CREATE_TOPICS, {"token": 12}, {"head"}, (12, -1)),
-        (ApiKey.INCREMENTAL_ALTER_CONFIGS, {"token": 12}, {"head", "head_applied"}, (12, -1)),
-        (ApiKey.CREATE_ACLS, {"token": 12}, {"head", "head_effective"}, (12, 12)),
+        (ApiKey.DESCRIBE_QUORUM, {}, {"best_effort_seq"}, (10, -1)),
+        (ApiKey.CREATE_TOPICS, {"token": 12}, {"strict_seq"}, (12, -1)),
+        (ApiKey.INCREMENTAL_ALTER_CONFIGS, {"token": 12}, {"strict_seq", "applied_seq"}, (12, -1)),
+        (ApiKey.CREATE_ACLS, {"token": 12}, {"strict_seq", "effective_seq"}, (12, 12)),
     ],
 )
 def test_a_response_leaves_the_promises_for_what_it_may_have_shown(api_key, fields, left, offsets):
@@ -73,16 +73,19 @@ def test_a_response_leaves_the_promises_for_what_it_may_have_shown(api_key, fiel
     scene.gate.requirements.record(sent(scene, api_key, **fields), RECEIVED, leader_changed=False)
     bound = scene.session.bound
     assert (promises(bound), (bound.visible, bound.effective)) == (left, offsets)
-    assert (bound.write is not None, scene.session.can_prove_effect) == ("head" in left, "head_effective" in left)
+    assert (bound.report.write is not None, scene.session.can_prove_effect) == (
+        "strict_seq" in left,
+        "effective_seq" in left,
+    )
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
 @pytest.mark.parametrize(
     ("api_key", "left"),
     [
-        (ApiKey.PRODUCE, {"head_best_effort"}),
-        (ApiKey.METADATA, {"head_best_effort"}),
-        (ApiKey.DESCRIBE_ACLS, {"head_best_effort", "head_applied"}),
+        (ApiKey.PRODUCE, {"best_effort_seq"}),
+        (ApiKey.METADATA, {"best_effort_seq"}),
+        (ApiKey.DESCRIBE_ACLS, {"best_effort_seq", "applied_seq"}),
     ],
 )
 def test_the_head_stands_in_for_a_process_that_may_be_gone(api_key, left, is_listed):
@@ -92,7 +95,7 @@ def test_the_head_stands_in_for_a_process_that_may_be_gone(api_key, left, is_lis
     if not is_listed:
         scene.unlist(1)
     scene.gate.requirements.record(exchange, RECEIVED, leader_changed=api_key == ApiKey.PRODUCE)
-    assert (promises(scene.session.bound), scene.session.bound.head_why) == (left, WaitReason.LOST_BROKER)
+    assert (promises(scene.session.bound), scene.session.bound.report.head_why) == (left, WaitReason.LOST_BROKER)
 
 
 @pytest.mark.parametrize("api_key", [ApiKey.METADATA, ApiKey.CREATE_TOPICS])
@@ -140,7 +143,7 @@ def test_a_write_is_recorded_once_and_with_the_first_head_that_includes_it(outco
     assert not bound.head_promised
     for offset in (11, 12):
         requirements.acknowledge(first, Head(offset=offset, leader_epoch=5, probe_sent=LATER))
-    assert (bound.offset, bound.change) == (11, change)
+    assert (bound.offset, bound.report.change) == (11, change)
     requirements.acknowledge_all(scene.client)
     assert bound.head_promised
     assert not requirements.unacknowledged
@@ -209,7 +212,7 @@ def test_a_clients_own_state_counts_if_it_is_of_this_cluster(state, carries_stat
     scene.broker(1, carries_state=carries_state)
     bound = scene.gate.requirements.capture(scene.exchange(state=state))
     assert (bound.client_token, bound.unreachable) == (token, unreachable)
-    assert (bound.client_token_since != NEVER) is (unreachable or token == 0), "no head has confirmed it"
+    assert (bound.client_token_seq != NEVER) is (unreachable or token == 0), "no head has confirmed it"
 
 
 def test_without_positions_a_read_requires_nothing_whatever_its_client_says():

@@ -45,7 +45,7 @@ def broker(node_id, visible, *, up=True):
     return Broker(node_id=node_id, visible=visible, up=up)
 
 
-@pytest.mark.parametrize(("bound", "node_ids"), [(Bound(visible=20), {1, 3}), (Bound(visible=20, head=5), {3})])
+@pytest.mark.parametrize(("bound", "node_ids"), [(Bound(visible=20), {1, 3}), (Bound(visible=20, strict_seq=5), {3})])
 def test_timeout_gives_up_dead_and_late(bound, node_ids):
     talk = patient()
     given_up = after_heads(talk)

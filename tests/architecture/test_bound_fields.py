@@ -1,0 +1,48 @@
+"""Only `bounds.py` changes the fields of a `Bound`, so that its invariants can be checked in one file."""
+
+import ast
+from dataclasses import fields
+from pathlib import Path
+
+import pytest
+
+from tidegate.sidecar.core.sessions.bounds import Bound, BoundReport
+
+SIDECAR = Path(__file__).parents[2] / "sidecar"
+FIELDS = {field.name for field in (*fields(Bound), *fields(BoundReport))}
+NO_BOUNDS = {"self", "request", "held"}
+"""Objects with fields of the same names, such as `Request.effective` and `HeldRead.why`."""
+MUTATORS = {"clear", "pop", "popitem", "setdefault", "update"}
+
+
+def changed_by(node):
+    """Returns the expression that a node assigns, deletes or changes in place, if any."""
+    if isinstance(node, ast.Attribute) and node.attr in MUTATORS:
+        return node.value
+    if isinstance(node, ast.Attribute | ast.Subscript) and not isinstance(node.ctx, ast.Load):
+        return node.value if isinstance(node, ast.Subscript) else node
+    return None
+
+
+def changed_fields(source):
+    """Goes by the names of the fields, because a bound can be in a variable of any name."""
+    targets = (changed_by(node) for node in ast.walk(ast.parse(source)))
+    return [
+        ast.unparse(target)
+        for target in targets
+        if isinstance(target, ast.Attribute) and target.attr in FIELDS and ast.unparse(target.value) not in NO_BOUNDS
+    ]
+
+
+def test_no_other_module_changes_a_bound():
+    paths = [path for path in (SIDECAR / "core").rglob("*.py") if path.name != "bounds.py"]
+    paths += [path for path in (SIDECAR / "net").rglob("*.py") if "bound." in path.read_text(encoding="utf-8")]
+    changed = {path.name: found for path in paths if (found := changed_fields(path.read_text(encoding="utf-8")))}
+    assert changed == {}
+
+
+@pytest.mark.parametrize(
+    "source", ["former.visible = 1", "self.bound.effective -= 1", "del bound.brokers[1]", "bound.brokers.clear()"]
+)
+def test_each_form_is_found(source):
+    assert changed_fields(source)
