@@ -387,7 +387,7 @@ def _replaced(patch: Patch) -> None:
         record(self, exchange, received, **kind)
         session = exchange.connection.session
         if exchange.kind is RequestKind.WRITE and exchange.token != UNKNOWN_OFFSET and session is not None:
-            session.bound.head = session.bound.head_effective = NEVER
+            session.bound.strict_seq = session.bound.effective_seq = NEVER
             self._sessions._awaiting_head.discard(session)
 
     patch.setattr(Requirements, "record", replace_promise)

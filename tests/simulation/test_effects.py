@@ -74,7 +74,7 @@ def a_new_head_ends_the_promise(patch):
     resolve_head = Bound.resolve_head
 
     def forget(self, head):
-        if 0 < self.head_best_effort < head.probe_sent:
+        if 0 < self.best_effort_seq < head.probe_sent:
             self.effective_brokers = {n: p for n, p in self.effective_brokers.items() if p.seq >= head.probe_sent}
         resolve_head(self, head)
 
@@ -85,9 +85,9 @@ def a_lost_broker_leaves_only_a_visible_offset(patch):
     give_up_broker = Bound.give_up_broker
 
     def forget(self, *arguments):
-        applied = self.applied, self.head_applied
+        applied = self.applied, self.applied_seq
         give_up_broker(self, *arguments)
-        self.applied, self.head_applied = applied
+        self.applied, self.applied_seq = applied
 
     patch.setattr(Bound, "give_up_broker", forget)
 

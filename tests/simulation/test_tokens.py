@@ -95,7 +95,7 @@ def without_promises(bound: Bound) -> Bound:
 
 def believed_at_once(bound: Bound, offset: Offset, arrived: int, head: object) -> None:
     bound.at_least(offset)
-    bound.client_token_since = NEVER
+    bound.client_token_seq = NEVER
 
 
 @pytest.mark.no_cover

@@ -86,7 +86,7 @@ def recent_read(
         # What the broker has told on the connection itself is newer.
         brokers = {**brokers, channel.node_id: replace(chosen, visible=channel.position)}
     request, is_promised = exchange.request, bound.head_promised
-    why = bound.head_why if is_promised else bound.why
+    why = bound.report.head_why if is_promised else bound.report.why
     offset = UNKNOWN_OFFSET if is_promised else max(bound.visible, bound.effective)
     own_node_id = exchange.connection.node_id
     node_id = None if channel is None else channel.node_id
@@ -100,7 +100,7 @@ def recent_read(
         held_why=held_why,
         offset=offset,
         why=why if is_promised or offset != UNKNOWN_OFFSET else None,
-        write=bound.write if why is WaitReason.OWN_WRITE else None,
+        write=bound.report.write if why is WaitReason.OWN_WRITE else None,
         brokers=brokers,
         decision=decision,
         node_id=node_id,
@@ -177,8 +177,8 @@ class RecentReads:
                 request.api_version,
                 request.client_id,
                 session.visible,
-                session.why,
-                session.write,
+                session.report.why,
+                session.report.write,
                 broker,
                 "forward" if exchange.channel is exchange.connection.upstream else "route",
             )

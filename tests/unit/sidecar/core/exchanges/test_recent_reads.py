@@ -10,7 +10,7 @@ from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.recent_reads import RecentReads
 from tidegate.sidecar.core.exchanges.recent_writes import RecentWrites
 from tidegate.sidecar.core.sessions.apis import Kind
-from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, WaitReason
+from tidegate.sidecar.core.sessions.bounds import AcknowledgedWrite, Bound, BoundReport, WaitReason
 
 WRITE = AcknowledgedWrite(ApiKey.CREATE_TOPICS, "app", 0.5)
 BROKER = Broker(node_id=1, visible=12, versions={})
@@ -22,8 +22,8 @@ OWN_WRITE, EARLIER_READ, NEW_SESSION = WaitReason.OWN_WRITE, WaitReason.EARLIER_
     ("bound", "shown"),
     [
         (Bound(), (-1, None, None)),
-        (Bound(visible=11, why=OWN_WRITE, write=WRITE), (11, OWN_WRITE, WRITE)),
-        (Bound(visible=11, why=EARLIER_READ, write=WRITE), (11, EARLIER_READ, None)),
+        (Bound(visible=11, report=BoundReport(why=OWN_WRITE, write=WRITE)), (11, OWN_WRITE, WRITE)),
+        (Bound(visible=11, report=BoundReport(why=EARLIER_READ, write=WRITE)), (11, EARLIER_READ, None)),
     ],
 )
 def test_a_read_looks_the_same_on_either_path(bound, shown, is_direct):
@@ -40,7 +40,7 @@ def test_a_read_looks_the_same_on_either_path(bound, shown, is_direct):
 
 def test_a_read_that_failed_before_the_head_was_known_shows_why_it_needed_that():
     recent = RecentReads()
-    bound = Bound(visible=11, head=4, head_why=NEW_SESSION)
+    bound = Bound(visible=11, strict_seq=4, report=BoundReport(head_why=NEW_SESSION))
     recent.decided(Line().queue(Kind.READ), bound, {}, 41.0, "error", None, NEW_SESSION)
     expected = {"offset": -1, "why": NEW_SESSION, "waited_ms": 40, "node_id": None, "answered_ms": None}
     assert expected.items() <= asdict(recent.latest()[0]).items()
