@@ -5,8 +5,8 @@ Read `sender` first, which owns a read until the read is sent or given up. Most 
 
 1. `requirements` copies the session's bound. While the controllers are down, `unresolved_writes` may relax the copy.
    Pipelined reads that cannot be routed get their copies ahead of their turn (`shared_bounds`).
-2. `decide` chooses among the `channels` to brokers that satisfy the bound. `slow_brokers` and `busy_channels` may find
-   a quicker choice worth a short wait, or a longer one during `saturation`.
+2. The safety rule: `decide` chooses among the `channels` to brokers that satisfy the bound. For speed, `slow_brokers`
+   and `busy_channels` may find a quicker choice worth a short wait, or a longer one during `saturation`.
 3. Without such a broker, the read waits in the purgatory (`held_reads`), and each wake-up repeats step 2.
 4. At its deadline, `Sender.give_up` sends the read to a broker that may be behind (`fallback`), or fails the read.
    `Sender.expire_early` has the causes for giving up sooner. `timeouts` ends a wait that delays records (`stalls`).
