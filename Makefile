@@ -10,7 +10,7 @@ export TIDEGATE_KAFKA_DIR ?= $(CURDIR)/.kafka
 export PYTHONHASHSEED ?= 0
 SEED ?= $(shell date +%Y%m%d)
 PART ?= 1/1
-LOWEST ?= tests/integration/commands/test_every_command.py tests/unit/test_factory.py tests/unit/config/test_key_stores.py
+LOWEST ?= tests/integration/commands/test_every_command.py tests/unit/factory/test_factory.py tests/unit/config/test_key_stores.py
 LOCK := $(BIN)/uv pip compile -q --no-strip-extras --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header
 # Without byte code on disk, each process would compile and rewrite some hundred test modules anew, for ten seconds.
 unexport PYTHONDONTWRITEBYTECODE

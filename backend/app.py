@@ -18,7 +18,7 @@ from tidegate.backend.storage.errors import StorageError
 from tidegate.backend.storage.restore import restore
 from tidegate.config.backend import BackendConfig
 from tidegate.config.faults import ConfigError
-from tidegate.daemon_thread import run_in_daemon_thread
+from tidegate.runtime.daemon_thread import run_in_daemon_thread
 
 log = logging.getLogger("tidegate.app")
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 SHOWN_MAX: Final = 20
 UNKNOWN_KEY: Final = "unknown key"

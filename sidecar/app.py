@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
-from tidegate.http_server import ANY_IPV4, is_any_ipv6
+from tidegate.runtime.http_server import ANY_IPV4, is_any_ipv6
 from tidegate.sidecar import logs, memory
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.core_settings import core_of, gate_settings

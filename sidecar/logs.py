@@ -9,7 +9,7 @@ import logging
 from datetime import UTC, datetime
 from typing import Final, Literal, TextIO
 
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 LOGGER: Final = "tidegate"
 """The parent of all Tidegate's loggers."""

@@ -29,7 +29,7 @@ from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import Listener as ListenerConfig
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.tls import TlsContext, files_of, server_context
-from tidegate.daemon_thread import DaemonThread, run_in_daemon_thread
+from tidegate.runtime.daemon_thread import DaemonThread, run_in_daemon_thread
 from tidegate.sidecar.net.admin.counters import Counters
 from tidegate.sidecar.net.audit.audit_file import AuditFile
 from tidegate.sidecar.net.credentials.access import Access

@@ -26,13 +26,13 @@ from urllib.parse import quote, unquote
 
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.values import HostPort
-from tidegate.daemon_thread import run_in_daemon_thread
-from tidegate.http_server import ANY_IPV4, has_ipv6, is_any_ipv6
+from tidegate.runtime.daemon_thread import run_in_daemon_thread
+from tidegate.runtime.http_server import ANY_IPV4, has_ipv6, is_any_ipv6
+from tidegate.runtime.stderr_queue import drain_stderr
 from tidegate.sidecar import systemd, trial_connection
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.clients.hand_over import UpgradeRefused
 from tidegate.sidecar.reloading import SecurityFiles, configured_files
-from tidegate.stderr_queue import drain_stderr
 
 log = logging.getLogger("tidegate.upgrade")
 

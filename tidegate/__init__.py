@@ -19,14 +19,10 @@ The command is `tidegate` (or ``python -m tidegate``). The packages, each with i
 In the repository, the first four are folders at the top level, and links here. ARCHITECTURE.md shows how they work
 together.
 
-For the library, read `factory` first. A factory starts a `child_sidecar`, and one of its `factory_routes` adapts the
-`client_options`. It creates a client from `client_libraries`, and keeps the client in `open_clients`, until `flushing`
-closes the client. Threads take turns at being the `first_client`. The factory's `store` gets the `context` through
-`sidecar_admin`, and through `late_start` if the factory does not wait for the brokers. `waiting` runs on a
-`private_loop`, with `unpatched` time, and shares `arguments` with the factory.
+For the library, read `factory` first. A factory starts a `child_sidecar`, and creates clients from `client_libraries`.
+Its `store` gets the `context` through `sidecar_admin`. `waiting` shares `arguments` with the factory.
 
-The servers share `http_server`, `stderr_queue`, `daemon_thread`, `free_ports`, `install_advice` and `builds`.
-`printable` and `printable_console` keep names from controlling the terminal, in all commands and logs.
+`runtime` has what the servers, the commands and the library share. `builds` finds the compiled modules.
 """
 
 from importlib import import_module

@@ -60,7 +60,7 @@ def wait(
         ValueError: an address in `bootstrap` is invalid, `brokers` is below 1, or no topic can have one of the names.
         tidegate.config.faults.ConfigError: `command_config`, `security` or `address_map` is invalid.
     """
-    from tidegate.private_loop import run_blocking
+    from tidegate.runtime.private_loop import run_blocking
 
     return run_blocking(
         _prepare(bootstrap, brokers, topics, effective, timeout_s, command_config, security, address_map)

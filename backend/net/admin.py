@@ -8,7 +8,7 @@ from typing import Final, final
 
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.listener.listener import BindError
-from tidegate.http_server import HttpServer, Request, Response
+from tidegate.runtime.http_server import HttpServer, Request, Response
 
 _METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 

@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 
 from tidegate.backend.net.broker.node import Broker
 from tidegate.backend.net.quorum.health import Health
-from tidegate.stderr_queue import dropped_lines
+from tidegate.runtime.stderr_queue import dropped_lines
 
 SYNC_BUCKETS_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
 
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 WAIT_MS: Final = 30_000
 """How long a change waits for a late broker."""

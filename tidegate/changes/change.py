@@ -9,7 +9,7 @@ from typing import final
 from tidegate.changes.entries import Entry
 from tidegate.changes.names import Names
 from tidegate.changes.words import WORDS, Description, Fields
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 
 @final

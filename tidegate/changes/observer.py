@@ -27,7 +27,7 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.log.batches import RecordBatch, read_batches
 from tidegate.config.values import HostPort
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.connections import BrokerConnection, BrokerUnavailable, Connector, error_name
 
 RESPONSE_TIMEOUT_S: Final = 10.0

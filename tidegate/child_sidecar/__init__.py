@@ -18,8 +18,8 @@ from typing import Any, Final, final
 from tidegate.child_sidecar.interpreter import find_python
 from tidegate.child_sidecar.reports import Reports
 from tidegate.child_sidecar.secret_channel import SecretChannel
-from tidegate.printable import one_line
-from tidegate.unpatched import time
+from tidegate.runtime.printable import one_line
+from tidegate.runtime.unpatched import time
 
 log = logging.getLogger("tidegate.child_sidecar")
 

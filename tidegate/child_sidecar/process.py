@@ -29,16 +29,16 @@ import uvloop
 from tidegate.child_sidecar import NotReady
 from tidegate.child_sidecar.secret_channel import receive_offer
 from tidegate.child_sidecar.starting import Addresses, serve_until, start, until_logged_in, why_no_head
-from tidegate.client_options.fingerprints import fingerprints_of
+from tidegate.client_libraries.client_options.fingerprints import fingerprints_of
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError, Fault, dotted
 from tidegate.config.sidecar import Cluster, SidecarConfig
 from tidegate.config.validation import validate
+from tidegate.runtime.stderr_queue import queued_stderr
 from tidegate.sidecar import logs
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net.credentials.access import with_secret
 from tidegate.sidecar.net.credentials.login_attempts import PAUSE_S, LoginAttempts
-from tidegate.stderr_queue import queued_stderr
 
 CHECK_INTERVAL_S: Final = 0.25
 """How often it checks whether the parent has ended."""

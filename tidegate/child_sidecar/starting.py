@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from tidegate.child_sidecar import NotReady
 from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
-from tidegate.free_ports import LOOPBACK, free_ports
+from tidegate.runtime.free_ports import LOOPBACK, free_ports
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.core.cluster.guarantee import no_head
 from tidegate.sidecar.core.cluster.support import ClusterSupport

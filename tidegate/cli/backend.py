@@ -11,7 +11,7 @@ from tidegate.cli.backend_packages import require_backend_packages
 from tidegate.cli.config_file import load_for_server
 from tidegate.cli.paths import PATH
 from tidegate.config.load import load_backend
-from tidegate.stderr_queue import queued_stderr
+from tidegate.runtime.stderr_queue import queued_stderr
 
 
 @click.command()

@@ -7,7 +7,7 @@ from importlib.util import find_spec
 import click
 
 from tidegate.cli.exit_codes import USAGE
-from tidegate.install_advice import install_command
+from tidegate.runtime.install_advice import install_command
 
 
 def require_backend_packages(ctx: click.Context) -> None:

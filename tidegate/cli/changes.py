@@ -27,7 +27,7 @@ from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.codec.errors import CodecError
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.sidecar import Cluster
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.connections import Connector
 from tidegate.sidecar.survey import ClusterUnreachable
 

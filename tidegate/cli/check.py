@@ -9,7 +9,7 @@ from tidegate.cli.paths import PATH
 from tidegate.config.backend import BackendConfig
 from tidegate.config.load import load_any
 from tidegate.config.sidecar import Cluster, SidecarConfig
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 
 @click.command()

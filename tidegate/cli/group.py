@@ -9,7 +9,7 @@ from typing import Any, Final
 import click
 
 from tidegate.cli.exit_codes import USAGE
-from tidegate.printable import printable_streams
+from tidegate.runtime.printable import printable_streams
 
 COMMANDS: Final[Mapping[str, str]] = {
     "run": "Run the sidecar in front of a Kafka cluster.",

@@ -15,7 +15,7 @@ from tidegate.cli.exit_codes import NO, USAGE
 from tidegate.cli.paths import PATH
 from tidegate.codec.inspect import START_BYTES, Fault, UnreadableInput, sections
 from tidegate.codec.inspect.render import line
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 STANDARD_INPUT_BYTES_MAX: Final = 256 << 20
 METADATA_FOLDER: Final = "__cluster_metadata-0"

@@ -21,7 +21,7 @@ from tidegate.cli.pages import create_console, refreshing
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.sidecar import Cluster, Consistency
 from tidegate.config.values import HostPort
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.survey import (
     BrokerPosition,
     ClusterClient,

@@ -9,7 +9,7 @@ from typing import Final
 from rich.console import Console, RenderableType
 from rich.live import Live
 
-from tidegate.printable_console import PrintableConsole
+from tidegate.runtime.printable_console import PrintableConsole
 
 PIPE_WIDTH: Final = 1000
 """A pipe has no width, and lines must not be wrapped."""

@@ -7,7 +7,7 @@ from typing import Any, Final
 import click
 
 from tidegate.config.home import expand_home
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 
 class _Path(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4

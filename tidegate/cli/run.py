@@ -12,7 +12,7 @@ from tidegate.cli.config_file import load_for_server
 from tidegate.cli.paths import PATH
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.stderr_queue import queued_stderr
+from tidegate.runtime.stderr_queue import queued_stderr
 
 
 @click.command()

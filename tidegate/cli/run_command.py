@@ -25,10 +25,10 @@ from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, D
 from tidegate.cli.run_signals import end_like, release_input_and_output, run_child
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import SidecarConfig
+from tidegate.runtime.stderr_queue import drain_stderr, queued_stderr
 from tidegate.sidecar import descriptors, logs, memory
 from tidegate.sidecar.app import StartError
 from tidegate.sidecar.process import print_line, with_cluster_line
-from tidegate.stderr_queue import drain_stderr, queued_stderr
 
 log = logging.getLogger("tidegate.run")
 

@@ -17,7 +17,7 @@ from tidegate.cli.admin_options import admin_options, sidecar_admin
 from tidegate.cli.exit_codes import UNREACHABLE
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.cli.pages import create_console, refreshing
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar_admin import SidecarAdmin, SidecarUnreachable
 
 PARTS: Final = ("brokers", "head", "sessions", "held", "recent")

@@ -9,7 +9,7 @@ import click
 from tidegate.cli.admin_options import admin_options, sidecar_admin
 from tidegate.cli.exit_codes import NO, UNREACHABLE
 from tidegate.context import ConsistencyContext
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 
 
 class _Token(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4

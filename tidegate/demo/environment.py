@@ -17,7 +17,7 @@ from tidegate.backend.cluster_settings import embedded
 from tidegate.config.sidecar import SidecarConfig
 from tidegate.config.validation import validate
 from tidegate.config.values import HostPort
-from tidegate.free_ports import LOOPBACK, free_ports
+from tidegate.runtime.free_ports import LOOPBACK, free_ports
 from tidegate.sidecar import app as sidecar_app
 
 CONTROLLERS: Final = 3

@@ -21,7 +21,7 @@ from rich.logging import RichHandler
 from tidegate.demo import display, workload
 from tidegate.demo.counts import ReadCounts, Results
 from tidegate.demo.environment import LAGGING, Environment, StartFailed, start_environment
-from tidegate.printable_console import PrintableConsole
+from tidegate.runtime.printable_console import PrintableConsole
 
 REFRESH_S: Final = 0.2
 LINE_S: Final = 1.0

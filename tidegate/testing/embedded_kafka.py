@@ -8,7 +8,7 @@ from typing import Any, Final, Self, TypeVar
 
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import ClusterSettings, embedded
-from tidegate.private_loop import LoopThread
+from tidegate.runtime.private_loop import LoopThread
 
 TIMEOUT_S: Final = 60.0
 STEADY_MS: Final = 30_000

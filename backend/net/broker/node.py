@@ -38,7 +38,7 @@ from tidegate.backend.net.listener.security import NO_SECURITY, PROTOCOLS, Secur
 from tidegate.backend.net.listener.supported_apis import FEATURES
 from tidegate.backend.raft.interfaces import Observer
 from tidegate.codec.tagless_clients import TaglessClients
-from tidegate.unpatched import random
+from tidegate.runtime.unpatched import random
 
 log = logging.getLogger("tidegate.broker")
 

@@ -32,7 +32,7 @@ from tidegate.codec.headers import ResponseHeader, encode_response_header, peek_
 from tidegate.codec.registry import request_table
 from tidegate.codec.software import Software, software_of
 from tidegate.codec.tagless_clients import TaglessClients
-from tidegate.unpatched import time
+from tidegate.runtime.unpatched import time
 
 SASL_FRAME_BYTES_MAX: Final = 512 * 1024
 """Kafka's `sasl.server.max.receive.size`: the maximum frame size before authentication."""

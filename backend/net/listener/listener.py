@@ -21,7 +21,7 @@ from tidegate.backend.net.listener.certificates import BadCertificate, subject_o
 from tidegate.backend.net.listener.limited_log import LimitedLog
 from tidegate.codec.errors import CodecError
 from tidegate.codec.frames import FrameReader, explain_prefix, frame
-from tidegate.unpatched import time
+from tidegate.runtime.unpatched import time
 
 log = logging.getLogger("tidegate.listener")
 

@@ -12,7 +12,7 @@ from typing import TypeVar, final
 from tidegate.backend.net.quorum.storage_effects import persist
 from tidegate.backend.raft.effects import Persist
 from tidegate.backend.raft.storage import ReplicaStorage
-from tidegate.unpatched import time
+from tidegate.runtime.unpatched import time
 
 T = TypeVar("T")
 

@@ -27,7 +27,7 @@ from tidegate.backend.raft.messages import Request, Response
 from tidegate.backend.raft.replica import Replica
 from tidegate.backend.raft.replication import NEVER
 from tidegate.backend.raft.settings import QuorumSettings, RecoveredState
-from tidegate.unpatched import random, time
+from tidegate.runtime.unpatched import random, time
 
 log = logging.getLogger("tidegate.quorum")
 

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from tidegate.codec.pausing import Pausing
 from tidegate.codec.returned import Returned
-from tidegate.unpatched import time
+from tidegate.runtime.unpatched import time
 
 TURN_S: Final = 0.002
 

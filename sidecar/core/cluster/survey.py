@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from tidegate.codec.error_codes import ErrorCode
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.core.cluster.guarantee import HEAD_DENIED, no_head, verdict_lines
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset, Seq, broker_names
 from tidegate.sidecar.core.cluster.state import Cluster

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Offset
 from tidegate.sidecar.core.cluster.view import Broker
 from tidegate.sidecar.core.exchanges.actions import Outcome, Released

@@ -24,6 +24,7 @@ from prometheus_client.utils import floatToGoString
 
 from tidegate.builds import running_build
 from tidegate.codec.api_keys import ApiKey
+from tidegate.runtime.stderr_queue import dropped_lines
 from tidegate.sidecar.core.cluster.guarantee import Guarantee
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, UNLISTED, NodeId, is_bootstrap
 from tidegate.sidecar.core.cluster.lateness.delays import BUCKETS_MS
@@ -44,7 +45,6 @@ from tidegate.sidecar.net.admin.counters import (
     Counters,
     Histogram,
 )
-from tidegate.stderr_queue import dropped_lines
 
 _LES: Final = (*map(floatToGoString, BUCKETS), "+Inf")
 _DELAY_LES: Final = (*map(floatToGoString, (ms / 1000 for ms in BUCKETS_MS)), "+Inf")

@@ -20,7 +20,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from tidegate.config.values import HostPort
-from tidegate.http_server import HttpServer, Request, Response, reason_of
+from tidegate.runtime.http_server import HttpServer, Request, Response, reason_of
 from tidegate.sidecar.net.admin import page
 from tidegate.sidecar.net.admin.reports import Readiness
 

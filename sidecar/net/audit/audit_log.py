@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from tidegate.codec.headers import peek_request
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing
-from tidegate.daemon_thread import DaemonThread
+from tidegate.runtime.daemon_thread import DaemonThread
 from tidegate.sidecar.core.audit.audited_client import AuditedClient, Event
 from tidegate.sidecar.core.audit.refusals import may_be_refused
 from tidegate.sidecar.core.exchanges.connection import ClientConnection

@@ -39,6 +39,7 @@ from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import known_versions, response_table
 from tidegate.config.values import HostPort
+from tidegate.runtime.unpatched import random, time
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET
 from tidegate.sidecar.core.cluster.positions import has_position
@@ -67,7 +68,6 @@ from tidegate.sidecar.net.credentials.sasl import (
 from tidegate.sidecar.net.iteration_limit import after_poll
 from tidegate.sidecar.net.piecewise_tasks import in_pieces
 from tidegate.sidecar.net.tcp import enable_keepalive
-from tidegate.unpatched import random, time
 
 log = logging.getLogger("tidegate.connection")
 

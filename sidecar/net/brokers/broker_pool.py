@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from tidegate.codec import CodecError
 from tidegate.config.values import HostPort
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.core.cluster.actions import (
     CloseChannel,
     IdleEnded,

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
 from typing import Final, Literal, Self
 
-from tidegate.printable import one_line
+from tidegate.runtime.printable import one_line
 from tidegate.sidecar.net.credentials.access import CHECK_CERTIFICATE, ClientTls, explain_tls
 
 Cause = Literal[

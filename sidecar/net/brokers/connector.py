@@ -15,6 +15,7 @@ from typing import Final, final
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
+from tidegate.runtime.unpatched import time
 from tidegate.sidecar.net.brokers.addresses.advertised_hosts import AdvertisedHosts
 from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection, connect
@@ -28,7 +29,6 @@ from tidegate.sidecar.net.brokers.broker_unavailable import (
 from tidegate.sidecar.net.brokers.staggered import Further, first_success
 from tidegate.sidecar.net.credentials.access import Access
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
-from tidegate.unpatched import time
 
 TIMEOUT_MS: Final = 10_000
 """A client's default ``socket.connection.setup.timeout.ms``. TCP, TLS, ApiVersions and SCRAM take seven round trips."""

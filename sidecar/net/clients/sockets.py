@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from tidegate.config.values import HostPort
-from tidegate.http_server import accepts_ipv4
+from tidegate.runtime.http_server import accepts_ipv4
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.clients.port import release
 

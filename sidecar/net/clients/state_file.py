@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tidegate.config.values import PORT_MAX
-from tidegate.daemon_thread import run_in_daemon_thread
+from tidegate.runtime.daemon_thread import run_in_daemon_thread
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.messages.addresses import NodePorts
 

@@ -20,7 +20,7 @@ from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import ClusterSecurity, Sasl
 from tidegate.config.tls import TlsContext, client_context
 from tidegate.config.values import HostPort
-from tidegate.install_advice import install_command
+from tidegate.runtime.install_advice import install_command
 from tidegate.sidecar.net.credentials.login_attempts import LoginAttempts
 from tidegate.sidecar.net.credentials.sasl import Credentials, Login
 from tidegate.sidecar.net.credentials.secret_file import SecretFile

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import ClusterSecurity
-from tidegate.daemon_thread import run_in_daemon_thread
+from tidegate.runtime.daemon_thread import run_in_daemon_thread
 from tidegate.sidecar.net.credentials.sasl import Credentials
 
 log = logging.getLogger("tidegate.access")

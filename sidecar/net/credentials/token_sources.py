@@ -20,7 +20,7 @@ from typing import Any, Final
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import SECRET_BYTES_MAX, decode
 from tidegate.config.sidecar import Sasl
-from tidegate.install_advice import install_command
+from tidegate.runtime.install_advice import install_command
 from tidegate.sidecar.net.credentials.jwt import claims_of, json_object
 from tidegate.sidecar.net.credentials.sasl import BEARER_TOKEN
 from tidegate.sidecar.net.credentials.token_endpoint import prepare_request, request_token

@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, final
 
+from tidegate.runtime.unpatched import time
 from tidegate.sidecar.core.cluster.certificate_expiry import Validity
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.new_connections import some_brokers
 from tidegate.sidecar.net.admin.log_throttle import LogThrottle
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
-from tidegate.unpatched import time
 
 log = logging.getLogger("tidegate.links")
 

@@ -26,7 +26,7 @@ from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.net.listener.security import Security
 from tidegate.child_sidecar import ChildSidecar
 from tidegate.client_libraries import Library
-from tidegate.open_clients import OpenClients
+from tidegate.client_libraries.open_clients import OpenClients
 
 pytestmark = [pytest.mark.slow, *KAFKA_PYTHON]
 

@@ -7,17 +7,17 @@ import pytest
 
 from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContextStore, Factory
-from tidegate.free_ports import free_ports
+from tidegate.runtime.free_ports import free_ports
 
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
-import psutil, signal, sys, tidegate, tidegate.flushing
+import psutil, signal, sys, tidegate, tidegate.client_libraries.flushing
 from confluent_kafka.admin import NewTopic
 from tidegate.testing.embedded_kafka import EmbeddedKafka
 
 library, when = sys.argv[1:]
-tidegate.flushing.INTERRUPTED_S = 0.1
+tidegate.client_libraries.flushing.INTERRUPTED_S = 0.1
 signal.signal(signal.SIGALRM, signal.default_int_handler)
 cluster = EmbeddedKafka()
 with tidegate.Factory(tidegate.ConsistencyContextStore(), cluster.bootstrap) as factory:
@@ -46,7 +46,7 @@ with tidegate.Factory(tidegate.ConsistencyContextStore(), cluster.bootstrap) as 
 
 # librdkafka's mock cluster keeps records and groups, which the embedded one does not.
 CONSUMER = """
-import sys, tidegate, tidegate.flushing
+import sys, tidegate, tidegate.client_libraries.flushing
 from confluent_kafka import Producer, TopicPartition
 
 cluster = Producer({"test.mock.num.brokers": 1})
@@ -59,9 +59,9 @@ with tidegate.Factory(tidegate.ConsistencyContextStore.empty(), f"{broker.host}:
     consumer = factory.consumer({"group.id": "billing", "on_commit": committed, **rarely})
     consumer.assign([TopicPartition("orders", 0, 0)])
     consumer.poll()
-    tidegate.flushing.INTERRUPTED_S = 60
+    tidegate.client_libraries.flushing.INTERRUPTED_S = 60
     if sys.argv[1] == "stopped":
-        tidegate.flushing.INTERRUPTED_S = 0.1
+        tidegate.client_libraries.flushing.INTERRUPTED_S = 0.1
         cluster.close()
     raise KeyboardInterrupt
 """

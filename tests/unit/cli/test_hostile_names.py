@@ -13,7 +13,7 @@ from tidegate.cli.group import tidegate
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.demo import runner
-from tidegate.stderr_queue import queued_stderr
+from tidegate.runtime.stderr_queue import queued_stderr
 
 NAME = "a\x1b]0;title\x07\x1b[2J\x9b\u202e\nforged"
 SHOWN = r"a\x1b]0;title\x07\x1b[2J\x9b\u202e\nforged"

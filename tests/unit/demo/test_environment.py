@@ -7,7 +7,7 @@ import pytest
 
 from tidegate.demo import environment as module
 from tidegate.demo.environment import LAGGING, StartFailed, start_environment
-from tidegate.free_ports import LOOPBACK, free_ports
+from tidegate.runtime.free_ports import LOOPBACK, free_ports
 
 LAG_MS = 300
 

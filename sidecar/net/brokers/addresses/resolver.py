@@ -14,7 +14,7 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Any, Final, final
 
-from tidegate.unpatched import thread
+from tidegate.runtime.unpatched import thread
 
 LOOKUPS_MAX: Final = 256
 """How many lookups run at once. Further callers wait, and leave nothing behind if they give up."""

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import AddressMapping, HostPort
+from tidegate.runtime.unpatched import time
 from tidegate.sidecar.core.cluster.events import Address, ClusterEvent, PositionReceived
 from tidegate.sidecar.core.cluster.guarantee import MISDIRECTED, guarantee_of
 from tidegate.sidecar.core.cluster.ids import UNKNOWN_OFFSET, NodeId, Seq
@@ -31,7 +32,6 @@ from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.discovery.description import describe, ids_differ
 from tidegate.sidecar.net.brokers.discovery.discovery import Discovery
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
-from tidegate.unpatched import time
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

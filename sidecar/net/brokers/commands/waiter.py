@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.runtime.unpatched import time
 from tidegate.sidecar.core.cluster.catching_up import CatchingUp
 from tidegate.sidecar.core.cluster.checks import topic_checks
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
@@ -17,7 +18,6 @@ from tidegate.sidecar.core.cluster.probes.head_tracker import SUSPECTS
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.commands.cluster_client import ClusterClient
 from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
-from tidegate.unpatched import time
 
 PAUSE_S: Final = 0.01
 """Between two snapshots: a tenth of what a busy broker takes to apply a change."""

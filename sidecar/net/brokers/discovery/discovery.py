@@ -20,6 +20,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from tidegate.config.values import HostPort
+from tidegate.runtime.unpatched import random
 from tidegate.sidecar.core.cluster.actions import ListBrokers
 from tidegate.sidecar.core.cluster.events import Address, BrokersListed, BrokersSeen, ClusterDescribed
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset, is_bootstrap
@@ -30,7 +31,6 @@ from tidegate.sidecar.net.brokers.discovery.description import advertised, ids_d
 from tidegate.sidecar.net.brokers.idle_pause import IdlePause
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.staggered import first_success
-from tidegate.unpatched import random
 
 log = logging.getLogger("tidegate.discovery")
 

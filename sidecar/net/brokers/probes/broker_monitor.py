@@ -8,6 +8,7 @@ import math
 
 from tidegate.config.rules import is_tls
 from tidegate.config.values import HostPort
+from tidegate.runtime.unpatched import time
 from tidegate.sidecar.core.cluster.actions import CheckProbe, MarkDown, Probe, ProbeHead, ResetProbe, Unwatch, Watch
 from tidegate.sidecar.core.cluster.events import ClusterDescribed, ProbeClosed
 from tidegate.sidecar.core.cluster.ids import NodeId, is_bootstrap
@@ -20,7 +21,6 @@ from tidegate.sidecar.net.brokers.broker_connection import BrokerConnection
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe, ProbeOwner
-from tidegate.unpatched import time
 
 
 class BrokerMonitor(Surroundings):

@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.values import HostPort
+from tidegate.runtime.unpatched import random, time
 from tidegate.sidecar.core.cluster.error_names import error_name
 from tidegate.sidecar.core.cluster.events import (
     Address,
@@ -57,7 +58,6 @@ from tidegate.sidecar.net.brokers.probes.other_addresses import OtherAddresses
 from tidegate.sidecar.net.brokers.probes.probe_trial import ProbeTrial
 from tidegate.sidecar.net.credentials.access import Endpoint
 from tidegate.sidecar.net.credentials.sasl import Login
-from tidegate.unpatched import random, time
 
 log = logging.getLogger("tidegate.links")
 

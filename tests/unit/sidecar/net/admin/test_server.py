@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.kafka.ports import free_ports
 from tidegate.config.values import HostPort
-from tidegate.http_server import HttpServer
+from tidegate.runtime.http_server import HttpServer
 from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
 
 

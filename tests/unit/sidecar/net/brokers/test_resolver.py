@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.waiting import PATIENCE_S, until
-from tidegate.private_loop import run_blocking
+from tidegate.runtime.private_loop import run_blocking
 from tidegate.sidecar.net.brokers.addresses import resolver as module
 from tidegate.sidecar.net.brokers.addresses.resolver import LOOKUPS_MAX, Resolver
 

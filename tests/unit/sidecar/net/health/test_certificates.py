@@ -30,7 +30,7 @@ def authority(tmp_path):
 def clock(monkeypatch):
     """Shortens the pauses, and returns a function that sets the wall clock ahead by so many days."""
     monkeypatch.setattr("tidegate.sidecar.core.cluster.certificate_expiry.PAUSE_S_MAX", 0.05)
-    return lambda days: monkeypatch.setattr("tidegate.unpatched.time.time", lambda: time.time() + days * DAY_S)
+    return lambda days: monkeypatch.setattr("tidegate.runtime.unpatched.time.time", lambda: time.time() + days * DAY_S)
 
 
 @contextlib.asynccontextmanager

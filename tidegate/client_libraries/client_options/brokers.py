@@ -4,7 +4,7 @@ import logging
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
-from tidegate.client_options.reading import ClientOptions, uses_tls
+from tidegate.client_libraries.client_options.reading import ClientOptions, uses_tls
 
 log = logging.getLogger("tidegate.factory")
 

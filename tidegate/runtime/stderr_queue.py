@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, redirect_stderr
 from typing import Final, final
 
-from tidegate.printable import printable_lines
+from tidegate.runtime.printable import printable_lines
 
 log = logging.getLogger("tidegate.app")
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Any, Final
 
-from tidegate.unpatched import time
+from tidegate.runtime.unpatched import time
 
 log = logging.getLogger("tidegate.factory")
 

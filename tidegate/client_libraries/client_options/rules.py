@@ -13,8 +13,8 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from tidegate.client_options import dialects
-from tidegate.client_options.reading import ClientOptions, uses_tls
+from tidegate.client_libraries.client_options import dialects
+from tidegate.client_libraries.client_options.reading import ClientOptions, uses_tls
 
 Fingerprints: TypeAlias = Mapping[str, Sequence[str]]
 """As `fingerprints.fingerprints_of` returns them."""
@@ -245,7 +245,7 @@ def _is_stricter(context: object, sidecar: Fingerprints) -> bool:
 
 
 def _fingerprints(client: ClientOptions, properties: Mapping[str, str]) -> Fingerprints:
-    from tidegate.client_options.fingerprints import load_fingerprints
+    from tidegate.client_libraries.client_options.fingerprints import load_fingerprints
 
     try:
         return load_fingerprints(None, properties)

@@ -12,7 +12,7 @@ from typing import Any, final
 
 from tidegate.child_sidecar import ChildSidecar
 from tidegate.context import ConsistencyContext
-from tidegate.factory_routes import warn_of_no_head
+from tidegate.factory.routes import warn_of_no_head
 from tidegate.sidecar_admin import SidecarAdmin
 from tidegate.store import ConsistencyContextStore
 

@@ -8,8 +8,8 @@ import pytest
 from rich.table import Table
 from rich.text import Text
 
-from tidegate.printable import one_line, printable_lines, printable_streams
-from tidegate.printable_console import PrintableConsole
+from tidegate.runtime.printable import one_line, printable_lines, printable_streams
+from tidegate.runtime.printable_console import PrintableConsole
 
 
 @pytest.mark.parametrize(

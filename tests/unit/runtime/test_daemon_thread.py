@@ -3,7 +3,7 @@
 import threading
 
 from tests.support.waiting import PATIENCE_S
-from tidegate.daemon_thread import DaemonThread
+from tidegate.runtime.daemon_thread import DaemonThread
 
 
 def test_it_skips_cancelled_calls_and_ends_after_the_last_one():

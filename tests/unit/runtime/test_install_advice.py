@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from tidegate.install_advice import install_command
+from tidegate.runtime.install_advice import install_command
 
 
 @pytest.fixture

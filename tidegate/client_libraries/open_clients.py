@@ -18,8 +18,8 @@ import weakref
 from contextlib import suppress
 from typing import Any, Final, final
 
-from tidegate import flushing
-from tidegate.unpatched import thread
+from tidegate.client_libraries import flushing
+from tidegate.runtime.unpatched import thread
 
 PAUSE_S: Final = 0.01
 """Before a dropped client is first looked at: its finalizer, and the callback that dropped it, return meanwhile."""

@@ -1,4 +1,8 @@
-"""The factory of Kafka clients that share one view of the cluster."""
+"""The factory of Kafka clients that share one view of the cluster.
+
+One of the `routes` says where the clients connect, and adapts their options. Threads take turns at being the
+`first_client`, which may start the sidecar. `late_start` serves the store if the factory does not wait for the brokers.
+"""
 
 from __future__ import annotations
 
@@ -9,16 +13,15 @@ from functools import cached_property, partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
-from tidegate import flushing
 from tidegate.arguments import address_mappings, check_security
 from tidegate.child_sidecar import ChildSidecar
-from tidegate.client_libraries import Library, Role, client_class, create_client, with_serializers
-from tidegate.client_options.brokers import warn_of_tls_prefix
-from tidegate.client_options.reading import ClientOptions, read_options, split_brokers
-from tidegate.factory_routes import ChildArguments, Direct, Route, ThroughChild, ThroughRunning, start_for
-from tidegate.first_client import FirstClientTurns
-from tidegate.late_start import LateSidecar, handle_report
-from tidegate.open_clients import OpenClients
+from tidegate.client_libraries import Library, Role, client_class, create_client, flushing, with_serializers
+from tidegate.client_libraries.client_options.brokers import warn_of_tls_prefix
+from tidegate.client_libraries.client_options.reading import ClientOptions, read_options, split_brokers
+from tidegate.client_libraries.open_clients import OpenClients
+from tidegate.factory.first_client import FirstClientTurns
+from tidegate.factory.late_start import LateSidecar, handle_report
+from tidegate.factory.routes import ChildArguments, Direct, Route, ThroughChild, ThroughRunning, start_for
 from tidegate.sidecar_admin import SidecarAdmin
 from tidegate.store import ConsistencyContextStore
 

@@ -17,8 +17,8 @@ from tests.support.waiting import PATIENCE_S, until
 from tests.unit.cli.commands import file_in
 from tests.unit.sidecar.connections.process import get, refuses
 from tests.unit.sidecar.net.admin.scraping import known_sidecar, text_of, value
+from tidegate.runtime.stderr_queue import QUEUE_BYTES_MAX, QueuedStream, drain_stderr, queued_stderr
 from tidegate.sidecar.net.admin.counters import Counters
-from tidegate.stderr_queue import QUEUE_BYTES_MAX, QueuedStream, drain_stderr, queued_stderr
 
 
 @pytest.fixture

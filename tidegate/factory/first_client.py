@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple, final
 
-from tidegate.client_options.reading import ClientOptions
-from tidegate.factory_routes import is_unreachable
+from tidegate.client_libraries.client_options.reading import ClientOptions
+from tidegate.factory.routes import is_unreachable
 
 
 class _Failure(NamedTuple):

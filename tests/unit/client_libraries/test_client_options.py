@@ -17,8 +17,8 @@ import pytest
 from tests.support.factory_clients import LIBRARIES, sidecars
 from tests.support.factory_options import copy_of, sasl_ssl, security
 from tidegate import ConsistencyContext, ConsistencyContextStore, Factory
-from tidegate.client_options.dialects import DIALECTS
-from tidegate.client_options.reading import read_options
+from tidegate.client_libraries.client_options.dialects import DIALECTS
+from tidegate.client_libraries.client_options.reading import read_options
 from tidegate.config.cluster_arguments import load_cluster
 from tidegate.config.faults import ConfigError
 

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.waiting import PATIENCE_S
-from tidegate import http_server
-from tidegate.http_server import HEAD_BYTES_MAX, HttpServer, Request, Response
+from tidegate.runtime import http_server
+from tidegate.runtime.http_server import HEAD_BYTES_MAX, HttpServer, Request, Response
 
 GET = b"GET /a?b=c HTTP/1.1\r\nHost: x\r\nAuthorization:  Bearer \xff \r\n\r\n"
 

@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Any, TypeVar, final
 
-from tidegate.unpatched import start_thread, thread, time
+from tidegate.runtime.unpatched import start_thread, thread, time
 
 T = TypeVar("T")
 

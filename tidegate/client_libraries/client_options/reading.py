@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from tidegate.client_libraries import Library
-from tidegate.client_options import dialects
-from tidegate.client_options.dialects import DIALECTS, Dialect
+from tidegate.client_libraries.client_options import dialects
+from tidegate.client_libraries.client_options.dialects import DIALECTS, Dialect
 
 
 class Settings(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from tidegate.printable import PrintableStream, printable_lines
+from tidegate.runtime.printable import PrintableStream, printable_lines
 
 
 class PrintableConsole(Console):

@@ -14,10 +14,10 @@ from functools import partial
 from typing import Any, Final, TypeAlias, final
 
 from tidegate.child_sidecar import ChildSidecar, NotReady
-from tidegate.client_options import rules
-from tidegate.client_options.brokers import check_brokers, warn_of_tls_prefix
-from tidegate.client_options.dialects import DIALECTS
-from tidegate.client_options.reading import ClientOptions, split_brokers, uses_tls
+from tidegate.client_libraries.client_options import rules
+from tidegate.client_libraries.client_options.brokers import check_brokers, warn_of_tls_prefix
+from tidegate.client_libraries.client_options.dialects import DIALECTS
+from tidegate.client_libraries.client_options.reading import ClientOptions, split_brokers, uses_tls
 from tidegate.sidecar_admin import SidecarAdmin
 
 log = logging.getLogger("tidegate.factory")
@@ -299,7 +299,7 @@ def warn_of_no_head(why: str, *, is_borrowed: bool) -> None:
 
 
 def _check_against_explicit(first: ClientOptions, arguments: ChildArguments) -> None:
-    from tidegate.client_options.fingerprints import load_fingerprints
+    from tidegate.client_libraries.client_options.fingerprints import load_fingerprints
 
     sidecar = load_fingerprints(arguments.command_config, arguments.security)
     rules.check_protocol(first, sidecar)

@@ -1,4 +1,7 @@
-"""The Kafka clients that a factory can make: those of three libraries, each an extra of this package."""
+"""The Kafka clients that a factory can make: those of three libraries, each an extra of this package.
+
+`client_options` adapts a program's options. A client stays in `open_clients` until `flushing` closes the client.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +14,9 @@ from importlib import import_module
 from types import MethodType
 from typing import Any, Final, Literal, Self, TypeAlias
 
-from tidegate.flushing import close_interrupted_consumer, close_producers
-from tidegate.install_advice import install_command
-from tidegate.open_clients import OpenClients
+from tidegate.client_libraries.flushing import close_interrupted_consumer, close_producers
+from tidegate.client_libraries.open_clients import OpenClients
+from tidegate.runtime.install_advice import install_command
 
 Library: TypeAlias = Literal["confluent-kafka", "kafka-python", "aiokafka"]
 Role: TypeAlias = Literal["admin", "producer", "consumer"]
