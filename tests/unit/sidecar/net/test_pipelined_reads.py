@@ -14,6 +14,7 @@ from tests.unit.sidecar.net.simulated_sidecar import ACKS_ONE, ACKS_ZERO, CREATE
 from tests.unit.sidecar.net.slow_sidecar import LISTING_BYTES, ask_for_listings, listings, response_to
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.headers import peek_correlation_id
+from tidegate.sidecar.net import driver
 from tidegate.sidecar.net.brokers.forwarding import responses
 from tidegate.sidecar.net.clients import dispatcher
 
@@ -46,9 +47,9 @@ def calls_by_iteration(module, name):
     calls = Counter()
     function = getattr(module, name)
 
-    def counted(*arguments):
+    def counted(*arguments, **named):
         calls[select.call_count] += 1
-        return function(*arguments)
+        return function(*arguments, **named)
 
     with patch.object(clock, "select", wraps=clock.select) as select, patch.object(module, name, counted):
         yield calls
@@ -75,6 +76,23 @@ async def test_burst_is_spread_over_iterations(network, is_routed, is_producer):
         assert min(requests.total(), rewritten.total()) >= READS
         assert max(requests.values()) <= PER_ITERATION_MAX
         assert max(rewritten.values()) <= PER_ITERATION_MAX
+
+
+@pytest.mark.parametrize("is_routed", [False, True], ids=["own broker", "routed"])
+@in_simulated_time
+async def test_held_burst_is_spread_over_iterations(network, is_routed):
+    async with simulated(network, consistency=NO_BARRIER) as sidecar:
+        echo_topics(sidecar)
+        client = await sidecar.connect(2)
+        await sidecar.hold_reads()
+        await client.send(reads())
+        await wait(0.1)
+        with calls_by_iteration(driver, "payload_to_send") as sent:
+            sidecar.cluster.commit(seen_by=(1,) if is_routed else (1, 2))
+            await wait(0.5)
+        assert ids_from(client, 1) == [*range(FIRST_ID, FIRST_ID + READS)]
+        assert sent.total() == READS
+        assert max(sent.values()) <= 2 * PER_ITERATION_MAX
 
 
 @in_simulated_time
