@@ -10,8 +10,11 @@ import sys
 import time
 from typing import Final, clear_overloads
 
-KEPT_BYTES: Final = 32 * 1024 * 1024
-"""What is retained at the end of the heap: a few copies of a Metadata response with ten thousand topics."""
+KEPT_BYTES: Final = 62 * 1024 * 1024
+"""What is retained at the end of the heap: a listing of 500 000 partitions and its rewritten copy.
+
+glibc ignores a value of 64 MiB or more.
+"""
 _FULL_COLLECTION_AFTER_MIN: Final = 10
 """Python's default: the number of collections of the middle generation before a full one."""
 _CONNECTIONS_PER_COLLECTION: Final = 40
@@ -21,7 +24,7 @@ _STARTED_S: Final = time.time() - 5
 
 
 def retain_freed_memory() -> None:
-    """Lets glibc retain `KEPT_BYTES`; up to twice as much after a response of more than half that size.
+    """Lets glibc retain `KEPT_BYTES`.
 
     Once a large block was freed, smaller ones come from the heap, and twice its size is retained there (mallopt(3),
     "dynamic mmap threshold"). This one is never touched, so it takes no memory; ctypes, to call mallopt, would.

@@ -31,7 +31,8 @@ cdef class Side:
     cdef Py_ssize_t wanted_bytes
     cdef bint corked, _is_client, _may_be_buffering
     cdef Traffic _counters
-    cdef list _kept, _unsent
+    cdef object _kept
+    cdef list _unsent
     cdef Burst _burst
     cdef bytes _deferred
     cdef int _descriptor

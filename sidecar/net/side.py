@@ -4,9 +4,9 @@ It knows nothing of frames. Cython compiles this file with the declarations in `
 """
 
 import asyncio
+from io import BytesIO
 from typing import Any
 
-from tidegate.codec.frames import add_piece
 from tidegate.codec.skipper import COMPILED
 from tidegate.sidecar.net.splicing import splice
 from tidegate.sidecar.net.traffic import Traffic
@@ -90,7 +90,7 @@ class Side:
         self.kept_bytes = self.wanted_bytes = self.unsent_bytes = self.written_bytes = 0
         self._counters = counters
         self._is_client = is_client
-        self._kept: list[bytearray] | Any = None
+        self._kept: BytesIO | Any = None
         self._unsent: list[bytes] = []
         self._burst: Burst | None = None
         self._deferred: bytes | None = None
@@ -118,8 +118,8 @@ class Side:
     def keep(self, data: bytes, wanted_bytes: int) -> None:
         """Buffers input, to be processed again once there are ``wanted_bytes`` in all."""
         if self._kept is None:
-            self._kept = []
-        add_piece(self._kept, data)
+            self._kept = BytesIO()
+        self._kept.write(data)
         self.kept_bytes += len(data)
         self.wanted_bytes = wanted_bytes
 
@@ -128,7 +128,9 @@ class Side:
         if self.kept_bytes + len(data) < self.wanted_bytes:
             self.keep(data, self.wanted_bytes)
             return b""
-        data = b"".join([*self._kept, data])
+        self._kept.write(data)
+        # This returns the buffer itself. Joining pieces would copy a large response, and leave a hole in the heap.
+        data = self._kept.getvalue()
         self._kept = None
         self.kept_bytes = self.wanted_bytes = 0
         return data
