@@ -287,6 +287,8 @@ async def test_far_broker_serves_when_near_ones_hang(network):
         await wait(60)
         for node_id in (1, 2):
             hang(network, sidecar.brokers[node_id])
+        # An idle probe comes at a random moment, and its response would vouch for a broker that has just hung.
+        await wait(0.06)
         node_id, waited_s = await start_client(sidecar)
         assert node_id == 3
         assert waited_s < 0.26
