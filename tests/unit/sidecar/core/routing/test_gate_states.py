@@ -257,6 +257,6 @@ def test_a_refused_burst_is_repeated_once() -> None:
     assert all(read.stamp for read in reads)
     for read in reads:
         lines += talk.reject(read, Rejection.STALE)
-    lines += talk.shows(1, 10) + talk.head(quorum(10)) + talk.shows(1, 10)
+    lines += talk.shows(1, 10) + talk.head(quorum(10)) + talk.shows(1, 10) + talk.settle()
     assert lines.count("send Metadata upstream") == 2 * 200
     assert [talk.respond(read, token=10) for read in reads] == [["deliver"]] * 200
