@@ -40,6 +40,7 @@ class Claim(NamedTuple):
         may_wait: whether it may still be left with its broker.
         read_on: resumes reading from its connection.
         is_queued: whether it has arrived, and waits for the sidecar to rewrite it.
+        is_unwanted: whether its client has closed its side. Such a client has nearly always given up.
     """
 
     size: int
@@ -47,6 +48,7 @@ class Claim(NamedTuple):
     may_wait: Callable[[], bool] = bool
     read_on: Callable[[], object] = bool
     is_queued: Callable[[], bool] = bool
+    is_unwanted: Callable[[], bool] = bool
 
 
 @dataclass(slots=True)
@@ -58,7 +60,7 @@ class _Counted:
 
 
 class ResponseBudget:
-    """The large responses that are in memory, and those that wait for room, in the order of their arrival."""
+    """The large responses that are in memory, and those that wait for room: wanted ones first, then by arrival."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -125,7 +127,8 @@ class ResponseBudget:
         self._remove_ended()
         self._age()
         admitted, is_first = [], True
-        for key, claim in list(self._waiting.items()):
+        # Clients that time out and ask again would otherwise queue behind their own former requests.
+        for key, claim in sorted(self._waiting.items(), key=lambda item: item[1].is_unwanted()):
             is_first = is_first and self._has_room(claim.size)
             if is_first or not claim.may_wait():
                 del self._waiting[key]

@@ -22,7 +22,9 @@ from tidegate.sidecar_admin import SidecarAdmin
 
 log = logging.getLogger("tidegate.factory")
 
-_DO_NOT_WAIT: Final = "If the brokers are merely down, a service can still start: pass wait_for_brokers=False to Factory"
+_DO_NOT_WAIT: Final = (
+    "If the brokers are merely down, a service can still start: pass wait_for_brokers=False to Factory"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)

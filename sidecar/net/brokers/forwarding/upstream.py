@@ -260,7 +260,9 @@ class Upstream(asyncio.Protocol):
         responses = self._driver.responses
         read_on = partial(self.resume, Pause.BUDGET)
         is_queued = partial(self._driver.piecewise_tasks.has_tasks, exchange.connection)
-        claim = Claim(size, partial(responses.is_gone, exchange), self._may_wait_for_room, read_on, is_queued)
+        is_over = partial(responses.is_gone, exchange)
+        backlog = self._client.backlog
+        claim = Claim(size, is_over, self._may_wait_for_room, read_on, is_queued, lambda: backlog.has_departed)
         if not responses.budget.admits(exchange, claim):
             self.pause(Pause.BUDGET)
 

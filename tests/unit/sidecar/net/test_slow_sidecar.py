@@ -53,6 +53,22 @@ async def test_budget_holds(network, monkeypatch, is_routed, iteration_s):
 
 
 @in_simulated_time
+async def test_listings_of_departed_clients_go_last(network, monkeypatch):
+    async with listings(network, monkeypatch, is_routed=False) as at:
+        waiting, *departed = await at.clients(9)
+        at.delay_s = 0.3
+        ask_for_listings(departed)
+        await wait(0.1)
+        for client in departed:
+            client.close()
+        await wait(0.1)
+        ask_for_listings([waiting])
+        await wait(0.09)
+        await at.run([waiting], iteration_s=SLOW_S)
+        assert at.sidecar.counters.broker_bytes_in < 4 * LISTING_BYTES
+
+
+@in_simulated_time
 async def test_short_reads_and_checks_avoid_waiting_listings(network, monkeypatch):
     async with listings(network, monkeypatch, is_routed=True) as at:
         reader, *clients = await at.clients(9)
