@@ -8,10 +8,11 @@ Which addresses to write is up to the caller: `rewrite` gets the decoded element
 """
 
 from collections.abc import Callable, Iterable
+from functools import cache
 from typing import Any, Final
 
 from tidegate.codec.api_keys import ApiKey
-from tidegate.codec.fields import response_fields
+from tidegate.codec.fields import FieldCodec, response_fields
 from tidegate.codec.pausing import Pace, Pausing
 
 Rewrite = Callable[[list[dict[str, Any]]], list[dict[str, Any]]]
@@ -19,6 +20,49 @@ Rewrite = Callable[[list[dict[str, Any]]], list[dict[str, Any]]]
 
 CONTROLLERS: Final = 2
 """DescribeCluster's `endpoint_type` for responses that list controllers instead of brokers."""
+_REMEMBERED_BYTES_MAX: Final = 65_536
+
+
+class _BrokerArray:
+    """Decodes and encodes the brokers of one API and version, and remembers the latest array of each direction.
+
+    Nearly every response lists the same brokers, and thirty of them cost more than all the rest of a short response.
+    """
+
+    def __init__(self, field: FieldCodec) -> None:
+        self._field = field
+        self._decoded: tuple[bytes, list[dict[str, Any]]] | None = None
+        self._encoded: tuple[list[dict[str, Any]], bytes] | None = None
+
+    def decode(self, payload: bytes, body_offset: int) -> tuple[list[dict[str, Any]], int, int]:
+        """Returns the brokers, which the caller may change, and where their array starts and ends."""
+        start = self._field.offset(payload, body_offset)
+        known = self._decoded
+        if known is None or not payload.startswith(known[0], start):
+            brokers, end = self._field.decode(payload, start)
+            if end - start > _REMEMBERED_BYTES_MAX:
+                return brokers, start, end
+            known = self._decoded = payload[start:end], brokers
+        return [*map(dict, known[1])], start, start + len(known[0])
+
+    def encode(self, brokers: list[dict[str, Any]]) -> bytes:
+        known = self._encoded
+        if known is not None and known[0] == brokers:
+            return known[1]
+        encoded = self._field.encode(brokers)
+        if len(encoded) <= _REMEMBERED_BYTES_MAX:
+            self._encoded = [*map(dict, brokers)], encoded
+        return encoded
+
+
+@cache
+def _broker_array(api_key: int, api_version: int) -> _BrokerArray:
+    return _BrokerArray(response_fields(api_key, api_version)["brokers"])
+
+
+def listed_brokers(payload: bytes, api_key: int, api_version: int, body_offset: int) -> list[dict[str, Any]]:
+    """The brokers of a Metadata or DescribeCluster response; raises as `replace_brokers`."""
+    return _broker_array(api_key, api_version).decode(payload, body_offset)[0]
 
 
 def replace_brokers(payload: bytes, api_key: int, api_version: int, body_offset: int, rewrite: Rewrite) -> bytes:
@@ -33,10 +77,9 @@ def replace_brokers(payload: bytes, api_key: int, api_version: int, body_offset:
     fields = response_fields(api_key, api_version)
     if "endpoint_type" in fields and fields["endpoint_type"].read(payload, body_offset) == CONTROLLERS:
         return payload
-    field = fields["brokers"]
-    start = field.offset(payload, body_offset)
-    brokers, end = field.decode(payload, start)
-    rewritten = field.encode(rewrite(brokers))
+    array = _broker_array(api_key, api_version)
+    brokers, start, end = array.decode(payload, body_offset)
+    rewritten = array.encode(rewrite(brokers))
     return (
         payload
         if rewritten == payload[start:end]

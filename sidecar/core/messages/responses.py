@@ -18,7 +18,7 @@ from tidegate.codec.pausing import Pace, Pausing
 from tidegate.codec.registry import known_versions
 from tidegate.codec.skipping import skip_with_pauses
 from tidegate.codec.software import Software
-from tidegate.codec.splice import replace_brokers, replace_coordinators
+from tidegate.codec.splice import listed_brokers, replace_brokers, replace_coordinators
 from tidegate.codec.timeouts import ClusterFacts, needs_request_body, timeout_response
 from tidegate.codec.topics import any_has_error, topic_cursor, without_leaders
 from tidegate.codec.walk import WALKED, node_endpoints, replace_node_endpoints
@@ -150,7 +150,7 @@ def brokers_named(payload: bytes, api_key: int, api_version: int) -> Pausing[tup
     elif api_key == ApiKey.FIND_COORDINATOR:
         yield from replace_coordinators(payload, api_version, start, collect)
     elif api_key == ApiKey.METADATA:
-        found = response_fields(api_key, api_version)["brokers"].read(payload, start)
+        found = listed_brokers(payload, api_key, api_version, start)
     elif api_key in _ID_FIELDS:
         id_field = _ID_FIELDS[ApiKey(api_key)]
         replace_brokers(payload, api_key, api_version, start, collect)

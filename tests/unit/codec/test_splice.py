@@ -147,3 +147,19 @@ def test_arbitrary_bytes_raise_only_codec_errors(api: tuple[ApiKey, int], payloa
         assert isinstance(splice(*api, payload, 0, to_loopback), bytes)
     except CodecError:
         return
+
+
+def test_remembered_brokers_never_replace_others() -> None:
+    def listing(*ports: int) -> tuple[bytes, int]:
+        brokers = [{"node_id": node_id, "host": "kafka", "port": port} for node_id, port in enumerate(ports)]
+        return answer(ApiKey.METADATA, 12, {"brokers": brokers})
+
+    def to_next_port(elements: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        for element in elements:
+            element["port"] += 1
+        return elements
+
+    for ports in ((10, 20), (10, 20), (10, 30), (10,), (10, 20), ()):
+        payload, start = listing(*ports)
+        expected, _ = listing(*(port + 1 for port in ports))
+        assert replace_brokers(payload, ApiKey.METADATA, 12, start, to_next_port) == expected
