@@ -93,7 +93,7 @@ def requested_topics(payload: bytes, api_version: int, body_offset: int) -> Iter
         if fields is None:
             topic, _ = topics.decode_element(payload, start)
             fields = topic["name"], topic.get("topic_id", b"")
-            # A request with more topics than the cache holds would only evict its own.
+            # A request with more topics than the cache holds would only evict its own earlier topics.
             if end - start <= _KEY_BYTES_MAX and count <= _DECODED_MAX:
                 if len(_decoded) >= 2 * _DECODED_MAX:
                     _decoded.clear()

@@ -83,7 +83,7 @@ class PipelineLimit:
         return not self.has_deferred(connection) and self._count(connection)
 
     def defer(self, connection: object, work: Callable[[], None]) -> None:
-        """Calls work that `admits` has refused in one of the next iterations, in order."""
+        """Queues work that `admits` has refused. The work runs in later iterations, in order."""
         self._waiting.setdefault(connection, deque()).append(work)
 
     def has_deferred(self, connection: object) -> bool:

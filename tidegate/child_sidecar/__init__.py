@@ -135,7 +135,7 @@ class ChildSidecar:
 
     @property
     def has_been_ready(self) -> bool:
-        """With `on_report`, whether any of its processes has been ready; this holds in forked processes too."""
+        """With `on_report`, whether the child or a replacement has been ready. Forked programs see this too."""
         return bool(self._has_been_ready[0])
 
     def offer(self, secret: str, *, waits: bool) -> bool | None:

@@ -22,7 +22,10 @@ _FIRST_FREE_DESCRIPTOR: Final = 3
 
 @final
 class SecretChannel:
-    """The program's side. It also keeps the child's end, so an offer during a restart waits for the next process."""
+    """The program's side of the socket pair.
+
+    The child's end stays open here too, so that an offer during a restart waits for the next process.
+    """
 
     def __init__(self) -> None:
         self._sending, receiving = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)

@@ -59,7 +59,7 @@ class Flow(NamedTuple):
 
 @dataclass(slots=True)
 class Backlog:
-    """The credit of one connection, and its end.
+    """The credit of one connection, and whether the connection's requests are abandoned.
 
     Attributes:
         has_departed: the client has closed its side, or the connection is broken.
@@ -84,7 +84,7 @@ class Backlog:
         return max(0.0, self._earned_ms - self._spent_ms)
 
     def review(self, now_ms: float, flow: Flow) -> None:
-        """Takes where the requests are from now on. Call this whenever a hold may have begun or ended."""
+        """Records where the requests are now. Call this whenever a hold may have begun or ended."""
         self._advance(now_ms)
         self._is_held = flow.is_held
         if not (flow.awaits_response or flow.has_input):

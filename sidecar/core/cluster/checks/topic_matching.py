@@ -31,7 +31,7 @@ class KnownTopic:
         self._following: KnownTopic | None = None
 
     def forget(self) -> None:
-        """To be called when the topic leaves the table, because the topic before it may still refer to it."""
+        """Call this when the topic leaves the table: its predecessor in a listing may still refer to this entry."""
         self._encoded_name = None
         self._following = None
 

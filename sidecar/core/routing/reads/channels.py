@@ -221,9 +221,9 @@ class Channels:
         )
 
     def _is_reserved(self, channel: Channel) -> bool:
-        """Returns whether a channel is the last of its pool without a listing, and listings have to leave it free.
+        """Returns whether listings must avoid a channel, because no other channel of the pool is without a listing.
 
-        They need not while a further channel can be opened, unless responses wait for the sidecar already.
+        No channel is reserved while a further one can be opened, unless responses wait for the sidecar already.
         """
         if not self._listings:
             return False
