@@ -85,11 +85,10 @@ class ConsistencyContextStore:
         """Begin a sidecar's session with what is stored; raises as `store_latest`. Called by `Factory`."""
         sidecar.context(merged=self._latest)
 
-    def add(self, sidecar: Sidecar, *, asks: bool = True) -> None:
-        """Include the clients of a sidecar; with `asks`, raises as `store_latest`. Called by `Factory`."""
+    def add(self, sidecar: Sidecar) -> None:
+        """Include the clients of a sidecar; raises as `store_latest`. Called by `Factory`."""
         with self._lock:
-            if asks:
-                self._latest = self._later(sidecar.context(merged=self._latest))
+            self._latest = self._later(sidecar.context(merged=self._latest))
             self._sidecars.append(sidecar)
 
     def remove(self, sidecar: Sidecar) -> None:

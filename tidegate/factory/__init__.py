@@ -351,7 +351,7 @@ class Factory:
             self._join_store(SidecarAdmin(child.admin), resources)
             return
         late = LateSidecar(child)
-        self._store.add(late, asks=False)
+        late.join(self._store)
         resources.callback(late.leave, self._store)
 
     def _join_store(self, admin: SidecarAdmin, resources: ExitStack) -> None:

@@ -26,9 +26,17 @@ class LateSidecar:
     def __init__(self, child: ChildSidecar) -> None:
         self._child = child
         self._admin = SidecarAdmin(child.admin)
+        self._has_joined = False
+
+    def join(self, store: ConsistencyContextStore) -> None:
+        """Adds the child to the store without asking the child, so that a program's start neither waits nor fails."""
+        store.add(self)
+        self._has_joined = True
 
     def context(self, *, merged: ConsistencyContext | None = None) -> ConsistencyContext | None:
         """As `SidecarAdmin.context`, but returns None at once if the child has never been ready."""
+        if not self._has_joined:
+            return None
         if self._child.has_been_ready:
             return self._admin.context(merged=merged)
         # The child is asked all the same, because its clients may be faster than its report.
