@@ -6,7 +6,7 @@ fails because of it, and a response that anything but reads waits behind is read
 
 A client or a broker may stop in the middle of a response, which would keep the room for ever. So one more response is
 read once all that count are `OVERDUE_S` old. A response ages only while it waits for its peer: if the sidecar itself is
-slow, further responses would only pile up.
+slow, further responses would only pile up. The same age tells a slow broker from a slow sidecar (`is_on_time`).
 
 A response passes through too many hands for each to report its end, so the budget looks for itself, and only while it
 has any. It knows nothing of connections or exchanges.
@@ -41,6 +41,7 @@ class Claim(NamedTuple):
         read_on: resumes reading from its connection.
         is_queued: whether it has arrived, and waits for the sidecar to rewrite it.
         is_unwanted: whether its client has closed its side. Such a client has nearly always given up.
+        has_deadline: its age decides whether its read is sent again, so the age must be exact even while none waits.
     """
 
     size: int
@@ -49,6 +50,7 @@ class Claim(NamedTuple):
     read_on: Callable[[], object] = bool
     is_queued: Callable[[], bool] = bool
     is_unwanted: Callable[[], bool] = bool
+    has_deadline: bool = False
 
 
 @dataclass(slots=True)
@@ -86,9 +88,13 @@ class ResponseBudget:
             self._waiting[key] = claim
         else:
             self._count(key, claim)
-        if self._timer is None or (waits and len(self._waiting) == 1):
+        if self._timer is None or (self._interval_s == _IDLE_CHECK_S and self._needs_exact_ages()):
             self._check_later()
         return not waits
+
+    def is_on_time(self, key: Hashable) -> bool:
+        """Returns whether a response is being read, and has not waited for its peer for `OVERDUE_S`."""
+        return key in self._counted and self._counted[key].age_s < OVERDUE_S
 
     def _has_room(self, size: int) -> bool:
         if not self._counted or self._bytes + size <= BYTES_MAX:
@@ -115,11 +121,16 @@ class ResponseBudget:
         for key in [key for key, counted in self._counted.items() if counted.claim.is_over()]:
             self._remove(key)
 
+    def _needs_exact_ages(self) -> bool:
+        """Only frequent checks notice the sidecar's own delays, which must not age a response."""
+        timed = (counted for counted in self._counted.values() if counted.claim.has_deadline)
+        return bool(self._waiting) or any(counted.age_s < OVERDUE_S for counted in timed)
+
     def _check_later(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         waiting_s = max(_WAITING_CHECK_S, (len(self._waiting) + len(self._counted)) * _CHECK_S_PER_WAITING)
-        self._interval_s = waiting_s if self._waiting else _IDLE_CHECK_S
+        self._interval_s = waiting_s if self._needs_exact_ages() else _IDLE_CHECK_S
         self._timer = self._loop.call_later(self._interval_s, self._check)
 
     def _check(self) -> None:

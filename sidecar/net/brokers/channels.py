@@ -160,7 +160,8 @@ class Channels:
             if (known := find()) is not None:
                 self._driver.routed_response_goes_on(known, channel)
 
-        is_admitted = self._driver.responses.budget.admits(channel, Claim(size, is_over, may_wait, read_on))
+        claim = Claim(size, is_over, may_wait, read_on, has_deadline=True)
+        is_admitted = self._driver.responses.budget.admits(channel, claim)
         if not is_admitted:
             channel.pause_reading()
         if (congested := find()) is not None:
@@ -170,8 +171,13 @@ class Channels:
             self._driver.handle(ChannelCongested(congested))
 
     def _response_continued(self, channel_id: int, size: int) -> None:
-        """Tells the core that a response is still arriving, however slowly the sidecar reads it."""
-        if (channel := self._channels.get(channel_id)) is None:
+        """Tells the core that a large response is still arriving, however slowly the sidecar reads it.
+
+        The data of an overdue response is not reported. Its broker or the network is slow, so the read's deadlines
+        have to pass as if the broker were silent.
+        """
+        channel = self._channels.get(channel_id)
+        if channel is None or not self._driver.responses.budget.is_on_time(channel.connection):
             return
         channel.unreported_bytes += size
         if channel.unreported_bytes >= _PROGRESS_BYTES_MIN and (known := self._find_in_core(channel_id)) is not None:

@@ -211,6 +211,25 @@ async def test_routed_listing_that_trickles_is_retried(network, monkeypatch):
         assert has_listing(client)
 
 
+@pytest.mark.parametrize(("behind", "limit_s"), [(ACKS_ONE, 0.7), (b"", 3.6)], ids=["producer", "admin client"])
+@in_simulated_time
+async def test_slow_link_does_not_extend_deadlines(network, monkeypatch, behind, limit_s):
+    async with listings(network, monkeypatch, is_routed=True) as at:
+        (client,) = await at.clients(1)
+        await client.ask(METADATA)
+        at.hangs_after = {1: 100}
+        await client.send(LISTING + behind)
+        await wait(0.01)
+        at.sidecar.cluster.commit()
+        (channel,) = [wire for wire in network.wires if b"lister" in wire.written]
+        # At this rate, the listing would take 4.5 s.
+        for _ in range(round(limit_s / 0.05)):
+            channel.comes(bytes(LISTING_BYTES // 90))
+            await wait(0.05)
+        assert has_listing(client)
+        assert len(client.responses) == 3 + bool(behind)
+
+
 @in_simulated_time
 async def test_late_check_keeps_an_idle_channel(network, monkeypatch):
     async with listings(network, monkeypatch, is_routed=True) as at:
