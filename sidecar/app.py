@@ -253,7 +253,8 @@ class App:
                 cluster = self.config.cluster.model_copy(update={"security": security})
                 self.config = self.config.model_copy(update={"cluster": cluster})
 
-        return OfferedSecrets(self._pool, use, on_change, spares)
+        is_lent = any(listener.identity == "sidecar" for listener in self.config.listeners)
+        return OfferedSecrets(self._pool, use, on_change, spares, is_lent=is_lent)
 
     async def run(self) -> None:
         """Runs until `stop`; waits indefinitely for an unreachable cluster.

@@ -228,14 +228,17 @@ class ThroughChild:
         if not self._connects_as_first(with_first_secret):
             self._check_security(with_first_secret)
         assert client.secret is not None, "`has_user_of` requires one"
-        # A lent login replaces the client's, so no broker would tell the client that its secret is wrong.
-        needs_proof = self._arguments.lends_identity and client.secret != lender.secret
+        lends_identity = self._arguments.lends_identity
         # Waiting for a new secret gives the guarantee to this client's first read too. A known secret is offered
         # all the same, because another process may have replaced it.
-        is_in_use = self._child.offer(client.secret, waits=needs_proof or client.secret != self._last_secret)
-        self._last_secret = client.secret
-        if needs_proof and not is_in_use:
+        is_in_use = self._child.offer(client.secret, waits=lends_identity or client.secret != self._last_secret)
+        if is_in_use is None:
+            # A sidecar that is being restarted cannot tell, but keeps its secret.
+            is_in_use = client.secret == self._last_secret
+        # A lent login replaces the client's, so no broker would tell the client that its secret is wrong.
+        if lends_identity and not is_in_use:
             raise rules.unproven_secret(client)
+        self._last_secret = client.secret
 
     def _connects_as_first(self, client: ClientOptions) -> bool:
         """Whether the checks of the first client hold for this client too."""

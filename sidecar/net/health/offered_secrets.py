@@ -1,14 +1,15 @@
 """Follows the rotation of a secret that the sidecar has borrowed from a client, without risking a login that works.
 
-Later clients of the same user offer their secrets. Each is tried on a connection of its own, at one broker:
+Later clients of the same user offer their secrets, which are kept as spares. A spare is tried only once the secret in
+use is rejected: where two secrets are valid, the offered one may be the next to be revoked, or may even stand for
+another principal. Each trial has a connection of its own, at one broker:
 
-    a secret is offered that was never in use      it is tried
+    a secret is offered                            the secret in use is tried, because no login may have met a rotation
     the secret in use is rejected                  the spare secrets are tried, the newest first
-    the broker accepts a secret                    new logins use it; open connections stay as they are
-    the broker rejects a secret                    it stays as a spare, and is not tried again for `PAUSE_S`
+    the broker accepts a spare                     new logins use it; open connections stay as they are
+    the broker rejects a spare                     it is not tried again for `PAUSE_S`
     no broker responds                             it is tried again soon
 
-A former secret is not tried while the present one works: a late broker may accept the former one for a while.
 Knows nothing of how offers arrive.
 """
 
@@ -17,8 +18,7 @@ import contextlib
 import logging
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final, final
 
 from tidegate.config.faults import ConfigError
@@ -40,18 +40,6 @@ _WAITING_MAX: Final = 100
 _POLL_S: Final = 0.01
 
 
-@dataclass(slots=True)
-class _Spare:
-    """A secret that is not in use.
-
-    Attributes:
-        is_due: it is tried even while the secret in use works.
-    """
-
-    is_due: bool = False
-    paused_until_s: float = -math.inf
-
-
 @final
 class OfferedSecrets:
     """The secret in use and the spare ones: passwords, or secrets at a token endpoint.
@@ -60,6 +48,8 @@ class OfferedSecrets:
         use: makes a login the sidecar's own.
         on_change: gets the secret in use, and the spare ones from the oldest to the newest.
         spares: as a predecessor has passed them to `on_change`.
+        is_lent: clients act with this login. A secret is then tried only when it is offered, and never later, because
+            the client of a secret that is not in use has been refused.
     """
 
     def __init__(
@@ -68,28 +58,33 @@ class OfferedSecrets:
         use: Callable[[Access], Awaitable[None]],
         on_change: Callable[[str, Sequence[str]], None],
         spares: Sequence[str] = (),
+        *,
+        is_lent: bool,
     ) -> None:
         self._pool = pool
         self._access = pool.connector.access
         self._use = use
         self._on_change = on_change
         self._in_use = self._access.inline_secret
-        self._spares = {secret: _Spare() for secret in spares}
+        self._is_lent = is_lent
+        # Each spare secret has the end of its pause.
+        self._spares = dict.fromkeys(spares, -math.inf)
+        self._unreviewed: set[str] = set()
         self._former: deque[str] = deque(maxlen=_FORMER_MAX)
         self._waiting: list[tuple[str, Callable[[bool], None]]] = []
         self._offered = asyncio.Event()
 
     def offer(self, secret: str, on_result: Callable[[bool], None] | None = None) -> None:
-        """Takes a client's secret; `on_result` learns whether the secret is in use after the next review."""
-        if secret != self._in_use:
-            spare = self._spares.pop(secret, None) or _Spare()
-            spare.is_due = secret not in self._former
-            self._keep(secret, spare)
+        """Takes a client's secret; `on_result` learns whether the secret is in use, at once or after a review."""
+        is_spare = secret != self._in_use
+        if is_spare:
+            self._keep(secret)
+            self._unreviewed = {secret, *self._unreviewed.intersection(self._spares)}
             self._on_change(self._in_use, list(self._spares))
-        if on_result is not None and len(self._waiting) < _WAITING_MAX:
+        if on_result is not None and is_spare and len(self._waiting) < _WAITING_MAX:
             self._waiting.append((secret, on_result))
         elif on_result is not None:
-            on_result(secret == self._in_use)
+            on_result(not is_spare)
         self._offered.set()
 
     async def run(self) -> None:
@@ -101,30 +96,48 @@ class OfferedSecrets:
             self._offered.clear()
             waiting = self._waiting
             self._waiting = []
-            await self._review()
+            offered = self._unreviewed
+            self._unreviewed = set()
+            await self._review(offered)
             for secret, on_result in waiting:
                 on_result(secret == self._in_use)
 
-    def _keep(self, secret: str, spare: _Spare) -> None:
-        self._spares[secret] = spare
+    def _keep(self, secret: str) -> None:
+        """Makes a secret the newest spare."""
+        self._spares[secret] = self._spares.pop(secret, -math.inf)
         if len(self._spares) > SPARES_MAX:
             del self._spares[next(iter(self._spares))]
 
-    async def _review(self) -> None:
+    async def _review(self, offered: Collection[str]) -> None:
         now_s = asyncio.get_running_loop().time
-        for secret, spare in reversed(list(self._spares.items())):
-            if now_s() < spare.paused_until_s or not (spare.is_due or self._is_rejected):
-                continue
+        usable = [
+            secret
+            for secret, paused_until_s in reversed(self._spares.items())
+            if paused_until_s <= now_s() and (secret in offered or not self._is_lent)
+        ]
+        if not usable or not (self._is_rejected or (offered and await self._is_rejected_in_trial())):
+            return
+        for secret in usable:
             try:
                 accepted = await self._try(secret)
             except (NotLoggedIn, ConfigError) as error:
-                log.warning("the secret of a later client is rejected, so the sidecar keeps its own: %s", error)
-                spare.is_due = False
-                spare.paused_until_s = now_s() + PAUSE_S
+                log.warning("a login with a later client's secret fails too, so the sidecar keeps its own: %s", error)
+                if secret in self._spares:
+                    self._spares[secret] = now_s() + PAUSE_S
                 continue
             if accepted is not None:
                 await self._adopt(secret, accepted)
             return
+
+    async def _is_rejected_in_trial(self) -> bool:
+        """Returns whether a broker rejects the secret in use now."""
+        try:
+            accepted = await self._try(self._in_use)
+        except NotLoggedIn:
+            return True
+        if accepted is not None:
+            accepted.close()
+        return False
 
     @property
     def _is_rejected(self) -> bool:
@@ -170,7 +183,7 @@ class OfferedSecrets:
             self._spares = {each: self._spares[each] for each in offered[offered.index(secret) + 1 :]}
         if secret in self._former:
             # The broker may only be late, and then the replaced secret will be needed again.
-            self._keep(replaced, _Spare())
+            self._keep(replaced)
         self._former.append(replaced)
         self._on_change(secret, list(self._spares))
         await self._reconnect()

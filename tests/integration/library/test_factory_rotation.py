@@ -7,7 +7,13 @@ import sys
 import psutil
 import pytest
 from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+from confluent_kafka.admin import (
+    AdminClient,
+    NewTopic,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
 
 from tests.support.factory_clients import sidecars, topics
 from tests.support.factory_options import copy_of, security
@@ -16,6 +22,7 @@ from tests.support.recipes import ROOT, blocks
 from tests.support.service_cluster import has_guarantee, kill_sidecar, until
 from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContextStore, Factory
+from tidegate.backend.net.listener import sasl_server
 
 pytestmark = [pytest.mark.slow, *KAFKA_PYTHON]
 
@@ -48,6 +55,21 @@ def cluster(service_cluster):
 @pytest.fixture
 def store():
     return ConsistencyContextStore()
+
+
+@pytest.fixture
+def also_valid(cluster, monkeypatch):
+    """Further passwords that the brokers accept under any name, each with the user whom it stands for."""
+    users = {}
+    evaluate = sasl_server._PlainSaslServer.evaluate
+
+    def evaluate_as_user(server, token):
+        if user := users.get(token.rpartition(b"\0")[2].decode()):
+            token = f"\0{user}\0{cluster.passwords[user]}".encode()
+        return evaluate(server, token)
+
+    monkeypatch.setattr(sasl_server._PlainSaslServer, "evaluate", evaluate_as_user)
+    return users
 
 
 def client_connections(factory):
@@ -113,23 +135,44 @@ def test_scram_password_from_another_library(cluster, store):
         assert cluster.shows_own_topic(factory.admin(cluster.config(password=NEW) | scram))
 
 
-def test_wrong_password_harms_nothing(cluster, store, capfd):
+def test_wrong_password_harms_nothing(cluster, store):
     with Factory(store) as factory:
         admin = factory.admin(cluster.config())
         assert cluster.shows_own_topic(admin)
         for options in (cluster.config(password="wrong-secret"), cluster.config("bob")):
             for _ in range(3):
                 copy_of(factory, options)
-        log = []
-        until(lambda: log.append(capfd.readouterr().err) or "the sidecar keeps its own" in "".join(log))
-        assert "".join(log).count("the sidecar keeps its own") == 1
-        assert "-secret" not in "".join(log)
         assert cluster.passwords.logins["bob"] == 0
         cluster.restart_brokers()
         assert cluster.shows_own_topic(admin)
         kill_sidecar()
         until(lambda: has_guarantee(store))
         assert cluster.shows_own_topic(admin)
+
+
+def test_rejected_offer_is_logged_once(cluster, store, capfd):
+    with Factory(store) as factory:
+        copy_of(factory, cluster.config())
+        cluster.passwords["alice"] = NEW
+        for _ in range(3):
+            copy_of(factory, cluster.config(password="wrong-secret"))
+        assert cluster.shows_own_topic(factory.admin(cluster.config(password=NEW)))
+    log = capfd.readouterr().err
+    assert log.count("the sidecar keeps its own") == 1
+    assert "-secret" not in log
+
+
+@pytest.mark.parametrize("revoked", ["first", "later"])
+def test_two_valid_passwords(cluster, store, also_valid, revoked):
+    also_valid.update(first="alice", later="alice")
+    with Factory(store) as factory:
+        for password in ("first", "later"):
+            copy_of(factory, cluster.config(password=password))
+        del also_valid[revoked]
+        cluster.restart_brokers()
+        admin = factory.admin(cluster.config("root"))
+        until(lambda: cluster.shows_own_topic(admin))
+        assert has_guarantee(store)
 
 
 def test_password_from_an_outage_survives_a_restart(cluster, store):
@@ -193,6 +236,27 @@ def test_lent_login_is_rotated(cluster, store):
         until(lambda: psutil.Process(*sidecars()).net_connections())
         assert cluster.shows_own_topic(factory.admin(cluster.config(password=NEW)))
         assert cluster.shows_own_topic(running)
+
+
+def test_lent_login_keeps_its_principal(cluster, store, also_valid):
+    """At some services all clients have one user name, and the password selects the principal."""
+    also_valid.update(weak="bob", strong="root")
+    strong = AdminClient(cluster.config("token", "strong"))
+    strong.create_topics([NewTopic("payroll", 1)])["payroll"].result(PATIENCE_S)
+    with Factory(store, identity="sidecar") as factory:
+        running = factory.admin(cluster.config("token", "weak"))
+        with pytest.raises(ValueError, match="differs from the sidecar's login"):
+            factory.admin(cluster.config("token", "strong"))
+        assert not factory.admin(cluster.config("token", "weak")).list_topics(timeout=PATIENCE_S).topics
+        del also_valid["weak"]
+        cluster.restart_brokers()
+        with pytest.raises(KafkaException):
+            running.list_topics(timeout=3)
+        also_valid["renewed"] = "bob"
+        assert not factory.admin(cluster.config("token", "renewed")).list_topics(timeout=PATIENCE_S).topics
+        with pytest.raises(ValueError, match="differs from the sidecar's login"):
+            factory.admin(cluster.config("token", "weak"))
+    assert "payroll" in strong.list_topics(timeout=PATIENCE_S).topics
 
 
 @pytest.mark.parametrize("argument", ["security", "command_config"])

@@ -153,8 +153,9 @@ def check_login(client: ClientOptions, sidecar: Fingerprints) -> None:
 def unproven_secret(client: ClientOptions) -> ValueError:
     """Return the error for a client whose secret would have to replace that of a lent login."""
     return ValueError(
-        f"{client.name_of(client.secret_property)} differs from the sidecar's login, and no broker has accepted it: "
-        'with identity="sidecar", all clients act with that login; correct it, try again, or leave the login out'
+        f"{client.name_of(client.secret_property)} differs from the sidecar's login, which changes only once a broker "
+        'rejects its secret and accepts the new one: with identity="sidecar", all clients act with that login; '
+        "leave the login out, use another factory, or try again after the former secret is revoked"
     )
 
 
