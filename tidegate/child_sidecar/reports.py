@@ -1,12 +1,16 @@
 """Reads what the process of a child sidecar reports; `process` describes the reports."""
 
 import json
+import math
 import os
 import selectors
 import threading
 from typing import IO, Any, Final, final
 
+from tidegate.runtime.unpatched import threads_are_greenlets, time
+
 _READ_BYTES: Final = 65_536
+_POLL_S: Final = 0.05
 
 
 @final
@@ -24,10 +28,8 @@ class Reports:
     def next(self, timeout_s: float | None = None) -> dict[str, Any] | None:
         """Returns the next report; None if the process has ended, or has been silent for this long."""
         while b"\n" not in self._unread:
-            with selectors.DefaultSelector() as selector:
-                selector.register(self._stdout.fileno(), selectors.EVENT_READ)
-                if not selector.select(timeout_s):
-                    return None
+            if not self._wait_for_input(timeout_s):
+                return None
             if os.getpid() != self._pid:
                 # Under gevent, a fork copies this greenlet. The copy must leave the reports to the parent.
                 threading.Event().wait()
@@ -42,6 +44,19 @@ class Reports:
             report = None
         # A library in the process may print too.
         return report if isinstance(report, dict) else self.next(timeout_s)
+
+    def _wait_for_input(self, timeout_s: float | None) -> bool:
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._stdout.fileno(), selectors.EVENT_READ)
+            if not threads_are_greenlets():
+                return bool(selector.select(timeout_s))
+            # A program may have patched its threads but not `selectors`, whose wait would then stop all greenlets.
+            deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
+            while not selector.select(0):
+                if time.monotonic() >= deadline_s:
+                    return False
+                threading.Event().wait(_POLL_S)
+            return True
 
     def close(self) -> None:
         """Closes the pipe."""

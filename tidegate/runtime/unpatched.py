@@ -14,7 +14,7 @@ from random import SystemRandom
 from types import BuiltinFunctionType, ModuleType
 from typing import TYPE_CHECKING, Final
 
-__all__ = ["random", "start_thread", "thread", "time"]
+__all__ = ["random", "start_thread", "thread", "threads_are_greenlets", "time"]
 
 random: Final = SystemRandom()
 """For jitter: a draw from the module `random` would change the numbers of a program that has seeded it."""
@@ -34,6 +34,11 @@ else:
     time = _new_instance("time")
 
 
+def threads_are_greenlets() -> bool:
+    """Returns whether gevent or eventlet has patched `threading`, so that a blocking call stops all its threads."""
+    return not isinstance(shared_thread.start_new_thread, BuiltinFunctionType)
+
+
 def start_thread(name: str, run: Callable[[], object]) -> Callable[[], None]:
     """Starts a daemon thread of the operating system, also where `threading` would start a greenlet.
 
@@ -43,7 +48,7 @@ def start_thread(name: str, run: Callable[[], object]) -> Callable[[], None]:
     Raises:
         RuntimeError: no thread can be started, such as in the `atexit` functions of Python 3.12.
     """
-    if isinstance(shared_thread.start_new_thread, BuiltinFunctionType):
+    if not threads_are_greenlets():
         # Debuggers and thread dumps only know the threads of `threading`.
         started = threading.Thread(target=run, name=name, daemon=True)
         started.start()
