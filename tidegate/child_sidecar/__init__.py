@@ -89,6 +89,7 @@ class ChildSidecar:
         cluster = {"bootstrap": bootstrap, "security": login, "command_config": file, "address_map": address_map}
         sections = {"listeners": [{"identity": identity}], "consistency": dict(consistency or {})}
         self._directory = _working_directory()
+        self._directory_id = _working_directory_id()
         # The child finds the packages that this process has found, wherever they are; but the standard library first,
         # which a module of the program may hide, such as its own numbers.py.
         self._python_path = os.pathsep.join(map(os.path.abspath, [os.path.dirname(os.__file__), *sys.path]))
@@ -281,8 +282,8 @@ class ChildSidecar:
         That includes the paths within `command_config`, and a `token_command`. Only the process knows which values are
         paths: `ssl.ca.location=probe` is none.
         """
-        if self._directory == _working_directory():
-            # The program may have no permission to enter its own directory by name.
+        if self._directory_id == _working_directory_id():
+            # The directory may have been renamed, or the program may have no permission to enter it by name.
             return None
         # Absolute paths still work without the directory, and a relative path must not lead to another file.
         return self._directory if self._directory and os.access(self._directory, os.X_OK) else os.sep
@@ -300,3 +301,12 @@ def _working_directory() -> str | None:
         return os.getcwd()
     except OSError:
         return None
+
+
+def _working_directory_id() -> tuple[int, int] | None:
+    """Returns device and inode; None if the program may not look at its directory."""
+    try:
+        status = os.stat(os.curdir)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino

@@ -52,6 +52,16 @@ def test_restart_after_chdir(cluster, folder, monkeypatch, source):
     assert direct.list_topics(timeout=PATIENCE_S).brokers
 
 
+def test_restart_in_a_renamed_directory(cluster, folder):
+    store = ConsistencyContextStore()
+    with Factory(store) as factory:
+        admin = factory.admin(cluster.config() | {"ssl.ca.location": "ca.pem"})
+        folder.rename(folder.with_name("former"))
+        kill_sidecar()
+        until(lambda: has_guarantee(store))
+        assert cluster.shows_own_topic(admin)
+
+
 def test_restart_without_the_directory(cluster, folder, monkeypatch):
     store = ConsistencyContextStore()
     with Factory(store) as factory:
