@@ -82,8 +82,9 @@ class ConsistencyContextStore:
                 self._latest = self._later(latest)
 
     def tell(self, sidecar: Sidecar) -> None:
-        """Begin a sidecar's session with what is stored; raises as `store_latest`. Called by `Factory`."""
-        sidecar.context(merged=self._latest)
+        """Hand what is stored to a sidecar that is not included yet; raises as `store_latest`. Called by `Factory`."""
+        if (latest := self._latest) is not None:
+            sidecar.context(merged=latest)
 
     def add(self, sidecar: Sidecar) -> None:
         """Include the clients of a sidecar; raises as `store_latest`. Called by `Factory`."""

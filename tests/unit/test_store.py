@@ -4,6 +4,7 @@ import os
 import signal
 import threading
 from itertools import pairwise
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -80,6 +81,13 @@ def test_a_cluster_made_anew_is_noticed() -> None:
     sidecar.head = 3
     with pytest.raises(ValueError, match="never reached"):
         store.read()
+
+
+def test_empty_store_tells_nothing() -> None:
+    """The factory then gets as far as its first client, while the sidecar logs why it cannot reach the cluster."""
+    asked = []
+    ConsistencyContextStore().tell(SimpleNamespace(context=lambda merged: asked.append(merged)))
+    assert asked == []
 
 
 class SlowSidecar:

@@ -72,8 +72,11 @@ def handle_report(
     if why := report.get("why_no_head"):
         warn_of_no_head(why, is_borrowed=is_borrowed)
     if report.get("is_ready"):
+        admin = SidecarAdmin(child.admin)
         try:
-            store.tell(SidecarAdmin(child.admin))
+            # The session begins now, also if the store has nothing to tell.
+            admin.context()
+            store.tell(admin)
         except ValueError as error:
             _warn_of_store(error)
         except (TimeoutError, ConnectionError):
