@@ -56,10 +56,15 @@ class FirstClientTurns:
 
 def _cause(client: ClientOptions, error: Exception) -> object:
     """Returns the settings of a client on which such an error depends; None if any option may have caused it."""
-    route = (frozenset(client.brokers), client.uses_tls, client.tls)
+    route = (frozenset(client.brokers), client.uses_tls, client.uses_sasl, client.tls)
     if is_unreachable(error) or isinstance(error, TimeoutError):
         return route
     if isinstance(error, ConnectionError):
         return route, client.login
-    # A client of kafka-python waits for the brokers in its constructor.
-    return (route, client.login, client.dialect) if getattr(error, "retriable", False) is True else None
+    if getattr(error, "retriable", False) is not True:
+        return None
+    # A client of kafka-python waits for the brokers in its constructor, with its own timeouts and objects. The objects
+    # of a waiting thread were alive together with the failed thread's, so equal ids mean the same object.
+    timeouts = {name: repr(value) for name, value in client.given.items() if "timeout" in str(name)}
+    object_ids = [id(client.given.get(name)) for name in (*client.tls.local, *client.login.local)]
+    return route, client.login, client.dialect, timeouts, object_ids

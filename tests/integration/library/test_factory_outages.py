@@ -1,8 +1,11 @@
 """A factory whose sidecar starts while the brokers are down, or reject it."""
 
+import os
 import socket
+import ssl
 import sys
 import threading
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 import psutil
@@ -212,6 +215,26 @@ def test_threads_share_a_failure_of_kafka_python(starts):
         errors = together(lambda each: factory.producer(each, library="kafka-python"), [options] * 3)
     assert [type(error) for error in errors] == [direct.type] * 3
     assert len(starts) == 1
+
+
+def test_thread_with_a_login_gets_its_own_attempt(cluster):
+    without_login = {name: value for name, value in cluster.config().items() if not name.startswith("sasl.")}
+    with Factory(ConsistencyContextStore()) as factory, ThreadPoolExecutor(1) as threads:
+        wrong = threads.submit(factory.admin, without_login | {"security.protocol": "SSL"})
+        until(lambda: sidecars() or wrong.done())
+        assert factory.admin(cluster.config()).list_topics(timeout=PATIENCE_S).brokers
+        assert isinstance(wrong.exception(), TimeoutError)
+
+
+@pytest.mark.parametrize("option", ["ssl_context", "bootstrap_timeout_ms"])
+def test_other_options_of_kafka_python_get_their_own_attempt(option):
+    values = {"ssl_context": [ssl.create_default_context() for _ in range(2)], "bootstrap_timeout_ms": [500, 600]}
+    shared = {"bootstrap_servers": NOBODY, "security_protocol": "SSL", "bootstrap_timeout_ms": 500}
+    options = [shared | {option: value} for value in values[option]]
+    with Factory(ConsistencyContextStore.empty()) as factory:
+        errors = together(lambda each: factory.producer(each, library="kafka-python"), options)
+    raised_in = [traceback.extract_tb(error.__traceback__)[-1].filename for error in errors]
+    assert [f"{os.sep}kafka{os.sep}" in file for file in raised_in] == [True, True]
 
 
 def test_thread_with_the_right_password_gets_its_own_attempt(cluster):
