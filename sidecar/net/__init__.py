@@ -11,7 +11,7 @@ gated read to `clients`, which reports the read to the `driver`. The core answer
     sockets                  tcp, tls, closing
     delaying retries         backoff
     sharing the event loop   piecewise_tasks, iteration_limit
-    bounding memory          response_budget
+    bounding memory          response_budget, read_ahead
     logins                   credentials
     for operators            admin (reports, metrics and the log), health, health_watcher, audit
 """

@@ -25,6 +25,7 @@ from tests.unit.sidecar.net.simulated_sidecar import (
     with_logins,
 )
 from tidegate.codec.api_keys import ApiKey
+from tidegate.sidecar.net import read_ahead
 
 REQUESTS = 100
 FEW_IN_FLIGHT = {"in_flight_per_connection": 10}
@@ -115,6 +116,23 @@ async def test_close_behind_large_backlog_is_noticed(network):
         assert elapsed_s() < 0.5
         await wait(0.1)
         assert taken
+
+
+@in_simulated_time
+async def test_reading_ahead_is_bounded_over_all_clients(network, monkeypatch):
+    monkeypatch.setattr(read_ahead, "BYTES_MAX", 2_000_000)
+    topic = {"name": "orders", "partition_data": [{"records": bytes(40_000)}]}
+    large = request(ApiKey.PRODUCE, 9, 7, {"acks": 1, "topic_data": [topic]})
+    async with late_leader(network) as (sidecar, first):
+        producers = [first, *[await sidecar.connect(2) for _ in range(7)]]
+        for producer in producers:
+            await producer.send(large * REQUESTS)
+        await wait(1)
+        # Each connection also has what its first read from the socket has brought.
+        assert 2_000_000 < sidecar.counters.client_bytes_in < 2_000_000 + len(producers) * 300_000
+        sidecar.catch_up()
+        await wait(2)
+        assert sidecar.counters.client_bytes_in > len(producers) * len(large) * REQUESTS
 
 
 @in_simulated_time
