@@ -28,13 +28,15 @@ class SecretChannel:
     """
 
     def __init__(self) -> None:
-        self._sending, receiving = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
-        with receiving:
+        sending, receiving = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
+        with sending, receiving:
             # The defaults of macOS allow a datagram of only 2 KiB.
-            self._sending.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2 * SECRET_BYTES_MAX)
+            sending.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2 * SECRET_BYTES_MAX)
             receiving.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2 * SECRET_BYTES_MAX)
-            # If the program has closed its standard input, the child's own would replace that descriptor.
+            # Neither end may keep the number of a standard stream that the program has closed. The child's own stream
+            # would replace its end, and the program's log lines would be offered as secrets.
             self.childs_end = fcntl.fcntl(receiving, fcntl.F_DUPFD_CLOEXEC, _FIRST_FREE_DESCRIPTOR)
+            self._sending = socket.socket(fileno=fcntl.fcntl(sending, fcntl.F_DUPFD_CLOEXEC, _FIRST_FREE_DESCRIPTOR))
         self._sending.setblocking(False)
         self._identity = os.fstat(self._sending.fileno())
 
