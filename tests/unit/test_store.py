@@ -86,7 +86,7 @@ def test_a_cluster_made_anew_is_noticed() -> None:
 def test_empty_store_tells_nothing() -> None:
     """The factory then gets as far as its first client, while the sidecar logs why it cannot reach the cluster."""
     asked = []
-    ConsistencyContextStore().tell(SimpleNamespace(context=lambda merged: asked.append(merged)))
+    ConsistencyContextStore().tell(SimpleNamespace(context=lambda **arguments: asked.append(arguments)))
     assert asked == []
 
 

@@ -7,6 +7,7 @@ another principal. Each trial has a connection of its own, at one broker:
     a secret is offered                            the secret in use is tried, because no login may have met a rotation
     the secret in use is rejected                  the spare secrets are tried, the newest first
     the broker accepts a spare                     new logins use it; open connections stay as they are
+    a secret is replaced                           it becomes a spare after `PAUSE_S`, for a rotation that is undone
     the broker rejects a spare                     it is not tried again for `PAUSE_S`
     no broker responds                             it is tried again soon
 
@@ -17,7 +18,6 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final, final
 
@@ -35,7 +35,6 @@ REVIEW_INTERVAL_S: Final = 0.5
 """While there are spare secrets, how often the sidecar checks whether it needs one."""
 RECONNECT_S: Final = 2.0
 """How long the result of an offer waits for the probes to log in with the new secret."""
-_FORMER_MAX: Final = 16
 _WAITING_MAX: Final = 100
 _POLL_S: Final = 0.01
 
@@ -70,7 +69,7 @@ class OfferedSecrets:
         # Each spare secret has the end of its pause.
         self._spares = dict.fromkeys(spares, -math.inf)
         self._unreviewed: set[str] = set()
-        self._former: deque[str] = deque(maxlen=_FORMER_MAX)
+        self._replaced: str | None = None
         self._waiting: list[tuple[str, Callable[[bool], None]]] = []
         self._offered = asyncio.Event()
 
@@ -80,7 +79,6 @@ class OfferedSecrets:
         if is_spare:
             self._keep(secret)
             self._unreviewed = {secret, *self._unreviewed.intersection(self._spares)}
-            self._on_change(self._in_use, list(self._spares))
         if on_result is not None and is_spare and len(self._waiting) < _WAITING_MAX:
             self._waiting.append((secret, on_result))
         elif on_result is not None:
@@ -103,10 +101,17 @@ class OfferedSecrets:
                 on_result(secret == self._in_use)
 
     def _keep(self, secret: str) -> None:
-        """Makes a secret the newest spare."""
-        self._spares[secret] = self._spares.pop(secret, -math.inf)
-        if len(self._spares) > SPARES_MAX:
-            del self._spares[next(iter(self._spares))]
+        """Makes a client's secret the newest spare."""
+        is_new = secret not in self._spares
+        paused_until_s = self._spares.pop(secret, -math.inf)
+        if secret == self._replaced:
+            self._replaced = None
+            paused_until_s = -math.inf
+        self._spares[secret] = paused_until_s
+        self._spares = dict(list(self._spares.items())[-SPARES_MAX:])
+        # A program that reads no reports for a while must not get one for each of its clients.
+        if is_new:
+            self._on_change(self._in_use, list(self._spares))
 
     async def _review(self, offered: Collection[str]) -> None:
         now_s = asyncio.get_running_loop().time
@@ -176,15 +181,13 @@ class OfferedSecrets:
 
     async def _adopt(self, secret: str, access: Access) -> None:
         await self._use(access)
-        replaced = self._in_use
-        self._in_use = secret
         if secret in self._spares:
             offered = list(self._spares)
             self._spares = {each: self._spares[each] for each in offered[offered.index(secret) + 1 :]}
-        if secret in self._former:
-            # The broker may only be late, and then the replaced secret will be needed again.
-            self._keep(replaced)
-        self._former.append(replaced)
+        # Without the pause, a late broker that still accepts the replaced secret would bring that secret back at once.
+        self._spares = {self._in_use: asyncio.get_running_loop().time() + PAUSE_S, **self._spares}
+        self._replaced = self._in_use
+        self._in_use = secret
         self._on_change(secret, list(self._spares))
         await self._reconnect()
 

@@ -3,12 +3,14 @@
 import os
 import subprocess
 import sys
+import threading
 
 import psutil
 import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import (
     AdminClient,
+    ConfigResource,
     NewTopic,
     ScramCredentialInfo,
     ScramMechanism,
@@ -23,6 +25,7 @@ from tests.support.service_cluster import has_guarantee, kill_sidecar, until
 from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContextStore, Factory
 from tidegate.backend.net.listener import sasl_server
+from tidegate.child_sidecar import ChildSidecar
 
 pytestmark = [pytest.mark.slow, *KAFKA_PYTHON]
 
@@ -104,6 +107,10 @@ def test_guarantee_outlives_a_rotation(cluster, store, sessions_end, capfd, capl
 def test_running_clients_keep_their_connections(cluster, store):
     with Factory(store) as factory:
         running = factory.admin(cluster.config())
+        # With its former password, the client can open no further connection, and any broker may be named controller.
+        for node_id in running.list_topics(timeout=PATIENCE_S).brokers:
+            broker = ConfigResource("broker", str(node_id))
+            running.describe_configs([broker])[broker].result(PATIENCE_S)
         assert cluster.shows_own_topic(running)
         before = client_connections(factory)
         cluster.passwords["alice"] = NEW
@@ -195,6 +202,34 @@ def test_rotation_is_rolled_back(cluster, store):
             admin = factory.admin(cluster.config(password=password))
         cluster.restart_brokers()
         until(lambda: cluster.shows_own_topic(admin))
+
+
+def test_rollback_needs_no_new_client(cluster, store):
+    with Factory(store) as factory:
+        running = factory.admin(cluster.config())
+        assert cluster.shows_own_topic(running)
+        cluster.passwords["alice"] = NEW
+        copy_of(factory, cluster.config(password=NEW))
+        cluster.passwords["alice"] = "alice-secret"
+        kill_sidecar()
+        until(lambda: has_guarantee(store))
+        assert cluster.shows_own_topic(running)
+
+
+def test_unread_reports_do_not_stop_the_sidecar(cluster):
+    """Under gevent, nothing reads the reports while a program makes only blocking calls."""
+    released = threading.Event()
+    child = ChildSidecar(
+        cluster.bootstrap,
+        security(cluster.authority.ca_file, "alice"),
+        takes_secrets=True,
+        on_report=lambda *_: released.wait(),
+    )
+    try:
+        assert [child.offer("x" * 10_000, waits=True) for _ in range(20)] == [False] * 20
+    finally:
+        released.set()
+        child.close()
 
 
 def test_reload_keeps_the_new_password(cluster, store):
