@@ -1,4 +1,4 @@
-"""What transports do not offer of a TCP socket: keepalive, a reset, and noticing a close without reading."""
+"""What transports do not offer of a TCP socket: keepalive, a reset, the age of input, and noticing a close."""
 
 import asyncio
 import errno
@@ -6,12 +6,15 @@ import select
 import socket
 import struct
 import sys
+from contextlib import suppress
 from typing import Final
 
 _KEEPALIVE_IDLE_S: Final = 60
 _KEEPALIVE_INTERVAL_S: Final = 20
 _KEEPALIVE_PROBES: Final = 3
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
+_LAST_DATA_RECEIVED: Final = struct.Struct("52xI")
+"""`tcpi_last_data_recv` in Linux's `struct tcp_info`."""
 
 if sys.platform == "darwin":
     _TCP_KEEPIDLE: Final = socket.TCP_KEEPALIVE
@@ -41,6 +44,16 @@ def has_left(transport: asyncio.BaseTransport) -> bool:
     poll = select.poll()
     poll.register(connection.fileno(), _PEER_HAS_CLOSED)
     return bool(poll.poll(0))
+
+
+def input_age_ms(transport: asyncio.BaseTransport) -> int:
+    """How long ago the peer's latest data reached the kernel; 0 if that is unknown, as it is outside Linux."""
+    connection = transport.get_extra_info("socket")
+    if sys.platform == "linux" and connection is not None and connection.fileno() >= 0:
+        with suppress(OSError):
+            info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA_RECEIVED.size)
+            return int(_LAST_DATA_RECEIVED.unpack(info)[0])
+    return 0
 
 
 def reset(transport: asyncio.Transport) -> None:

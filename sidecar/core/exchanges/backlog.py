@@ -8,7 +8,7 @@ Two rules make up for the time that the sidecar has cost the producer:
 
 - **Credit.** After the departure, the backlog gets as long as the sidecar had held it, and at most `CREDIT_MS_MAX`.
   The credit ends once nothing is unanswered, because later requests have lost no time. Any client gets credit, such
-  as a consumer for its last commits.
+  as a consumer for its last commits. Requests that lay unread while the sidecar's process stood still count as held.
 - **A held Produce is released** when its client leaves, so that the records stay ahead of a successor's. The broker
   may then refuse them, as it would without the sidecar.
 
@@ -26,6 +26,8 @@ from tidegate.sidecar.core.exchanges.exchange import Exchange
 
 CREDIT_MS_MAX: Final = 3000.0
 """The default of `consistency.wait_timeout_ms`, which is the longest hold of a use."""
+UNREAD_MS_MIN: Final = 100.0
+"""Requests that lay unread for less than this earn no credit: a busy process is often that late, and so is a broker."""
 
 
 class Flow(NamedTuple):
@@ -94,6 +96,15 @@ class Backlog:
         """Starts to spend the credit, because the client has left."""
         self._advance(now_ms)
         self.has_departed = True
+
+    def note_unread(self, unanswered: Sequence[Exchange], arrived_ms: float) -> None:
+        """Gives credit if even the oldest request at the broker was forwarded long after the last one had arrived.
+
+        Args:
+            arrived_ms: when the client's last data reached a socket whose reading the sidecar had not paused.
+        """
+        if unanswered and (unread_ms := unanswered[0].sent_ms - arrived_ms) >= UNREAD_MS_MIN:
+            self._earned_ms = min(CREDIT_MS_MAX, max(self._earned_ms, unread_ms))
 
     def _advance(self, now_ms: float) -> None:
         elapsed_ms = max(0.0, now_ms - self._reviewed_ms)

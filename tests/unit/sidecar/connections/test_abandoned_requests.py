@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import math
 import socket
 import ssl
 
@@ -14,10 +15,17 @@ from tests.unit.sidecar.connections.delivery import produce, scene
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES, frame
+from tidegate.sidecar.core.exchanges import backlog
 
 pytestmark = pytest.mark.ci
 
 REQUESTS = 100
+
+
+@pytest.fixture(autouse=True)
+def _no_credit_for_pauses(monkeypatch):
+    """A pause of the machine would earn credit, and so change the counts. `test_stopped_process.py` has that case."""
+    monkeypatch.setattr(backlog, "UNREAD_MS_MIN", math.inf)
 
 
 def acknowledged(size):
