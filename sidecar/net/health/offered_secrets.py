@@ -126,7 +126,7 @@ class OfferedSecrets:
             try:
                 accepted = await self._try(secret)
             except (NotLoggedIn, ConfigError) as error:
-                log.warning("a login with a later client's secret fails too, so the sidecar keeps its own: %s", error)
+                log.warning("a login with a spare secret fails too, so the sidecar keeps its own: %s", error)
                 if secret in self._spares:
                     self._spares[secret] = now_s() + PAUSE_S
                 continue
