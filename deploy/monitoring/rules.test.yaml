@@ -156,6 +156,8 @@ tests:
       # Late for every change, of which there is one in five minutes.
       - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0x4 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4 9x4"}
       - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="3", le="0.1"}', values: "0x49"}
+      # Late for nine minutes, with an estimate that falls below half a second after five.
+      - {series: 'tidegate_broker_typical_delay_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="5"}', values: "0.6x4 0.4x3 0x40"}
       # Healthy: late for one change in ten; paused once, on an idle cluster; without any sample.
       - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "0+10x49"}
       - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="1", le="0.1"}', values: "0+9x49"}
@@ -164,6 +166,12 @@ tests:
       - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="4"}', values: "0x49"}
       - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="4", le="0.1"}', values: "0x49"}
     promql_expr_test:
+      - eval_time: 6m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - labels: 'ALERTS{alertname="TidegateBrokerLate", alertstate="firing", severity="warning", job="kafka-sidecar", node_id="5"}'
+            value: 1
+      - {eval_time: 9m, expr: 'ALERTS{alertstate="firing"}'}
       - {eval_time: 30m, expr: 'ALERTS{alertstate="firing"}'}
       - eval_time: 36m
         expr: ALERTS{alertstate="firing"}

@@ -167,10 +167,14 @@ groups:
         # A delay has to last for longer than a sidecar needs to notice its end. Together with `for`, that is four
         # minutes above half a second, and eleven minutes above 100 ms. If no sidecar knows the delay, because all have
         # too few samples or are 0.6.0 or older, it is twenty minutes by their histograms.
+        # An idle sidecar's estimate varies, and may fall below half a second again. So a firing alert lasts for as long
+        # as the delay is above 100 ms.
         expr: >-
           job_node:tidegate_broker_typical_delay:seconds > 0.5
           or count_over_time((job_node:tidegate_broker_typical_delay:seconds > 0.1)[8m:1m]) > 7
           and job_node:tidegate_broker_typical_delay:seconds > 0.1
+          or job_node:tidegate_broker_typical_delay:seconds > 0.1
+          and on (job, node_id) ALERTS{alertname="TidegateBrokerLate", alertstate="firing"}
           or min_over_time(job_node:tidegate_broker_late_changes:ratio15m[16m]) > 0.7
           and job_node:tidegate_broker_late_changes:ratio15m offset 16m
           unless last_over_time(job_node:tidegate_broker_typical_delay:seconds[30m])
