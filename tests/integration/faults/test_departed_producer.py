@@ -191,7 +191,7 @@ def test_fares_as_directly(slow_kafka, library, tls, name, record_property):
         logs = read_logs(kafka, {topic: {case.records} for topic in topics}, quiet_s=1)
 
     directly, with_sidecar = (outcome_of(logs[topic]) for topic in topics)
-    record_property("outcomes", (directly, with_sidecar))
+    record_property("outcomes", {"directly": directly._asdict(), "with_sidecar": with_sidecar._asdict()})
     assert released == case.is_late
     assert with_sidecar.behind_successor == directly.behind_successor == 0
     assert with_sidecar.duplicates <= directly.duplicates + (SPREAD if case.times_out else 0)
