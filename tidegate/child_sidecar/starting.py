@@ -95,7 +95,10 @@ async def why_no_head(app: App, running: asyncio.Task[None]) -> str | None:
         if running.done() or time.monotonic() > deadline_s:
             break
         await asyncio.wait((running,), timeout=READY_INTERVAL_S)
-    return no_head(cluster.head_tracker.refusals.values()) if cluster.lacks_head else None
+    refusals = cluster.head_tracker.refusals
+    # Brokers that have logged in since the first refusal may not have been asked yet, which `lacks_head` requires.
+    was_refused = cluster.support is ClusterSupport.POSITIONS and bool(refusals)
+    return no_head(refusals.values()) if was_refused or cluster.lacks_head else None
 
 
 async def serve_until(ended: asyncio.Future[Any], app: App, running: asyncio.Task[None], drain_ms: int) -> None:
