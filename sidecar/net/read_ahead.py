@@ -10,7 +10,7 @@ from typing import Final, final
 
 CONNECTION_BYTES_MAX: Final = 1_048_576
 BYTES_MAX: Final = 16 << 20
-"""Over all connections. One read from a socket can exceed either limit."""
+"""The limit for all connections together. The last read from a socket can go beyond this or the limit above."""
 
 
 @final

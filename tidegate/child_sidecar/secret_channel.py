@@ -34,7 +34,7 @@ class SecretChannel:
             sending.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2 * SECRET_BYTES_MAX)
             receiving.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2 * SECRET_BYTES_MAX)
             # Neither end may keep the number of a standard stream that the program has closed. The child's own stream
-            # would replace its end, and the program's log lines would be offered as secrets.
+            # would replace `childs_end`, and log lines written to `_sending` would be offered as secrets.
             self.childs_end = fcntl.fcntl(receiving, fcntl.F_DUPFD_CLOEXEC, _FIRST_FREE_DESCRIPTOR)
             self._sending = socket.socket(fileno=fcntl.fcntl(sending, fcntl.F_DUPFD_CLOEXEC, _FIRST_FREE_DESCRIPTOR))
         self._sending.setblocking(False)

@@ -233,7 +233,7 @@ class ThroughChild:
         # all the same, because another process may have replaced it.
         is_in_use = self._child.offer(client.secret, waits=lends_identity or client.secret != self._last_secret)
         if is_in_use is None:
-            # A sidecar that is being restarted cannot tell, but keeps its secret.
+            # The sidecar has not answered, as during a restart, so assume that it still uses the last known secret.
             is_in_use = client.secret == self._last_secret
         # A lent login replaces the client's, so no broker would tell the client that its secret is wrong.
         if lends_identity and not is_in_use:

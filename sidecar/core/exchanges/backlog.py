@@ -98,7 +98,7 @@ class Backlog:
         self.has_departed = True
 
     def note_unread(self, unanswered: Sequence[Exchange], arrived_ms: float) -> None:
-        """Gives credit if even the oldest request at the broker was forwarded long after the last one had arrived.
+        """Gives credit for the time that the unanswered requests lay unread in the client's socket.
 
         Args:
             arrived_ms: when the client's last data reached a socket whose reading the sidecar had not paused.

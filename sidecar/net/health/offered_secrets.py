@@ -66,7 +66,7 @@ class OfferedSecrets:
         self._on_change = on_change
         self._in_use = self._access.inline_secret
         self._is_lent = is_lent
-        # Each spare secret has the end of its pause.
+        # Maps each spare secret to the time before which that secret is not tried.
         self._spares = dict.fromkeys(spares, -math.inf)
         self._unreviewed: set[str] = set()
         self._replaced: str | None = None
@@ -109,7 +109,7 @@ class OfferedSecrets:
             paused_until_s = -math.inf
         self._spares[secret] = paused_until_s
         self._spares = dict(list(self._spares.items())[-SPARES_MAX:])
-        # A program that reads no reports for a while must not get one for each of its clients.
+        # Only new secrets are reported. A report for each offer would fill the pipe of a program that reads none.
         if is_new:
             self._on_change(self._in_use, list(self._spares))
 
