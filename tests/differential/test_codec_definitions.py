@@ -21,7 +21,7 @@ from tidegate.codec.registry import (
 from tidegate.codec.schema import Message
 from tidegate.codec.timeouts import ERROR_CODE
 from tidegate.codec.use_requests import BEGINNINGS
-from tidegate.sidecar.core.sessions.apis import TRAITS
+from tidegate.sidecar.core.sessions.apis import TRAITS, Kind, SessionEffect
 
 pytestmark = pytest.mark.kafka
 
@@ -100,6 +100,8 @@ public class Numbers {
                 + (error.exception() instanceof RetriableException));
         for (ApiKeys key : ApiKeys.values()) {
             System.out.println("key " + key.name() + " " + key.id);
+            if (key.forwardable)
+                System.out.println("forwardable " + key.id);
             ApiMessageType type = ApiMessageType.fromApiKey(key.id);
             for (short v = type.lowestSupportedVersion(); v <= type.highestSupportedVersion(true); v++)
                 System.out.println("header " + key.id + " " + v + " " + type.requestHeaderVersion(v) + " "
@@ -112,7 +114,7 @@ public class Numbers {
 
 @pytest.fixture(scope="module")
 def numbers(tmp_path_factory: pytest.TempPathFactory, kafka_jars: Locate) -> Callable[[str, str], list[list[str]]]:
-    """Header versions, error codes or API keys according to Kafka's classes, by version and kind."""
+    """Header versions, error codes, API keys or forwardable APIs according to Kafka's classes, by version and kind."""
     source = tmp_path_factory.mktemp("java") / "Numbers.java"
     source.write_text(JAVA_NUMBERS)
     said: dict[str, list[list[str]]] = {}
@@ -150,6 +152,17 @@ def test_api_keys_match_kafka(version: str, numbers: Callable[[str, str], list[l
     assert kafkas - ours == renamed
     if version == "4.4.0":
         assert ours == kafkas
+
+
+def test_forwardable_apis_are_writes(numbers: Callable[[str, str], list[list[str]]]) -> None:
+    """A broker forwards every metadata write to the controller, and only three other requests."""
+    forwardable = {int(key) for (key,) in numbers(VERSIONS[-1], "forwardable")}
+    # Two reads, and a request that only brokers send.
+    no_writes = {ApiKey.LIST_PARTITION_REASSIGNMENTS, ApiKey.DESCRIBE_QUORUM, ApiKey.ALLOCATE_PRODUCER_IDS}
+    effects = (SessionEffect.HEAD, SessionEffect.HEAD_EFFECTIVE)
+    writes = {key for key, traits in TRAITS.items() if traits.kind is Kind.WRITE and traits.session_effect in effects}
+    assert no_writes <= forwardable
+    assert writes == forwardable - no_writes, 'see CONTRIBUTING.md, "A write API"'
 
 
 def table_of(definition: Definition) -> Message | None:

@@ -1,6 +1,7 @@
 """The table of all APIs: which read, write or reveal metadata, and which must go to the client's own broker.
 
-An API that is newer than the table is `PLAIN`, and so counts as a change.
+An API that is newer than the table is `PLAIN`, and so counts as a change; the sidecar warns of it.
+Only gated reads are never stale. A `PLAIN` response may add to its session, but is itself as old as its source.
 The reasons: ARCHITECTURE.md, "Promises" and "Routing".
 """
 
@@ -127,7 +128,8 @@ TRAITS: Final[dict[int, Traits]] = {
     ApiKey.SYNC_GROUP: _REVEALS_HEAD,
     # Repeats it, but to monitors, which ask in bulk: each response would cost the controller a DescribeQuorum
     ApiKey.DESCRIBE_GROUPS: _REPEATABLE,
-    # The controller responds, which may be ahead of every broker
+    # A controller responds, which may be ahead of every broker. It may also be behind them: a deposed controller still
+    # lists its reassignments, and describes the quorum until it learns of its successor
     ApiKey.LIST_PARTITION_REASSIGNMENTS: _REVEALS_HEAD,
     ApiKey.DESCRIBE_QUORUM: _REVEALS_HEAD,
     # Reveal metadata only if a partition has a new leader, for which their responses are searched

@@ -5,5 +5,5 @@ Read `server` first. When a hold ends, the driver passes the core's action `Rele
 
     JSON routes    reports, token_page; the sentences of `/recent` come from `core.exchanges.recent_words`
     status page    page
-    log lines      request_log, log_throttle
+    log lines      request_log, log_throttle, unknown_apis
 """

@@ -1,14 +1,31 @@
 """How each API is treated."""
 
+import re
+
 import pytest
 
+from tests.support.recipes import ROOT, section
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.view import Broker, Channel
-from tidegate.sidecar.core.sessions.apis import GATED_READS, TRAITS, api_name, is_change, is_use
+from tidegate.sidecar.core.sessions.apis import GATED_READS, TRAITS, Kind, SessionEffect, api_name, is_change, is_use
 from tidegate.sidecar.core.sessions.bounds import Bound, satisfies
 
 OF_THE_AUTHORIZER = {ApiKey.DESCRIBE_ACLS, ApiKey.DESCRIBE_DELEGATION_TOKEN}
+
+
+def test_every_api_key_has_traits():
+    assert TRAITS.keys() == set(ApiKey)
+
+
+def test_reference_lists_the_ungated_responses_with_metadata():
+    ungated = {key: traits for key, traits in TRAITS.items() if traits.kind is Kind.PLAIN}
+    with_metadata = {key for key, traits in ungated.items() if traits.session_effect is not SessionEffect.NONE}
+    # Its feature levels add nothing to a session, so its traits do not show them.
+    with_metadata.add(ApiKey.API_VERSIONS)
+    entry = section(ROOT / "docs/reference/edge-cases.md", "Responses that are not gated")
+    first_column = " ".join(re.findall(r"^\| (.+?) \|", entry, re.MULTILINE)[1:])
+    assert set(re.findall(r"\w+", first_column)) == set(map(api_name, with_metadata))
 
 
 def test_a_broker_that_shows_a_write_without_acting_on_it_cannot_describe_acls_tokens_or_log_directories():

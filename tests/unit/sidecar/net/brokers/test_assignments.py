@@ -10,7 +10,6 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.registry import known_versions
 from tidegate.sidecar.core.messages.assignments import reveals_metadata
 from tidegate.sidecar.core.messages.disposition import plain_request
-from tidegate.sidecar.core.sessions.apis import TRAITS
 
 PARTITIONS = {"assignment": {"topic_partitions": [{"topic_id": b"t" * 16, "partitions": [0]}]}}
 TASKS = [{"subtopology_id": "0", "partitions": [0]}]
@@ -59,7 +58,3 @@ async def test_metadata_after_an_assignment_is_as_new_as_the_coordinator():
 @pytest.mark.parametrize("version", [1, 99])
 def test_a_heartbeat_that_cannot_be_read_counts(version):
     assert reveals_metadata(plain_request(ApiKey.CONSUMER_GROUP_HEARTBEAT, version), bytes(6))
-
-
-def test_every_api_key_has_traits():
-    assert TRAITS.keys() == set(ApiKey)
