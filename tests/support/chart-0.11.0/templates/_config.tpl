@@ -1,0 +1,124 @@
+{{- /* The sidecar's configuration, with an admin address that probes can reach; see also `tidegate.container`. */ -}}
+{{- define "tidegate.config" -}}
+{{- $config := deepCopy .Values.config }}
+{{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}
+{{- $cluster := $config.cluster | default dict }}
+{{- if eq (toString $cluster.bootstrap_servers) "auto" }}
+{{- $_ := set $cluster "bootstrap_servers" (list "kafka-bootstrap.kafka:9092") }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
+
+{{- /* Whether the brokers in the configuration are only the default, for a `command_config` that names none. */ -}}
+{{- define "tidegate.prefersFileBrokers" -}}
+{{- $cluster := .Values.config.cluster | default dict }}
+{{- if and $cluster.command_config (eq (toString $cluster.bootstrap_servers) "auto") }}true{{ end }}
+{{- end }}
+
+{{- /* A value as text, with the default in place of each `${NAME:-default}`: Helm cannot see the sidecar's variables. */ -}}
+{{- define "tidegate.withDefaults" -}}
+{{ regexReplaceAll `\$\{\w+:?-([^{}$]*)\}` (include "tidegate.name" .) "${1}" }}
+{{- end }}
+
+{{- /* Where the pod reaches the first listener. For a `${NAME}` without a default, Helm takes the default of the key. */ -}}
+{{- define "tidegate.bootstrap" -}}
+{{- $bind := (.Values.config.listeners | default list | first | default dict).bind | include "tidegate.withDefaults" }}
+{{- $host := regexReplaceAll ":[^:]*$" $bind "" | replace "[::]" "[::1]" }}
+{{- if or (has $host (list "" "0.0.0.0")) (contains "${" $host) }}{{ $host = "127.0.0.1" }}{{ end }}
+{{- $host }}{{ regexFind ":[0-9]+$" $bind | default ":19092" }}
+{{- end }}
+
+{{- /*
+The ConfigMap with the sidecar's address, for an application that has both `envFrom` and an `env` of its own. The address
+in `env` would override one from `envFrom`, into which Helm cannot see; as the first source, ours is only the default.
+*/ -}}
+{{- define "tidegate.envConfigMap" -}}
+{{- $application := .Values.application | default dict }}
+{{- $env := $application.env }}
+{{- /* `env: null` counts as the application's own, but `env: []` is the chart's default. */}}
+{{- $needed := and $application.envFrom (or $env (not (kindIs "slice" $env))) }}
+{{- range $env | default list | compact }}
+{{- if eq (toString .name) "KAFKA_BOOTSTRAP_SERVERS" }}{{ $needed = false }}{{ end }}
+{{- end }}
+{{- if $needed }}{{ .Release.Name }}-tidegate-env{{ end }}
+{{- end }}
+
+{{- /* The application's container. The sidecar's address comes first, so that other variables can refer to it. */ -}}
+{{- define "tidegate.application" -}}
+{{- $container := deepCopy .Values.application }}
+{{- include "tidegate.makeText" (list $container "name" "image") }}
+{{- $container = merge $container (dict "name" "application") }}
+{{- $added := list (dict "name" "KAFKA_BOOTSTRAP_SERVERS" "value" (include "tidegate.bootstrap" .)) }}
+{{- /* `--set application.env[1].name=...` leaves the first entry empty. */}}
+{{- $own := $container.env | default list | compact }}
+{{- range $own }}
+{{- if eq (toString .name) "KAFKA_BOOTSTRAP_SERVERS" }}{{ $added = list }}{{ end }}
+{{- end }}
+{{- with include "tidegate.envConfigMap" . }}
+{{- $added = list }}
+{{- $_ := set $container "envFrom" (prepend $container.envFrom (dict "configMapRef" (dict "name" .))) }}
+{{- end }}
+{{- range $own }}{{ include "tidegate.makeText" (list . "name" "value") }}{{ end }}
+{{- set $container "env" (concat $added $own) | toYaml }}
+{{- end }}
+
+{{- define "tidegate.adminPort" -}}
+{{ (include "tidegate.config" . | fromYaml).admin.bind | include "tidegate.withDefaults" | splitList ":" | last }}
+{{- end }}
+
+{{- /* Takes a path, the value there, and the pattern of reloadable paths; gives a line for each other key below it. */ -}}
+{{- define "tidegate.restartKeys" -}}
+{{- $path := index . 0 }}
+{{- $value := index . 1 }}
+{{- $reloadable := index . 2 }}
+{{- if or (kindIs "map" $value) (eq $path ".listeners") }}
+{{- /* One more listener needs a restart, even if all its keys are reloadable. */}}
+{{- if and (kindIs "slice" $value) (gt (len $value) 1) }}{{ printf "%s: %d\n" $path (len $value) }}{{ end }}
+{{- range $key, $below := $value }}
+{{- include "tidegate.restartKeys" (list (printf "%s.%v" $path $key) $below $reloadable) }}
+{{- end }}
+{{- else if not (or (kindIs "invalid" $value) (regexMatch $reloadable $path)) }}
+{{- printf "%s: %s\n" $path (toJson $value) }}
+{{- end }}
+{{- end }}
+
+{{- /* A mapping with its values as text, which Kubernetes requires of labels and annotations, and `--set` does not give. */ -}}
+{{- define "tidegate.texts" -}}
+{{- $texts := dict }}
+{{- if kindIs "map" . }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $texts $key (ternary $value (toJson $value) (kindIs "string" $value)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toYaml $texts }}
+{{- end }}
+
+{{- /* A name as text; nothing if it is unset or `false`. Helm reads 1234 as a number, both in a file and after `--set`. */ -}}
+{{- define "tidegate.name" -}}
+{{- if kindIs "string" . }}{{ . }}{{ else if or . (kindIs "int64" .) (kindIs "float64" .) }}{{ toJson . }}{{ end }}
+{{- end }}
+
+{{- /* Takes a mapping and some of its keys, and turns the numbers and booleans there into text, in place. */ -}}
+{{- define "tidegate.makeText" -}}
+{{- $mapping := first . }}
+{{- if kindIs "map" $mapping }}
+{{- range $key := rest . }}
+{{- $value := get $mapping $key }}
+{{- if has (kindOf $value) (list "int64" "float64" "bool") }}{{ $_ := set $mapping $key (toJson $value) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* An entry of `secrets`, as JSON. */ -}}
+{{- define "tidegate.secret" -}}
+{{- $secret := deepCopy (. | default dict) }}
+{{- include "tidegate.makeText" (list $secret "name") }}
+{{- range $secret.items }}{{ include "tidegate.makeText" (list . "key" "path") }}{{ end }}
+{{- toJson $secret }}
+{{- end }}
+
+{{- define "tidegate.serviceAccountName" -}}
+{{ include "tidegate.name" .Values.serviceAccount.name | default (ternary .Release.Name "" (not (empty .Values.serviceAccount.create))) }}
+{{- end }}

@@ -1,0 +1,74 @@
+{{- /* Whose pods the NetworkPolicy selects, `release` or `deployment`; nothing if there is none. */ -}}
+{{- define "tidegate.policyScope" -}}
+{{- $policy := .Values.networkPolicy | default dict }}
+{{- if $policy.enabled }}
+{{- if eq (include "tidegate.formerPolicyScope" .) "release" -}}
+release
+{{- else if and (include "tidegate.deploymentLabels" .) (ne (include "tidegate.name" $policy.name) .Release.Name) -}}
+deployment
+{{- else if or .Values.deployment (ne (toString $policy.enabled) "auto") (omit $policy "enabled" | values | compact) -}}
+release
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /*
+The scope of the policy that this chart has made in the release, if any: it may be what allows Kafka. The ConfigMap
+records it, so that an upgrade needs no permission to read policies. Up to 0.2.0 it did not, and the policy had the
+release's name. The application's own may have that too, and Helm 3 may have merged the two, so ours is recognised by
+its second egress rule.
+*/ -}}
+{{- define "tidegate.formerPolicyScope" -}}
+{{- if .Release.IsUpgrade }}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-tidegate") }}
+{{- $recorded := .metadata.annotations | default dict }}
+{{- if hasKey $recorded "tidegate/network-policy" }}
+{{- get $recorded "tidegate/network-policy" }}
+{{- else }}
+{{- with lookup "networking.k8s.io/v1" "NetworkPolicy" $.Release.Namespace $.Release.Name }}
+{{- $dns := `{"ports":[{"port":53,"protocol":"UDP"},{"port":53,"protocol":"TCP"}],"to":[{"namespaceSelector":{"matchLabels":{"kubernetes.io/metadata.name":"kube-system"}}}]}` }}
+{{- if and
+  (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name)
+  (eq $dns (.spec.egress | default (list 0) | rest | default list | first | toJson))
+-}}
+release
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* As a dependency, the chart shares the release's label with other pods, so its Deployment's get one more. */ -}}
+{{- define "tidegate.deploymentLabels" -}}
+{{- if and .Values.deployment (include "tidegate.isDependency" .) -}}
+tidegate/deployment: "true"
+{{- end }}
+{{- end }}
+
+{{- define "tidegate.isDependency" -}}
+{{- if contains "/charts/" .Template.BasePath }}true{{ end }}
+{{- end }}
+
+{{- /* Helm cannot read the brokers' ports from a file in a Secret. */ -}}
+{{- define "tidegate.guessesKafkaPorts" -}}
+{{- $cluster := (include "tidegate.config" . | fromYaml).cluster | default dict }}
+{{- $areInFile := or (include "tidegate.prefersFileBrokers" .) (not $cluster.bootstrap_servers) }}
+{{- if and $cluster.command_config $areInFile (not .Values.networkPolicy.kafkaPorts) }}true{{ end }}
+{{- end }}
+
+{{- /* `bootstrap_servers` is a list or a text with commas, and an address may lack its port, or have it in a variable. */ -}}
+{{- define "tidegate.kafkaPorts" -}}
+{{- $ports := list }}
+{{- if include "tidegate.guessesKafkaPorts" . }}{{ $ports = list "9092" "9093" "9094" "9096" "9098" }}{{ end }}
+{{- range (include "tidegate.config" . | fromYaml).cluster.bootstrap_servers | join "," | nospace | splitList "," | compact }}
+{{- if not (hasSuffix "}" .) }}
+{{- $ports = append $ports (regexFind ":[0-9]+$" . | trimPrefix ":" | default "9092") }}
+{{- end }}
+{{- end }}
+{{- range concat $ports (toStrings .Values.networkPolicy.kafkaPorts) | uniq }}
+- port: {{ ternary . (quote .) (regexMatch "^[0-9]+$" .) }}
+{{- else }}
+{{- fail "set networkPolicy.kafkaPorts to the ports of the brokers, since config.cluster.bootstrap_servers does not show them" }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,92 @@
+{{- /* The sidecar, for `initContainers` of any pod; its volume is `tidegate.volume`. */ -}}
+{{- define "tidegate.container" -}}
+name: tidegate
+image: {{ include "tidegate.name" .Values.image | quote }}
+restartPolicy: Always
+args: [run, --config, /etc/tidegate/sidecar.yaml]
+{{- $env := .Values.env | default list | deepCopy }}
+{{- range $env }}{{ include "tidegate.makeText" (list . "name" "value") }}{{ end }}
+{{- /* With `[::]` in the configuration, an image up to 0.7.0 would lose IPv4. Such an image ignores the variable. */}}
+{{- if not (or (.Values.config.admin | default dict).bind (contains "TIDEGATE_ADMIN_BOTH_FAMILIES" (toJson $env))) }}
+{{- $env = prepend $env (dict "name" "TIDEGATE_ADMIN_BOTH_FAMILIES" "value" "true") }}
+{{- end }}
+{{- if include "tidegate.prefersFileBrokers" . }}
+{{- $env = prepend $env (dict "name" "TIDEGATE_PREFER_FILE_BROKERS" "value" "true") }}
+{{- end }}
+{{- with $env }}
+env:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.envFrom }}
+envFrom:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+ports:
+  - {name: tidegate-admin, containerPort: {{ include "tidegate.adminPort" . }}}
+# With Kubernetes' default of one second, a busy node would restart the sidecar.
+startupProbe:
+  httpGet: {path: {{ ternary "/readyz" "/livez" .Values.requireKafka }}, port: tidegate-admin}
+  timeoutSeconds: 5
+  periodSeconds: 1
+  failureThreshold: 120
+readinessProbe:
+  httpGet: {path: {{ ternary "/readyz" "/livez" .Values.requireKafka }}, port: tidegate-admin}
+  timeoutSeconds: 5
+livenessProbe:
+  httpGet: {path: /livez, port: tidegate-admin}
+  timeoutSeconds: 5
+securityContext:
+  runAsNonRoot: true
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+  seccompProfile: {type: RuntimeDefault}
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+volumeMounts:
+  - {name: tidegate, mountPath: /etc/tidegate, readOnly: true}
+{{- end }}
+
+{{- define "tidegate.volume" -}}
+name: tidegate
+{{- if .Values.secrets }}
+projected:
+  sources:
+    - configMap: {name: {{ .Release.Name }}-tidegate}
+    {{- range .Values.secrets }}
+    - secret: {{ include "tidegate.secret" . }}
+    {{- end }}
+{{- else }}
+configMap: {name: {{ .Release.Name }}-tidegate}
+{{- end }}
+{{- end }}
+
+{{- /* For a pod's annotations: they change, and so replace the pod, with the keys that a reload does not apply. */ -}}
+{{- define "tidegate.annotations" -}}
+{{- $reloadable := (.Files.Get "keys.json" | fromJson).reloadable }}
+{{- $keys := include "tidegate.restartKeys" (list "" (include "tidegate.config" . | fromYaml) $reloadable) -}}
+tidegate/restart-keys: {{ sha256sum $keys | quote }}
+{{- end }}
+
+{{- /*
+Helm runs a hook before it creates or updates the ConfigMap. So the pod of a hook carries the configuration in an
+annotation, which its volume turns into the file.
+*/ -}}
+{{- define "tidegate.hookAnnotations" -}}
+tidegate/config: {{ include "tidegate.config" . | toJson }}
+{{- end }}
+
+{{- define "tidegate.hookVolume" -}}
+name: tidegate
+projected:
+  sources:
+    - downwardAPI:
+        items: [{path: sidecar.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}]
+    {{- range .Values.secrets }}
+    - secret: {{ include "tidegate.secret" . }}
+    {{- end }}
+{{- end }}
+
+{{- define "tidegate.labels" -}}
+{app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
