@@ -25,6 +25,7 @@ spec:
 
 ---
 # Source: tidegate/templates/configmap.yaml
+# For Jobs. The pods of a Deployment carry their configuration in the annotation tidegate/config.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -56,7 +57,14 @@ spec:
       labels:
         app.kubernetes.io/instance: application
       annotations:
-        tidegate/restart-keys: 0d80726baec030000f6e0e4cd6d3589e0c47e3dc410009e25f871fc27c3d51d3
+        tidegate/config: |-
+          admin:
+            bind: 0.0.0.0:9464
+          cluster:
+            bootstrap_servers:
+            - kafka-bootstrap.kafka:9092
+          limits:
+            drain_timeout_ms: 10000
     spec:
       automountServiceAccountToken: false
       # The application's own time, then the sidecar's drain.
@@ -84,6 +92,9 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: tidegate-admin}
             timeoutSeconds: 5
+            # A hung sidecar cannot drain, so the kubelet should not wait for the pod's whole grace period.
+            # A sidecar that is only starved still has time to forward what it has read.
+            terminationGracePeriodSeconds: 10
           securityContext:
             runAsNonRoot: true
             allowPrivilegeEscalation: false
@@ -106,6 +117,8 @@ spec:
           image: application
           name: application
       volumes:
-        -
-          name: tidegate
-          configMap: {name: application-tidegate}
+        - name: tidegate
+          projected:
+            sources:
+              - downwardAPI:
+                  items: [{path: sidecar.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}]

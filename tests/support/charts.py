@@ -1,5 +1,6 @@
-"""Charts that depend on ours, as an application's would; and our chart of 0.2.0, from which users upgrade."""
+"""Charts that depend on ours, as an application's would; and our former charts, from which users upgrade."""
 
+import re
 import shutil
 from pathlib import Path
 from typing import Final
@@ -8,6 +9,29 @@ import yaml
 
 CHART: Final = Path(__file__).parents[2] / "deploy/kubernetes/chart"
 FORMER_CHART: Final = Path(__file__).with_name("chart-0.2.0")
+CHART_0_11: Final = Path(__file__).with_name("chart-0.11.0")
+"""As released, but without the schema of its values."""
+DEPLOYMENT_0_11: Final = """
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: shop-orders}
+spec:
+  selector:
+    matchLabels: &labels {app.kubernetes.io/name: orders, app.kubernetes.io/instance: shop}
+  template:
+    metadata:
+      labels: *labels
+      annotations:
+        {{- include "tidegate.annotations" .Subcharts.tidegate | nindent 8 }}
+    spec:
+      initContainers:
+        - {{- include "tidegate.container" .Subcharts.tidegate | nindent 10 }}
+      containers:
+        - {name: application, image: application}
+      volumes:
+        - {{- include "tidegate.volume" .Subcharts.tidegate | nindent 10 }}
+"""
+"""An application's own Deployment, with the templates that 0.11.0 had."""
 
 
 def parent_chart(folder: Path, values: dict[str, object], *templates: str, dependency: Path | None = CHART) -> str:
@@ -26,6 +50,23 @@ def parent_chart(folder: Path, values: dict[str, object], *templates: str, depen
     for number, template in enumerate(templates):
         (chart / f"templates/{number}.yaml").write_text(template)
     return str(chart)
+
+
+def configuration_in(pod, config_maps=()):
+    """Returns the text of the file that the sidecar of a pod's template is started with, by the kubelet's rules."""
+    sidecar = pod["spec"]["initContainers"][0]
+    file = Path(sidecar["args"][-1])
+    (mount,) = (each for each in sidecar["volumeMounts"] if each["mountPath"] == str(file.parent))
+    (volume,) = (each for each in pod["spec"]["volumes"] if each["name"] == mount["name"])
+    data = {each["metadata"]["name"]: each["data"] for each in config_maps}
+    files = {}
+    for source in volume["projected"]["sources"] if "projected" in volume else [volume]:
+        if "configMap" in source:
+            files |= data[source["configMap"]["name"]]
+        for item in source.get("downwardAPI", {}).get("items", ()):
+            (key,) = re.findall(r"^metadata\.annotations\['(.+)'\]$", item["fieldRef"]["fieldPath"])
+            files[item["path"]] = pod["metadata"]["annotations"][key]
+    return files[file.name]
 
 
 def names_everywhere(name):

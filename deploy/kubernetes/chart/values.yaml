@@ -1,6 +1,7 @@
-# The sidecar. In production, name images by digest.
+# The sidecar. Give it a tag, or in production a digest: an image without either is pulled again at every restart.
 image: tidegate
-# Its configuration: docs/reference/configuration.md. The sidecar reloads it; pods are replaced only for keys that need a restart.
+# Its configuration: docs/reference/configuration.md. Every change replaces the pods.
+# A `state_file` or `logging.audit_file` in /var/lib/tidegate gets an emptyDir there.
 config:
   cluster:
     # A list of brokers, or auto: those in the file `command_config`, or else kafka-bootstrap.kafka:9092.
@@ -16,13 +17,14 @@ secrets: []
 # Its environment, as in any container: for `${NAME}` in `config`, and for a cloud's SDK.
 env: []
 envFrom: []
-# Whether the application starts, and the pod gets traffic, only while the sidecar reaches Kafka.
+# Whether the application starts, and the pod gets traffic, only while the sidecar reaches Kafka. Without it, a wrong
+# address of the brokers does not stop a rollout.
 requireKafka: false
 resources:
   requests: {cpu: 100m, memory: 96Mi}
   limits: {memory: 512Mi}       # no CPU limit: throttling would delay produce and fetch
 
-# Whether to deploy the application too; false if another chart includes `tidegate.container`.
+# Whether to deploy the application too; false if another chart includes the sidecar: ../README.md.
 deployment: true
 # The container that uses the sidecar; any key of a container may be added.
 application:

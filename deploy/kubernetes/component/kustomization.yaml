@@ -5,5 +5,7 @@ kind: Component
 patches:
   - path: workload.yaml
     target: {group: apps|batch, kind: Deployment|StatefulSet|DaemonSet|Job, labelSelector: tidegate/sidecar=true}
+  - path: long-running.yaml
+    target: {group: apps, kind: Deployment|StatefulSet|DaemonSet, labelSelector: tidegate/sidecar=true}
   - path: cronjob.yaml
     target: {group: batch, kind: CronJob, labelSelector: tidegate/sidecar=true}

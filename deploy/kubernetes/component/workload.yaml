@@ -1,4 +1,5 @@
 # The chart's container. Kind and name are replaced by those of each target.
+# Kubernetes cannot change a Job's template, so additions belong in long-running.yaml.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: any}

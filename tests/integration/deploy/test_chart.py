@@ -7,6 +7,7 @@ import pytest
 
 from tests.integration.secured_clients import round_trip
 from tests.support.certificates import Authority
+from tests.support.charts import configuration_in
 from tests.support.kafka.ports import HOST, free_ports
 from tests.unit.deploy.manifests import FOLDER, helm, manifests, pod
 from tidegate.config.load import load_sidecar
@@ -35,10 +36,8 @@ def test_values_for_strimzi_serve_a_cluster_with_mutual_tls(kafka, tmp_path, top
     found = manifests(rendered.replace(mount["mountPath"], str(tmp_path)))
     (container,), (volume,) = pod(found)["initContainers"], pod(found)["volumes"]
     assert volume["name"] == mount["name"]
-    configuration, *mounted = volume["projected"]["sources"]
-    assert configuration["configMap"]["name"] == found["ConfigMap"]["metadata"]["name"]
-    for name, text in found["ConfigMap"]["data"].items():
-        (tmp_path / name).write_text(text)
+    _, *mounted = volume["projected"]["sources"]
+    (tmp_path / "sidecar.yaml").write_text(configuration_in(found["Deployment"]["spec"]["template"]))
     for secret in (source["secret"] for source in mounted):
         for item in secret.get("items") or [{"key": key, "path": key} for key in secrets[secret["name"]]]:
             (tmp_path / item["path"]).symlink_to(secrets[secret["name"]][item["key"]])

@@ -1,4 +1,4 @@
-"""A real Kubernetes API server takes what the manual installs, and upgrades keep what the chart of 0.2.0 made."""
+"""A real Kubernetes API server takes what the manual installs, and upgrades keep what former charts made."""
 
 import itertools
 import json
@@ -11,11 +11,28 @@ from typing import Final
 
 import pytest
 
-from tests.support.charts import CHART, FORMER_CHART, names_everywhere, names_in, parent_chart
+from tests.support.charts import (
+    CHART,
+    CHART_0_11,
+    DEPLOYMENT_0_11,
+    FORMER_CHART,
+    configuration_in,
+    names_everywhere,
+    names_in,
+    parent_chart,
+)
 from tests.support.kubernetes import api_server, request
 from tests.support.programs import program
 from tests.support.recipes import ROOT, commands
-from tests.unit.deploy.manifests import HOOK_EXAMPLE, PAGE, POD_EXAMPLE, built, without_newer_dns
+from tests.unit.deploy.manifests import (
+    DEPLOYMENT_EXAMPLE,
+    HOOK_EXAMPLE,
+    JOB_EXAMPLE,
+    PAGE,
+    VALUES_EXAMPLE,
+    built,
+    without_newer_dns,
+)
 from tidegate.config.load import parse_sidecar
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
@@ -187,7 +204,7 @@ def test_doubtful_values_get_one_warning_with_the_remedy(cluster):
     assert "Set networkPolicy.kafkaPorts" in ports
 
 
-def test_upgrades_with_reused_values_replace_pods_only_for_a_restart(cluster):
+def test_upgrades_with_reused_values_replace_pods_for_each_change(cluster):
     def generation_after(value, exit_code=0):
         helm(cluster, "upgrade", "shop", str(CHART), "--reuse-values", "--set", value, exit_code=exit_code)
         path = f"/apis/apps/v1/namespaces/{cluster['HELM_NAMESPACE']}/deployments/shop"
@@ -197,9 +214,61 @@ def test_upgrades_with_reused_values_replace_pods_only_for_a_restart(cluster):
     before = policies(cluster)
     first = generation_after("imagePullSecrets[0].name=registry,nodeSelector.gpu=false,podAnnotations.port=1")
     assert {name: without_newer_dns(policy) for name, policy in policies(cluster).items()} == before
-    assert generation_after("config.consistency.level=linearizable") == first
-    assert generation_after("config.consistency.scop=connection", exit_code=1) == first
-    assert generation_after("config.consistency.scope=connection") == first + 1
+    assert generation_after("config.consistency.level=linearizable") == first + 1
+    assert generation_after("config.consistency.level=linearizable") == first + 1
+    assert generation_after("config.consistency.scop=connection", exit_code=1) == first + 1
+    assert generation_after("config.consistency.scope=connection") == first + 2
+
+
+def pod_template(cluster, name, kind="deployments"):
+    group = "batch" if kind == "jobs" else "apps"
+    return request(cluster, f"/apis/{group}/v1/namespaces/{cluster['HELM_NAMESPACE']}/{kind}/{name}")["spec"][
+        "template"
+    ]
+
+
+def config_maps(cluster):
+    return request(cluster, f"/api/v1/namespaces/{cluster['HELM_NAMESPACE']}/configmaps")["items"]
+
+
+@pytest.mark.parametrize("secrets", ["[]", '[{"name": "login"}]'])
+def test_a_release_of_0_11_is_upgraded_and_rolled_back(secrets, cluster):
+    values = ("--set-json", f"secrets={secrets}")
+    helm(cluster, "install", "shop", str(CHART_0_11), *values)
+    released = pod_template(cluster, "shop")
+    text = configuration_in(released, config_maps(cluster))
+
+    helm(cluster, "upgrade", "shop", str(CHART), *values)
+    upgraded = pod_template(cluster, "shop")
+    assert configuration_in(released, config_maps(cluster)) == text, "pods of 0.11.0 still need their ConfigMap"
+
+    helm(cluster, "upgrade", "shop", str(CHART), *values, "--set", "config.admin.token_file=/etc/tidegate/token")
+    assert "token_file" in configuration_in(pod_template(cluster, "shop"), config_maps(cluster))
+    assert configuration_in(upgraded, config_maps(cluster)).strip() == text.strip()
+    assert [each["metadata"]["name"] for each in config_maps(cluster)] == ["shop-tidegate"]
+
+    helm(cluster, "rollback", "shop", "1")
+    assert pod_template(cluster, "shop") == released
+    assert configuration_in(released, config_maps(cluster)) == text
+
+
+def test_a_dependency_of_0_11_is_upgraded_and_rolled_back(cluster, tmp_path):
+    def templates():
+        return pod_template(cluster, "shop-orders"), pod_template(cluster, "shop-import", "jobs")
+
+    values = VALUES_EXAMPLE | {"config": {"state_file": "/var/lib/tidegate/state.json"}}
+    helm(
+        cluster, "install", "shop", parent_chart(tmp_path, values, DEPLOYMENT_0_11, JOB_EXAMPLE, dependency=CHART_0_11)
+    )
+    deployment, job = templates()
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values, DEPLOYMENT_0_11, JOB_EXAMPLE))
+    assert templates() == (deployment, job)
+
+    helm(cluster, "upgrade", "shop", parent_chart(tmp_path, values, DEPLOYMENT_EXAMPLE, JOB_EXAMPLE))
+    assert "state.json" in configuration_in(pod_template(cluster, "shop-orders"))
+
+    helm(cluster, "rollback", "shop", "1")
+    assert templates() == (deployment, job)
 
 
 def test_a_hook_has_its_configuration_before_the_config_map_exists(cluster, tmp_path):
@@ -219,10 +288,8 @@ def test_a_hook_has_its_configuration_before_the_config_map_exists(cluster, tmp_
 
 
 def test_a_plain_job_outlasts_a_change_of_the_configuration(cluster, tmp_path):
-    lines = HOOK_EXAMPLE.replace("hookVolume", "volume").splitlines(keepends=True)
-    job = "".join(line for line in lines if "hook" not in line)
-    helm(cluster, "install", "shop", parent_chart(tmp_path, {}, job))
-    changed = parent_chart(tmp_path, {"config": {"consistency": {"scope": "connection"}}}, job)
+    helm(cluster, "install", "shop", parent_chart(tmp_path, {}, JOB_EXAMPLE))
+    changed = parent_chart(tmp_path, {"config": {"consistency": {"scope": "connection"}}}, JOB_EXAMPLE)
     assert "STATUS: deployed" in helm(cluster, "upgrade", "shop", changed)
 
 
@@ -248,12 +315,10 @@ def test_server_accepts_names_that_look_like_other_types(name, server, tmp_path)
 
 
 @pytest.mark.parametrize("release", ["no", "1234"])
-def test_documented_pod_takes_any_release(release, cluster, tmp_path):
-    namespace = f"/api/v1/namespaces/{cluster['HELM_NAMESPACE']}"
-    request(cluster, f"{namespace}/serviceaccounts", {"metadata": {"name": "default"}})
-    pod = "apiVersion: v1\nkind: Pod\n" + POD_EXAMPLE.replace("metadata:\n", "metadata:\n  name: shop\n")
-    helm(cluster, "install", release, parent_chart(tmp_path, {}, pod))
-    assert request(cluster, f"{namespace}/pods/shop")["metadata"]["labels"]["app.kubernetes.io/instance"] == release
+def test_documented_deployment_takes_any_release(release, cluster, tmp_path):
+    helm(cluster, "install", release, parent_chart(tmp_path, VALUES_EXAMPLE, DEPLOYMENT_EXAMPLE))
+    labels = pod_template(cluster, f"{release}-orders")["metadata"]["labels"]
+    assert labels["app.kubernetes.io/instance"] == release
 
 
 def test_server_accepts_a_policy_for_ipv6(cluster):

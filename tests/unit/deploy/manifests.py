@@ -10,6 +10,7 @@ from unittest.mock import patch
 
 import yaml
 
+from tests.support.charts import CHART, configuration_in
 from tests.support.programs import program
 from tests.support.recipes import blocks
 from tidegate.config.load import parse_sidecar
@@ -27,7 +28,8 @@ def without_newer_dns(policy):
 
 FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
 PAGE: Final = FOLDER.parents[1] / "deploy/kubernetes/README.md"
-POD_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)
+DEPLOYMENT_EXAMPLE, JOB_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)
+VALUES_EXAMPLE: Final = yaml.safe_load(*blocks("yaml", PAGE, "In your own chart"))["tidegate"]
 VERSIONS: Final = ("1.29", "1.37")
 """The first Kubernetes with native sidecars, and the latest one whose schema is known."""
 
@@ -45,7 +47,22 @@ def manifests(text: str | None = None) -> dict[str, Any]:
 
 
 def configured(found: dict[str, Any]) -> SidecarConfig:
-    return parse_sidecar(found["ConfigMap"]["data"]["sidecar.yaml"], "chart", {})
+    """Returns the configuration of the Deployment's sidecar."""
+    return parse_sidecar(configuration_in(found["Deployment"]["spec"]["template"], [found["ConfigMap"]]), "chart", {})
+
+
+def rendered(folder, values, *options, chart=CHART):
+    (folder / "values.json").write_text(json.dumps(values))
+    return manifests(helm("template", "shop", str(chart), "-f", str(folder / "values.json"), *options))
+
+
+def notes(folder, values):
+    """Returns the chart's notes. `helm template` omits notes, so a copy of the chart has them in a manifest."""
+    chart = shutil.copytree(CHART, folder / "chart")
+    (chart / "templates" / "shown.yaml").write_text(
+        'kind: Notes\ntext: {{ include (print .Template.BasePath "/NOTES.txt") . | quote }}'
+    )
+    return rendered(folder, values, chart=chart)["Notes"]["text"]
 
 
 def admin_binds(sidecar, text):

@@ -1,22 +1,34 @@
 """What the chart renders, alone and as a dependency; tests/integration/deploy/test_kubernetes.py upgrades it."""
 
 import json
-import shutil
 
 import pytest
 import yaml
 
-from tests.support.charts import CHART, FORMER_CHART, names_everywhere, names_in, parent_chart
-from tests.unit.deploy.manifests import VERSIONS, admin_binds, configured, helm, manifests, pod, without_newer_dns
+from tests.support.charts import (
+    CHART,
+    DEPLOYMENT_0_11,
+    FORMER_CHART,
+    configuration_in,
+    names_everywhere,
+    names_in,
+    parent_chart,
+)
+from tests.unit.deploy.manifests import (
+    VERSIONS,
+    admin_binds,
+    configured,
+    helm,
+    manifests,
+    notes,
+    pod,
+    rendered,
+    without_newer_dns,
+)
 
 pytestmark = pytest.mark.ci
 
 INSTANCE = {"app.kubernetes.io/instance": "shop"}
-
-
-def rendered(folder, values, *options, chart=CHART):
-    (folder / "values.json").write_text(json.dumps(values))
-    return manifests(helm("template", "shop", str(chart), "-f", str(folder / "values.json"), *options))
 
 
 def pod_metadata(found):
@@ -87,9 +99,12 @@ def test_pod_monitor_follows_the_operator_unless_set(value, has_operator, wanted
         ({"listeners": [{}, {}]}, True),
     ],
 )
-def test_pods_are_replaced_for_keys_that_need_a_restart(config, replaces, tmp_path):
-    before = pod_metadata(manifests())["annotations"]
-    assert (pod_metadata(rendered(tmp_path, {"config": config}))["annotations"] != before) == replaces
+def test_pods_that_reload_are_replaced_for_keys_that_need_a_restart(config, replaces, tmp_path):
+    before, after = (
+        pod_metadata(manifests(helm("template", "shop", parent_chart(tmp_path, values, DEPLOYMENT_0_11))))
+        for values in ({}, {"config": config})
+    )
+    assert (after != before) == replaces
 
 
 def test_pod_takes_pull_secrets_annotations_and_placement(tmp_path):
@@ -133,7 +148,11 @@ def test_a_pull_secret_may_be_just_a_name(secrets, tmp_path):
 def test_values_of_the_former_chart_give_the_same_objects(values, tmp_path):
     options = ("--api-versions", "monitoring.coreos.com/v1/PodMonitor")
     now, before = (rendered(tmp_path, values, *options, chart=chart) for chart in (CHART, FORMER_CHART))
+    text = configuration_in(now["Deployment"]["spec"]["template"])
+    assert yaml.safe_load(text) == yaml.safe_load(before["ConfigMap"]["data"]["sidecar.yaml"])
     del now["ConfigMap"]["metadata"]["annotations"], pod_metadata(now)["annotations"]
+    del pod(now)["volumes"], pod(before)["volumes"]
+    del pod(now)["initContainers"][0]["livenessProbe"]["terminationGracePeriodSeconds"]
     assert pod(now)["initContainers"][0].pop("env") == [{"name": "TIDEGATE_ADMIN_BOTH_FAMILIES", "value": "true"}]
     if "NetworkPolicy" in now:
         without_newer_dns(now["NetworkPolicy"]["spec"])
@@ -242,15 +261,6 @@ def environment(application, source, folder):
 def test_address_with_env_from(application, source, address, tmp_path):
     own = {entry["name"]: entry["value"] for entry in application.get("env") or ()}
     assert environment(application, source, tmp_path) == own | {"KAFKA_BOOTSTRAP_SERVERS": address}
-
-
-def notes(folder, values):
-    """Returns the chart's notes. `helm template` omits notes, so a copy of the chart has them in a manifest."""
-    chart = shutil.copytree(CHART, folder / "chart")
-    (chart / "templates" / "shown.yaml").write_text(
-        'kind: Notes\ntext: {{ include (print .Template.BasePath "/NOTES.txt") . | quote }}'
-    )
-    return rendered(folder, values, chart=chart)["Notes"]["text"]
 
 
 @pytest.mark.parametrize("application", [{"env": [LEVEL]}, {"env": None}, {"env": [LEVEL, SIDECAR]}, {}])

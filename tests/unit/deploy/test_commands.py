@@ -29,7 +29,12 @@ FOLLOWED: Final = {
     "docs/walkthrough.md",  # tests/integration/pages/test_walkthrough.py
 }
 """Pages whose commands for Kafka and HTTP are run."""
-LINES: Final = [(page, line) for page in PAGES for line in commands(ROOT / page)]
+LINES: Final = [
+    # kubectl is slow to start.
+    pytest.param(page, line, id=f"{page}: {line}", marks=[pytest.mark.ci] if line.startswith("kubectl ") else [])
+    for page in PAGES
+    for line in commands(ROOT / page)
+]
 EXTRAS: Final = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"].keys()
 
 
@@ -69,9 +74,15 @@ def is_followed(page: str, _: list[str]) -> None:
     assert page in FOLLOWED
 
 
-def is_installed(_: str, arguments: list[str]) -> None:
-    """tests/integration/deploy/test_kubernetes.py runs it."""
-    assert arguments[0] == "install"
+def is_run_by_helm(_: str, arguments: list[str]) -> None:
+    """tests/integration/deploy/test_kubernetes.py installs and rolls back."""
+    assert arguments[0] in ("install", "rollback")
+
+
+def parsed_by_kubectl(_: str, arguments: list[str]) -> None:
+    """With `--help`, kubectl needs no cluster, but rejects commands and options that it does not know."""
+    command = [program("kubectl", "kubectl"), *arguments, "--help"]
+    subprocess.run(command, env={**os.environ, "KUBECONFIG": os.devnull}, stdout=subprocess.DEVNULL, check=True)
 
 
 def names_a_path(_: str, arguments: list[str]) -> None:
@@ -93,7 +104,8 @@ CHECKS: Final[dict[str, Callable[[str, list[str]], None]]] = {
     "pip": installs_an_extra,
     "pipx": installs_an_extra,
     "uv": installs_a_tool,
-    "helm": is_installed,
+    "helm": is_run_by_helm,
+    "kubectl": parsed_by_kubectl,
     ".venv/bin/pytest": names_a_path,
     "kafka-topics.sh": is_followed,
     "kafka-acls.sh": is_followed,
@@ -113,7 +125,7 @@ def programs(line: str) -> list[list[str]]:
     return [shlex.split(re.sub(r"^\w+=\S+ ", "", part), comments=True) for part in plain.split(" | ")]
 
 
-@pytest.mark.parametrize(("page", "line"), LINES, ids=[f"{page}: {line}" for page, line in LINES])
+@pytest.mark.parametrize(("page", "line"), LINES)
 def test_program_accepts_the_documented_command(
     page: str, line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.deploy.manifests import FOLDER, POD_EXAMPLE, VERSIONS, configured, helm, manifests, pod
+from tests.support.charts import parent_chart
+from tests.unit.deploy.manifests import DEPLOYMENT_EXAMPLE, FOLDER, VERSIONS, configured, helm, manifests, pod
 
 pytestmark = pytest.mark.ci
 
@@ -38,20 +39,11 @@ def test_values_reach_sidecar_probes_and_policy() -> None:
 
 
 def test_another_chart_includes_only_the_sidecar(tmp_path: Path) -> None:
-    (tmp_path / "charts").mkdir()
-    (tmp_path / "charts/tidegate").symlink_to(FOLDER / "chart")
-    (tmp_path / "templates").mkdir()
-    (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}\n")
-    (tmp_path / "values.yaml").write_text(
-        "tidegate: {deployment: false, podMonitor: false, networkPolicy: {enabled: false}}\n"
-    )
-    (tmp_path / "templates/pod.yaml").write_text(f"kind: Pod\n{POD_EXAMPLE}")
-    found = manifests(helm("template", "shop", str(tmp_path)))
-    assert found.keys() == {"ConfigMap", "Pod"}
-    assert found["Pod"]["spec"]["initContainers"] == pod(manifests())["initContainers"]
-    template = manifests()["Deployment"]["spec"]["template"]
-    assert found["Pod"]["metadata"]["annotations"] == template["metadata"]["annotations"]
-    assert found["Pod"]["spec"]["volumes"][0]["configMap"]["name"] == found["ConfigMap"]["metadata"]["name"]
+    found = manifests(helm("template", "shop", parent_chart(tmp_path, {}, DEPLOYMENT_EXAMPLE)))
+    assert found.keys() == {"ConfigMap", "Deployment"}
+    for key in ("initContainers", "volumes", "terminationGracePeriodSeconds"):
+        assert pod(found)[key] == pod(manifests())[key]
+    assert configured(found) == configured(manifests())
 
 
 def test_by_default_the_pod_starts_and_serves_without_kafka():

@@ -1,4 +1,4 @@
-{{- /* The sidecar's configuration, with an admin address that probes can reach; see also `tidegate.container`. */ -}}
+{{- /* The sidecar's configuration, with an admin address that probes can reach; see also `tidegate.sidecar`. */ -}}
 {{- define "tidegate.config" -}}
 {{- $config := deepCopy .Values.config }}
 {{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}

@@ -1,5 +1,17 @@
-{{- /* The sidecar, for `initContainers` of any pod; its volume is `tidegate.volume`. */ -}}
+{{- /*
+Kubernetes cannot change a Job's template, so an upgrade fails if `tidegate.container` or `tidegate.volume` renders
+anything new. Additions belong in _longrunning.tpl.
+*/ -}}
+
+{{- /* The sidecar, for `initContainers` of a Job; its volume is `tidegate.volume`, or in a hook `tidegate.hookVolume`. */ -}}
 {{- define "tidegate.container" -}}
+{{ include "tidegate.sidecar" (dict "chart" . "isLongRunning" false) }}
+{{- end }}
+
+{{- /* The container of both kinds of pod. Takes the chart's context as `chart`, and `isLongRunning`. */ -}}
+{{- define "tidegate.sidecar" -}}
+{{- $isLongRunning := .isLongRunning }}
+{{- with .chart -}}
 name: tidegate
 image: {{ include "tidegate.name" .Values.image | quote }}
 restartPolicy: Always
@@ -35,6 +47,11 @@ readinessProbe:
 livenessProbe:
   httpGet: {path: /livez, port: tidegate-admin}
   timeoutSeconds: 5
+  {{- if $isLongRunning }}
+  # A hung sidecar cannot drain, so the kubelet should not wait for the pod's whole grace period.
+  # A sidecar that is only starved still has time to forward what it has read.
+  terminationGracePeriodSeconds: 10
+  {{- end }}
 securityContext:
   runAsNonRoot: true
   allowPrivilegeEscalation: false
@@ -45,6 +62,10 @@ resources:
   {{- toYaml .Values.resources | nindent 2 }}
 volumeMounts:
   - {name: tidegate, mountPath: /etc/tidegate, readOnly: true}
+  {{- if and $isLongRunning (include "tidegate.needsDataVolume" .) }}
+  - {name: tidegate-data, mountPath: /var/lib/tidegate}
+  {{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "tidegate.volume" -}}
@@ -61,7 +82,10 @@ configMap: {name: {{ .Release.Name }}-tidegate}
 {{- end }}
 {{- end }}
 
-{{- /* For a pod's annotations: they change, and so replace the pod, with the keys that a reload does not apply. */ -}}
+{{- /*
+For a long-running pod that mounts `tidegate.volume`, and so reloads the ConfigMap in place. These annotations change, and
+replace the pod, with the keys that a reload does not apply.
+*/ -}}
 {{- define "tidegate.annotations" -}}
 {{- $reloadable := (.Files.Get "keys.json" | fromJson).reloadable }}
 {{- $keys := include "tidegate.restartKeys" (list "" (include "tidegate.config" . | fromYaml) $reloadable) -}}

@@ -1,3 +1,4 @@
+# For Jobs. The pods of a Deployment carry their configuration in the annotation tidegate/config.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -12,7 +12,7 @@ spec:
       labels:
         {{- merge (include "tidegate.labels" . | fromYaml) (include "tidegate.deploymentLabels" . | fromYaml) (include "tidegate.texts" .Values.podLabels | fromYaml) | toYaml | nindent 8 }}
       annotations:
-        {{- merge (include "tidegate.annotations" . | fromYaml) (include "tidegate.texts" .Values.podAnnotations | fromYaml) | toYaml | nindent 8 }}
+        {{- merge (include "tidegate.longRunningAnnotations" . | fromYaml) (include "tidegate.texts" .Values.podAnnotations | fromYaml) | toYaml | nindent 8 }}
     spec:
       {{- with include "tidegate.serviceAccountName" . }}
       serviceAccountName: {{ quote . }}
@@ -40,11 +40,10 @@ spec:
       terminationGracePeriodSeconds: {{ add 35 (div (dig "drain_timeout_ms" 30000 (.Values.config.limits | default dict) | include "tidegate.withDefaults") 1000) }}
       initContainers:
         -
-          {{- include "tidegate.container" . | nindent 10 }}
+          {{- include "tidegate.longRunningContainer" . | nindent 10 }}
       containers:
         -
           {{- include "tidegate.application" . | nindent 10 }}
       volumes:
-        -
-          {{- include "tidegate.volume" . | nindent 10 }}
+        {{- include "tidegate.longRunningVolumes" . | nindent 8 }}
 {{- end }}

@@ -1,0 +1,40 @@
+{{- /*
+The sidecar of a Deployment, StatefulSet or DaemonSet: annotations, container and volumes, which belong together.
+
+The pod carries its configuration, as a hook's pod does. So a change reaches only new pods, and a former ReplicaSet can
+still start pods with the former configuration. A ConfigMap for each revision would not allow that, because Helm either
+deletes the former ConfigMap during the upgrade, or keeps all of them for ever.
+*/ -}}
+{{- define "tidegate.longRunningAnnotations" -}}
+tidegate/config: |
+  {{- include "tidegate.config" . | nindent 2 }}
+{{- end }}
+
+{{- define "tidegate.longRunningContainer" -}}
+{{ include "tidegate.sidecar" (dict "chart" . "isLongRunning" true) }}
+{{- end }}
+
+{{- /* A list, for `volumes`. */ -}}
+{{- define "tidegate.longRunningVolumes" -}}
+- {{ include "tidegate.hookVolume" . | indent 2 | trim }}
+{{- if include "tidegate.needsDataVolume" . }}
+- {name: tidegate-data, emptyDir: {}}
+{{- end }}
+{{- end }}
+
+{{- /* The files that the sidecar writes, as YAML: the path for each key that is set. */ -}}
+{{- define "tidegate.writtenFiles" -}}
+{{- $config := .Values.config }}
+{{- $files := dict }}
+{{- range $key, $value := dict "state_file" $config.state_file "logging.audit_file" ($config.logging | default dict).audit_file }}
+{{- with include "tidegate.withDefaults" $value }}{{ $_ := set $files $key (clean .) }}{{ end }}
+{{- end }}
+{{- toYaml $files }}
+{{- end }}
+
+{{- /* An emptyDir hinders `kubectl drain`, so only a pod that writes to /var/lib/tidegate gets one. */ -}}
+{{- define "tidegate.needsDataVolume" -}}
+{{- range include "tidegate.writtenFiles" . | fromYaml }}
+{{- if hasPrefix "/var/lib/tidegate/" . }}true{{ end }}
+{{- end }}
+{{- end }}

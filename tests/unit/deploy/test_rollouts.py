@@ -1,0 +1,180 @@
+"""Long-running pods carry their configuration, Jobs stay as in 0.11.0, and the page's recipes render as written."""
+
+import re
+
+import pytest
+import yaml
+
+from tests.support.charts import CHART, CHART_0_11, configuration_in, names_everywhere, parent_chart
+from tests.unit.deploy.manifests import (
+    DEPLOYMENT_EXAMPLE,
+    FOLDER,
+    HOOK_EXAMPLE,
+    JOB_EXAMPLE,
+    PAGE,
+    VALUES_EXAMPLE,
+    VERSIONS,
+    configured,
+    helm,
+    manifests,
+    notes,
+    pod,
+    rendered,
+)
+from tidegate.config.load import parse_sidecar
+
+pytestmark = pytest.mark.ci
+
+AUDIT = {"logging": {"audit_file": "/var/lib/tidegate/audit.log"}}
+STATE = {"state_file": "/var/lib/tidegate/state.json"}
+HELM_TIMEOUT_S = 300
+
+
+def in_own_chart(folder, values, template):
+    return manifests(helm("template", "shop", parent_chart(folder, values, template)))
+
+
+@pytest.fixture(params=["our chart", "own chart"])
+def deployed(request, tmp_path):
+    """Renders values with each of the two Deployments."""
+    if request.param == "our chart":
+        return lambda values: rendered(tmp_path, values)
+    return lambda values: in_own_chart(tmp_path, values, DEPLOYMENT_EXAMPLE)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {},
+        {"config": AUDIT | STATE, "requireKafka": True, "envFrom": [{"secretRef": {"name": "login"}}]},
+        {"config": {"cluster": {"command_config": "/etc/tidegate/a"}, "admin": {"bind": "[::]:9000"}}},
+        names_everywhere(1234),
+        yaml.safe_load((FOLDER / "strimzi.yaml").read_text()),
+    ],
+)
+def test_templates_of_0_11_render_the_same_text(values, tmp_path):
+    names = ("container", "volume", "annotations", "hookAnnotations", "hookVolume", "labels", "config")
+    lines = (f'{name}: {{{{ include "tidegate.{name}" .Subcharts.tidegate | toJson }}}}' for name in names)
+    template = "\n".join(["kind: Texts", *lines])
+    now, before = (
+        manifests(helm("template", "shop", parent_chart(tmp_path, values, template, dependency=chart)))
+        for chart in (CHART, CHART_0_11)
+    )
+    assert now["Texts"].keys() == {"kind", *names}
+    assert now == before
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"admin": {"token_file": "/etc/tidegate/token"}},
+        {"cluster": {"bootstrap_servers": ["other:9093"], "security": {"protocol": "SSL"}}},
+        {"consistency": {"level": "linearizable"}},
+    ],
+)
+def test_a_change_reaches_only_new_pods(config, deployed):
+    before = deployed({})
+    after = deployed({"config": config})
+    old_pod = before["Deployment"]["spec"]["template"]
+    new_pod = after["Deployment"]["spec"]["template"]
+    # Only the ConfigMap of the upgrade is left, also for the former ReplicaSet.
+    old_text = configuration_in(old_pod, [after["ConfigMap"]])
+    new_text = configuration_in(new_pod, [after["ConfigMap"]])
+    assert yaml.safe_load(old_text) == yaml.safe_load(before["ConfigMap"]["data"]["sidecar.yaml"])
+    for section, keys in config.items():
+        assert yaml.safe_load(new_text)[section].items() >= keys.items()
+    assert new_pod != old_pod
+
+
+def test_secrets_are_mounted_so_that_they_reload(deployed):
+    secrets = [{"name": "ca"}, {"name": "user", "items": [{"key": "a", "path": "b"}]}]
+    found = deployed({"secrets": secrets})
+    (volume,) = pod(found)["volumes"]
+    assert volume["projected"]["sources"][1:] == [{"secret": each} for each in secrets]
+    (mount,) = pod(found)["initContainers"][0]["volumeMounts"]
+    assert "subPath" not in mount
+
+
+def test_configuration_stays_text(deployed):
+    name = "no: 'a' \"b\" # {{ c }}"
+    sasl = {"mechanism": "PLAIN", "username": name, "password_file": "/etc/tidegate/password"}
+    config = {"cluster": {"security": {"protocol": "SASL_SSL", "sasl": sasl}}, "limits": {"held_bytes": 2**40}}
+    found = configured(deployed({"config": config}))
+    assert found.cluster.security.sasl.username == name
+    assert found.limits.held_bytes == 2**40
+
+
+def test_a_hung_sidecar_gets_only_the_drain_timeout(deployed):
+    found = deployed({})
+    probe = pod(found)["initContainers"][0]["livenessProbe"]
+    assert probe.pop("terminationGracePeriodSeconds") == configured(found).limits.drain_timeout_ms / 1000 == 10
+    assert probe == {"httpGet": {"path": "/livez", "port": "tidegate-admin"}, "timeoutSeconds": 5}
+
+
+@pytest.mark.parametrize(
+    ("config", "is_writable"),
+    [
+        (AUDIT, True),
+        (STATE, True),
+        (AUDIT | STATE, True),
+        ({"state_file": "${STATE:-/var/lib/tidegate/state.json}"}, True),
+        ({"logging": {"audit_file": "/var/lib//tidegate/${POD}.log"}}, True),
+        ({"logging": None, "state_file": None}, False),
+        ({"logging": {"audit_file": "/dev/stdout"}}, False),
+        ({"state_file": "/var/lib/tidegate-2/state.json"}, False),
+    ],
+)
+def test_a_writable_folder_only_if_it_is_used(config, is_writable, deployed):
+    spec = pod(deployed({"config": config}))
+    folders = [each["name"] for each in spec["volumes"] if "emptyDir" in each]
+    mounts = spec["initContainers"][0]["volumeMounts"]
+    writable = [each for each in mounts if not each.get("readOnly")]
+    assert writable == [{"name": name, "mountPath": "/var/lib/tidegate"} for name in folders]
+    assert len(folders) == is_writable
+
+
+@pytest.mark.parametrize(
+    ("config", "keys"),
+    [
+        ({}, []),
+        (AUDIT | STATE, []),
+        ({"logging": {"audit_file": "/dev/stdout"}}, []),
+        ({"state_file": "/dev/stdout"}, ["state_file"]),
+        (AUDIT | {"state_file": "state.json"}, ["state_file"]),
+        ({"state_file": "/var/lib/tidegate/../state.json"}, ["state_file"]),
+        ({"logging": {"audit_file": "/var/lib/tidegate/logs/audit.log"}}, ["logging.audit_file"]),
+        (
+            {"logging": {"audit_file": "/var/log/audit.log"}, "state_file": "${STATE}"},
+            ["logging.audit_file", "state_file"],
+        ),
+    ],
+)
+def test_notes_warn_of_files_elsewhere(config, keys, tmp_path):
+    text = notes(tmp_path, {"config": config})
+    assert re.findall(r"^WARNING: config\.(\S+) is .* Use /var/lib/tidegate/", text, re.MULTILINE) == keys
+
+
+@pytest.mark.parametrize("recipe", [DEPLOYMENT_EXAMPLE, JOB_EXAMPLE, HOOK_EXAMPLE], ids=["Deployment", "Job", "hook"])
+def test_recipes_are_valid_as_written(recipe, tmp_path):
+    found = in_own_chart(tmp_path, VALUES_EXAMPLE, recipe)
+    config_map = found.pop("ConfigMap")
+    (workload,) = found.values()
+    pytest.importorskip("kubernetes_validate").validate(workload, VERSIONS[0], strict=True)
+    template = workload["spec"]["template"]
+    config = parse_sidecar(configuration_in(template, [config_map]), "recipe", {})
+    assert list(map(str, config.cluster.bootstrap_servers)) == ["kafka.kafka:9092"]
+    (application,) = template["spec"]["containers"]
+    assert application["env"] == [{"name": "KAFKA_BOOTSTRAP_SERVERS", "value": str(config.listeners[0].bind)}]
+
+
+@pytest.mark.parametrize("recipe", [JOB_EXAMPLE, HOOK_EXAMPLE], ids=["Job", "hook"])
+def test_jobs_fail_before_helm_gives_up(recipe, tmp_path):
+    job = in_own_chart(tmp_path, VALUES_EXAMPLE, recipe)["Job"]["spec"]
+    # The Job's deadline deletes a running pod and its log, so the pod's own deadline must come first.
+    assert job["template"]["spec"]["activeDeadlineSeconds"] < job["activeDeadlineSeconds"] < HELM_TIMEOUT_S
+
+
+def test_images_on_the_page_have_tags():
+    images = re.findall(r"\bimage(?:: |=)([\w./:-]+)", PAGE.read_text())
+    assert len(images) > 4
+    assert [image for image in images if not re.search(r":\d", image)] == []
