@@ -1,5 +1,6 @@
 """Makes two changes and reads each back from broker 1, with an ordinary Kafka client: `python client.py HOST:PORT`."""
 
+import math
 import sys
 import time
 import uuid
@@ -15,7 +16,9 @@ while reader.list_topics(timeout=30).orig_broker_id != 1:
     reader = AdminClient(settings)
 
 topic = f"orders-{uuid.uuid4()}"
+started_s = time.monotonic()
 writer.create_topics([NewTopic(topic, 1)])[topic].result()
+print("created in", math.ceil((time.monotonic() - started_s) * 1000), "ms")
 print("the new topic is", "there" if topic in reader.list_topics(timeout=30).topics else "missing")
 
 value = str(time.time_ns() // 1000)

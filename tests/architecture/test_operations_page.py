@@ -9,6 +9,7 @@ TESTS = Path(__file__).parents[1]
 SELF_EXPLANATORY = {
     "Bulk provisioning is faster",
     "DescribeQuorum fails",
+    "a broker reports a cluster id other than",
     "blanks around the secret",
     "cannot be used: ",
     "cannot be written:",
@@ -30,6 +31,7 @@ SELF_EXPLANATORY = {
     "the client does not trust the listener's certificate",
     "the client does not use TLS",
     "the limit of open files",
+    "the metadata log was recreated",
     "tried to authenticate, but listener",
     "upgrade failed, the running version keeps serving",
     "upgrade postponed for up to",

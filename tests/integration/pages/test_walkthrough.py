@@ -24,6 +24,8 @@ PORTS = ("9464", "9592", "9593", "9594", "9595", "19092", "19101", "19102", "191
 DONE = "the command has returned"
 REPEATABLE = ("python client.py 127.0.0.1:9592", "curl")
 """A pause of the machine can hide the stale read, and the lag appears only once it is measured."""
+WITH_BARRIER = "tidegate run --bootstrap"
+REPLAY_DELAY_MS = 1500
 
 
 def steps():
@@ -102,6 +104,8 @@ def test_steps(shell, tmp_path):
             assert command.startswith(REPEATABLE), output
             assert time.monotonic() < deadline_s, output
             time.sleep(0.5)
+        if command.startswith(WITH_BARRIER):
+            assert int(re.search(r"created in (\d+) ms", output)[1]) >= REPLAY_DELAY_MS
 
     # The output ends only if the last step has stopped all jobs.
     output, _ = shell.communicate(timeout=PATIENCE_S)
