@@ -69,6 +69,7 @@ spec:
       automountServiceAccountToken: false
       # The application's own time, then the sidecar's drain.
       terminationGracePeriodSeconds: 45
+      # Give the sidecar's image a tag or a digest, or the kubelet pulls it again at every restart.
       initContainers:
         -
           name: tidegate

@@ -38,6 +38,7 @@ spec:
       {{- end }}
       # The application's own time, then the sidecar's drain.
       terminationGracePeriodSeconds: {{ add 35 (div (dig "drain_timeout_ms" 30000 (.Values.config.limits | default dict) | include "tidegate.withDefaults") 1000) }}
+      # Give the sidecar's image a tag or a digest, or the kubelet pulls it again at every restart.
       initContainers:
         -
           {{- include "tidegate.longRunningContainer" . | nindent 10 }}
