@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from tests.simulation.requests import note_of
-from tests.simulation.scenario import Kind
+from tests.simulation.scenario import NEW_SEEDS, Kind
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.sidecar.core.cluster import head, positions
+from tidegate.sidecar.core.cluster import followers, head, positions
 from tidegate.sidecar.core.cluster.events import HeadReceived
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, NodeId, Seq
@@ -486,3 +486,14 @@ def _as_anybody(patch: Patch) -> None:
 )
 def _still_routed(patch: Patch) -> None:
     patch.setattr(Gate, "identity_gone", lambda self, identity, connections: None)
+
+
+@bug("own", "a fetch counts as soon as it arrives", Kind.ELECTIONS, "the_head_is_correct", first_seed=NEW_SEEDS)
+def _delayed_fetch(patch: Patch) -> None:
+    record = followers.Followers.record
+
+    def trust_all(self, *arguments, **keywords):
+        record(self, *arguments, **keywords)
+        self._answered = dict(self._last)
+
+    patch.setattr(followers.Followers, "record", trust_all)

@@ -44,7 +44,11 @@ def _overtaken(patch: pytest.MonkeyPatch) -> None:
     first_seed=638,
 )
 def _ended(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Leadership, "evaluate", lambda self, known, response, **rest: heads.evaluate(known, response))
+    def evaluate_alone(self, known, response, *, sent, **_):
+        self.as_of = sent
+        return heads.evaluate(known, response)
+
+    patch.setattr(Leadership, "evaluate", evaluate_alone)
 
 
 @bug(

@@ -49,6 +49,8 @@ class Faults:
             ],
             Kind.DEGRADED: [self._kill, self._break, self._pause, self._break],
         }
+        if self._world.scenario.delays_fetches:
+            faults[Kind.ELECTIONS] += [self._delay_fetches] * 3
         fault = self._random.choice(faults[self._world.scenario.kind])
         if self._world.refused and self._format_random.random() < FORMATS_WITHOUT_HEAD:
             fault = self._format
@@ -56,7 +58,7 @@ class Faults:
             fault = getattr(self, f"_{self._world.scenario.only_fault}")
         name = fault.__name__.lstrip("_")
         self._trace(name)
-        if fault not in (self._cut, self._resign, self._hang, self._go_away):
+        if fault not in (self._cut, self._delay_fetches, self._resign, self._hang, self._go_away):
             self._disturb(0)
         self._world.counts[f"fault {name}"] += 1
         fault()
@@ -94,6 +96,11 @@ class Faults:
 
     def _cut(self) -> None:
         self._log.cut(self._members)
+
+    def _delay_fetches(self) -> None:
+        """The guarantee excepts a leader that is deposed before the sidecar has heard from it."""
+        if self._log.epoch in self._world.driver.observer.leader_epochs:
+            self._log.delay_fetches(self._members)
 
     def _resign(self) -> None:
         self._log.resign()

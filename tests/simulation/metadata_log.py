@@ -4,8 +4,8 @@ The true committed offset is known here; what DescribeQuorum returns depends on 
 """
 
 from bisect import bisect_left
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 
@@ -21,7 +21,11 @@ Committed = Callable[[int], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Deposed:
-    """A leader that is cut off from the other voters, and still responds through some brokers."""
+    """A leader that is cut off from the other voters, and still responds through some brokers.
+
+    Attributes:
+        late_fetches_ms: when one more fetch of a follower arrives, which was sent before the election.
+    """
 
     leader_id: int
     epoch: int
@@ -29,6 +33,7 @@ class Deposed:
     last_fetch_ms: float
     reaches: frozenset[int]
     until_ms: float
+    late_fetches_ms: Mapping[int, float] = field(default_factory=dict)
 
 
 class MetadataLog:
@@ -40,7 +45,7 @@ class MetadataLog:
         leader_id: None while there is no leader, or it hangs.
         away_since_ms: when there last ceased to be one.
         deposed: a former leader that still responds.
-        suspended_epochs: those whose leader responds as if it were followed, after another was elected.
+        deceiving_epochs: those whose leader responds as if it were followed, after another was elected.
         on_commit: called with every offset that is committed.
     """
 
@@ -50,7 +55,7 @@ class MetadataLog:
         self.leader_id: int | None = VOTERS[0]
         self.away_since_ms = 0.0
         self.deposed: Deposed | None = None
-        self.suspended_epochs: set[int] = set()
+        self.deceiving_epochs: set[int] = set()
         self.on_commit: list[Committed] = []
         self._clock = clock
         self._random = random
@@ -59,6 +64,7 @@ class MetadataLog:
         self._has_committed = True
         self._term = 0
         self._commit_ms = 0.0
+        self._reported_fetch_ms = 0.0
         self._pending: list[tuple[int, Committed]] = []
         self._stalled: list[Callable[[], None]] = []
 
@@ -115,6 +121,35 @@ class MetadataLog:
             until_ms=now_ms + random.uniform(2200, 3400),
         )
         self._leave(last_fetch_ms + 2000 - now_ms + random.uniform(0, 600))
+
+    def delay_fetches(self, node_ids: list[int]) -> None:
+        """Delays what each follower sends to the leader, so that its last fetch arrives around the election.
+
+        A follower whose fetch takes less than its timeout gets the response too late.
+        """
+        if self.leader_id is None or not self._has_committed or self.deposed is not None:
+            return
+        now_ms = self._clock.now_ms
+        random = self._random
+        last_fetch_ms = max(self._reported_fetch_ms, now_ms - random.uniform(0, FETCHED_MS_MAX))
+        answered_ms = {voter: random.uniform(last_fetch_ms, now_ms) for voter in VOTERS if voter != self.leader_id}
+        late_fetches_ms = {voter: at_ms + random.uniform(1400, 2600) for voter, at_ms in answered_ms.items()}
+        self.deceiving_epochs.add(self.epoch)
+        self.deposed = Deposed(
+            leader_id=self.leader_id,
+            epoch=self.epoch,
+            high_watermark=self.committed + 1,
+            last_fetch_ms=last_fetch_ms,
+            reaches=frozenset(random.sample(node_ids, random.randint(1, len(node_ids)))),
+            until_ms=max(late_fetches_ms.values()) + random.uniform(500, 3000),
+            late_fetches_ms=late_fetches_ms,
+        )
+        self._leave(max(answered_ms.values()) + 2000 - now_ms + random.uniform(0, 100))
+
+    def forwards(self, node_id: int) -> None:
+        """A broker that forwards a write finds the next leader, and stays with that."""
+        if self.deposed is not None and self.deposed.epoch in self.deceiving_epochs:
+            self.deposed = replace(self.deposed, reaches=self.deposed.reaches - {node_id})
 
     def resign(self) -> None:
         """The leader resigns, and the next one is elected at once."""
@@ -186,20 +221,30 @@ class MetadataLog:
         """Responds through the broker ``node_id``, as the leader that it knows; later if there is none."""
         deposed, now_ms = self.deposed, self._clock.now_ms
         if deposed is not None and node_id in deposed.reaches and now_ms < deposed.until_ms:
-            then(self._response(deposed.leader_id, deposed.epoch, deposed.high_watermark, deposed.last_fetch_ms))
+            arrived_ms = {voter: at_ms for voter, at_ms in deposed.late_fetches_ms.items() if at_ms <= now_ms}
+            then(
+                self._response(
+                    deposed.leader_id, deposed.epoch, deposed.high_watermark, deposed.last_fetch_ms, arrived_ms
+                )
+            )
         elif self.leader_id is None:
             self._stalled.append(partial(self.describe_quorum, node_id, then))
         else:
             high_watermark = self.committed + 1 if self._has_committed else -1
             last_fetch_ms = now_ms - self._random.uniform(0, FETCHED_MS_MAX)
-            then(self._response(self.leader_id, self.epoch, high_watermark, last_fetch_ms))
+            self._reported_fetch_ms = max(self._reported_fetch_ms, last_fetch_ms)
+            then(self._response(self.leader_id, self.epoch, high_watermark, last_fetch_ms, {}))
 
-    def _response(self, leader_id: int, epoch: int, high_watermark: int, last_fetch_ms: float) -> QuorumDescription:
+    def _response(
+        self, leader_id: int, epoch: int, high_watermark: int, last_fetch_ms: float, late_ms: Mapping[int, float]
+    ) -> QuorumDescription:
         leader_now_ms = int(self._clock.now_ms + self._skew_ms)
         voters = [Voter(replica_id=leader_id, last_fetch_ms=-1, last_caught_up_ms=leader_now_ms)]
         for replica_id in VOTERS:
             if replica_id != leader_id:
                 fetched_ms = int(last_fetch_ms + self._skew_ms) - self._random.randint(0, 50)
+                if replica_id in late_ms:
+                    fetched_ms = int(late_ms[replica_id] + self._skew_ms)
                 voters.append(Voter(replica_id=replica_id, last_fetch_ms=fetched_ms, last_caught_up_ms=fetched_ms))
         return QuorumDescription(
             leader_id=leader_id, leader_epoch=epoch, high_watermark=high_watermark, voters=tuple(voters)

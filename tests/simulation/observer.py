@@ -38,6 +38,7 @@ class Observer:
         writes: the notes of the writes that brokers have responded to.
         refusing: the brokers whose last response to DescribeQuorum was a refusal.
         head_ms: when the last response to DescribeQuorum arrived, whatever it was worth.
+        leader_epochs: the epochs of all responses to DescribeQuorum.
         advanced_ms: when a probe last found a new record, or a write was last acknowledged.
         has_seen_progress: a probe has found a new record.
         positions: the last position on each open probe connection.
@@ -52,6 +53,7 @@ class Observer:
         self.writes = []
         self.refusing = set()
         self.head_ms = -inf
+        self.leader_epochs = set()
         self.advanced_ms = -inf
         self.has_seen_progress = False
         self.positions = {}
@@ -198,6 +200,7 @@ class Observer:
         response = event.response
         self.refusing.discard(event.via)
         self.head_ms = world.clock.now_ms
+        self.leader_epochs.add(response.leader_epoch)
         is_of_leader = response.leader_epoch == world.log.epoch and response.high_watermark > 0
         is_deposed = world.log.deposed is not None and world.log.deposed.epoch == response.leader_epoch
         if not is_of_leader or is_deposed or world.log_replaced or event.sent < self._closed_at.get(event.via, -1):

@@ -24,6 +24,9 @@ class Kind(Enum):
 
 KINDS = tuple(Kind)
 
+NEW_SEEDS = 3_000_000_000
+"""Seeds from here on also delay fetches. Lower seeds do not, because tests rely on the histories of some of them."""
+
 OUTAGE = {
     "level": Level.SESSION,
     "duration_ms": 3000.0,
@@ -71,6 +74,7 @@ class Scenario:
         own_token: responses to writes have the position of the broker, not the offset of the write.
         write_errors: how often a write is refused or times out.
         discovery_ms: how long the sidecar's discovery misses a broker that joins or is unfenced; 0: hardly at all.
+        delays_fetches: the faults of elections include fetches that reach the leader after it was deposed.
         only_fault: the name of the one fault that is injected; empty: all those of the kind.
         outage_ms: for how long the controllers go away, at some moment in the first half of the run.
         outage_follows_write: they go away just after a write instead, which brokers may never get. Clients also delete
@@ -122,6 +126,7 @@ class Scenario:
     slow_ms: float
     write_errors: float
     discovery_ms: float
+    delays_fetches: bool
     only_fault: str = ""
     outage_ms: float = 0.0
     outage_follows_write: bool = False
@@ -185,6 +190,7 @@ def scenario_of(seed: int) -> Scenario:
         slow_ms=Random(f"slow {seed}").choice((0, 0, 0, 0, 30, 100)),
         write_errors=Random(f"share of write errors {seed}").choice((0.0, 0.0, 0.2, 0.7)),
         discovery_ms=Random(f"discovery {seed}").choice((0, 250)),
+        delays_fetches=seed >= NEW_SEEDS,
     )
 
 

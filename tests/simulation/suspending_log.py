@@ -11,7 +11,7 @@ class SuspendingLog(MetadataLog):
 
     def suspend(self, node_ids):
         if self.leader_id is not None and self._has_committed and self.deposed is None:
-            self.suspended_epochs.add(self.epoch)
+            self.deceiving_epochs.add(self.epoch)
             self.deposed = Deposed(
                 leader_id=self.leader_id,
                 epoch=self.epoch,
@@ -21,11 +21,6 @@ class SuspendingLog(MetadataLog):
                 until_ms=float("inf"),
             )
             self._leave(self._random.uniform(1600, 2600))
-
-    def forwards(self, node_id):
-        """A broker that forwards a write finds the next leader, and stays with that."""
-        if self.deposed is not None:
-            self.deposed = replace(self.deposed, reaches=self.deposed.reaches - {node_id})
 
     def describe_quorum(self, node_id, then):
         deposed, now_ms = self.deposed, self._clock.now_ms

@@ -5,13 +5,11 @@ from functools import partial
 
 import pytest
 
-from tests.simulation.requests import WRITES, note_of
-from tests.simulation.scenario import KINDS, Kind
+from tests.simulation.scenario import KINDS, NEW_SEEDS, Kind
 from tests.simulation.suspending_log import SuspendingLog
 from tests.simulation.trace import Violation
 from tests.simulation.world import World
-from tidegate.sidecar.core.cluster import tentative
-from tidegate.sidecar.core.cluster.leadership import Leadership
+from tidegate.sidecar.core.cluster import followers, tentative
 from tidegate.sidecar.core.cluster.probes.head_tracker import HeadTracker
 from tidegate.sidecar.core.sessions.levels import Level
 
@@ -37,16 +35,6 @@ class SuspendingWorld(World):
             self.trace.add(self.clock.now_ms, 0, "fault", "suspend")
             self.log.suspend(self.members)
 
-    def work_of(self, exchange, *, read_only):
-        work, planned = super().work_of(exchange, read_only=read_only), note_of(exchange).planned
-
-        def forwarding(process, then):
-            if planned.api_key in WRITES or (planned.missing and not read_only):
-                self.log.forwards(process.node_id)
-            work(process, then)
-
-        return forwarding
-
 
 def run(make, seeds=SEEDS):
     for seed in range(seeds):
@@ -64,6 +52,14 @@ def test_no_suspended_leader_breaks_an_invariant(level, interval_ms):
     run(partial(SuspendingWorld, level=level, idle_interval_ms=interval_ms, wait_timeout_ms=3000))
 
 
+@pytest.mark.parametrize(
+    ("level", "interval_ms"), [(Level.SESSION, None), (Level.LINEARIZABLE, None), (Level.LINEARIZABLE, 5000)]
+)
+def test_no_delayed_fetch_breaks_an_invariant(level, interval_ms):
+    changes = IDLE | {"level": level, "idle_interval_ms": interval_ms, "only_fault": "delay_fetches", "faults": 6}
+    run(lambda seed: World(NEW_SEEDS + seed * len(KINDS) + KINDS.index(Kind.ELECTIONS), **changes))
+
+
 def any_broker_proves_a_write(patch):
     patch.setattr(tentative.TentativeHeads, "written", lambda *_: None)
 
@@ -73,7 +69,7 @@ def every_level_takes_a_tentative_head(patch):
 
 
 def a_fetch_long_ago_counts(patch):
-    patch.setattr(Leadership, "_responded_ms", property(lambda _: float("inf"), lambda *_: None), raising=False)
+    patch.setattr(followers, "FOLLOWS_MS", float("inf"))
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from tests.simulation.scenario import KINDS, OUTAGE, OUTAGE_AFTER_WRITE
+from tests.simulation.scenario import KINDS, NEW_SEEDS, OUTAGE, OUTAGE_AFTER_WRITE
 from tests.simulation.world import World
 from tidegate.sidecar.core.routing.reads.saturation import Saturation
 from tidegate.sidecar.core.sessions.levels import Level
@@ -19,6 +19,7 @@ pytestmark = pytest.mark.timeout(900)
 COUNTED_SEEDS: Final = 400
 CHUNK, CHUNKS = (10 * COUNTED_SEEDS, 50) if os.environ.get("TIDEGATE_NIGHTLY") else (COUNTED_SEEDS, 2)
 """Among hundreds of small chunks, some would have too few of a rare thing by chance."""
+FIRST_SEEDS: Final = [*range(0, CHUNKS * CHUNK, CHUNK), *range(NEW_SEEDS, NEW_SEEDS + CHUNKS // 2 * CHUNK, CHUNK)]
 COUNTS_MIN: Final = {
     "responses": 3000,
     "sent again": 1,
@@ -72,17 +73,18 @@ COUNTS_MIN: Final = {
     "writes committed after their timeout": 20,
 }
 """How often each thing must happen at least for every `COUNTED_SEEDS`, so that the simulation proves something."""
+NEW_COUNTS_MIN: Final = COUNTS_MIN | {"fault delay_fetches": 10}
 
 
 # Coverage would take three times as long, so the short tests measure it.
 @pytest.mark.no_cover
 @pytest.mark.slow
-@pytest.mark.parametrize("chunk", range(CHUNKS))
+@pytest.mark.parametrize("first", FIRST_SEEDS)
 @pytest.mark.ci
-def test_no_seed_breaks_an_invariant(chunk: int) -> None:
+def test_no_seed_breaks_an_invariant(first: int) -> None:
     assert CHUNK % len(KINDS) == 0, "every chunk has all kinds of scenarios"
     counts: Counter[str] = Counter()
-    for seed in range(chunk * CHUNK, (chunk + 1) * CHUNK):
+    for seed in range(first, first + CHUNK):
         world = World(seed)
         try:
             world.run()
@@ -91,7 +93,8 @@ def test_no_seed_breaks_an_invariant(chunk: int) -> None:
             raise
         counts += world.counts
     times = CHUNK // COUNTED_SEEDS
-    assert {name: counts[name] for name, least in COUNTS_MIN.items() if counts[name] < times * least} == {}
+    counts_min = NEW_COUNTS_MIN if first >= NEW_SEEDS else COUNTS_MIN
+    assert {name: counts[name] for name, least in counts_min.items() if counts[name] < times * least} == {}
     for verb, labels in (("closed ", CAUSES), ("decided ", DECISIONS), ("released ", OUTCOMES)):
         assert {name.removeprefix(verb) for name in counts if name.startswith(verb)} <= labels, "metrics say 'other'"
 

@@ -309,6 +309,8 @@ class World:
             def written(error_code: ErrorCode, offset: int) -> None:
                 then(replace(self._broker_response(process, offset=offset), error_code=error_code))
 
+            if planned.api_key in WRITES or (planned.missing and not read_only):
+                self.log.forwards(process.node_id)
             rejection = self._rejection(exchange, process)
             if rejection is not None:
                 then(self._broker_response(process, rejection=rejection))

@@ -6,7 +6,7 @@ applies the rules below, and publishes a new view.
 
     which brokers there are    membership, address_book, roster, broker_lists
     a broker's position        positions, offset_validator, obstacles
-    the head                   head, leadership, tentative, still_log
+    the head                   head, leadership, followers, tentative, still_log
     one metadata log           known_log
     how busy a broker is       load, response_times
     how late a broker is       lateness

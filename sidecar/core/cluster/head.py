@@ -106,11 +106,14 @@ class Verdict(Enum):
 def lease_holds(response: QuorumDescription) -> bool:
     """Returns whether a majority of the voters, the leader included, fetched within `LEASE_MS` by the leader's clock.
 
-    The leader reports its current time as its own ``LastCaughtUpTimestamp``. With pre-vote (Kafka 4.x) no other leader
-    can have been elected since, as long as clocks run at nearly the same rate; on 3.9 the check narrows the window.
+    The leader reports its current time as its own ``LastCaughtUpTimestamp``. This refuses a leader that is cut off;
+    `followers` refuses a leader whose fetches were delayed.
     """
     now_ms = leader_time_ms(response)
-    return now_ms >= 0 and is_followed(response, max(0, now_ms - LEASE_MS))
+    since_ms = max(0, now_ms - LEASE_MS)
+    return now_ms >= 0 and has_majority(
+        response, [v.replica_id for v in response.voters if v.last_fetch_ms >= since_ms]
+    )
 
 
 def leader_time_ms(response: QuorumDescription) -> int:
@@ -118,10 +121,10 @@ def leader_time_ms(response: QuorumDescription) -> int:
     return next((v.last_caught_up_ms for v in response.voters if v.replica_id == response.leader_id), -1)
 
 
-def is_followed(response: QuorumDescription, since_ms: int) -> bool:
-    """Returns whether a majority of the voters, the leader included, has fetched since ``since_ms``."""
-    fresh = [v for v in response.voters if v.replica_id == response.leader_id or v.last_fetch_ms >= since_ms]
-    return 2 * len(fresh) > len(response.voters)
+def has_majority(response: QuorumDescription, followers: Iterable[int]) -> bool:
+    """Returns whether the leader and these followers are a majority of the voters."""
+    supporters = {response.leader_id, *followers}
+    return 2 * sum(voter.replica_id in supporters for voter in response.voters) > len(response.voters)
 
 
 def evaluate(known: Head | None, response: QuorumDescription) -> Verdict:

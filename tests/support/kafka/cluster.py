@@ -225,6 +225,12 @@ class KafkaCluster:
         for each in (TO_SOURCE, TO_TARGET) if direction is None else (direction,):
             self._running_relay.delay(pairs, None, direction=each, feed_only=False)
 
+    def delay_between(self, sender_id: int, receiver_id: int, delay_ms: float) -> None:
+        """Delays the requests and the responses that one controller sends to another, until `heal`."""
+        self._disturbed = True
+        self._running_relay.delay([(sender_id, receiver_id)], delay_ms, direction=TO_TARGET, feed_only=False)
+        self._running_relay.delay([(receiver_id, sender_id)], delay_ms, direction=TO_SOURCE, feed_only=False)
+
     def kill(self, node_id: int) -> None:
         """SIGKILL; returns when the process is gone."""
         end_group(self._nodes[node_id])

@@ -5,9 +5,10 @@ from dataclasses import replace
 import pytest
 
 from tests.unit.sidecar.core.conversation import quorum
+from tidegate.sidecar.core.cluster.followers import FOLLOWS_MS, WAKING_MS
 from tidegate.sidecar.core.cluster.head import LEASE_MS, QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import Seq
-from tidegate.sidecar.core.cluster.leadership import SILENCE_MS, WAKING_MS, Leadership
+from tidegate.sidecar.core.cluster.leadership import Leadership
 from tidegate.sidecar.core.cluster.view import Head
 
 KNOWN = Head(offset=50, leader_epoch=5, probe_sent=Seq(1))
@@ -68,7 +69,7 @@ def test_a_current_response_restarts_a_deposed_leaders_time() -> None:
 def test_a_paused_leader_counts_again_once_voters_fetch() -> None:
     responses = Answers()
     woken = quorum(50, fetched_ms_ago=0)
-    assert responses.take(woken, after_ms=SILENCE_MS + 1) is Verdict.NO_LEASE, (
+    assert responses.take(woken, after_ms=FOLLOWS_MS + 1) is Verdict.NO_LEASE, (
         "it stamps what has piled up with its time"
     )
     assert responses.take(woken, after_ms=20) is Verdict.NO_LEASE
@@ -82,31 +83,18 @@ def test_a_newly_elected_leader_counts_at_once() -> None:
 
 
 @pytest.mark.parametrize(
-    ("pauses", "after_ms", "took_ms", "verdict"),
+    ("pauses", "after_ms", "verdict"),
     [
-        (False, SILENCE_MS, 0, Verdict.CONFIRMED),
-        (False, SILENCE_MS + 1, 0, Verdict.NO_LEASE),
-        (False, 1, SILENCE_MS - 1, Verdict.CONFIRMED),
-        (False, 1, SILENCE_MS, Verdict.NO_LEASE),
-        (True, 1, SILENCE_MS, Verdict.TENTATIVE),
+        (False, FOLLOWS_MS, Verdict.CONFIRMED),
+        (False, FOLLOWS_MS + 1, Verdict.NO_LEASE),
+        (True, FOLLOWS_MS + 1, Verdict.TENTATIVE),
     ],
 )
-def test_fetches_say_nothing_about_a_second_silence(pauses, after_ms, took_ms, verdict) -> None:
+def test_fetches_say_nothing_about_a_second_silence(pauses, after_ms, verdict):
     leadership = Leadership()
-
-    def take(response, sent_ms, now_ms):
-        return leadership.evaluate(
-            KNOWN, response, sent=Seq(1), sent_ms=sent_ms, now=Seq(2), now_ms=now_ms, pauses=pauses
-        )
-
-    assert take(quorum(50, fetched_ms_ago=0), 0, 0) is not Verdict.CONFIRMED
-    # The leader's clock has gone on, and the voters' fetches bear its present time again.
-    woken = quorum(50, fetched_ms_ago=0)
-    voters = [
-        replace(voter, last_fetch_ms=voter.last_caught_up_ms + 1400, last_caught_up_ms=voter.last_caught_up_ms + 1400)
-        for voter in woken.voters
-    ]
-    assert take(replace(woken, voters=tuple(voters)), after_ms, after_ms + took_ms) is verdict
+    assert judge(leadership, fetched_at(5000), at_ms=5000, pauses=pauses) is not Verdict.CONFIRMED
+    assert judge(leadership, fetched_at(5500), at_ms=5500, pauses=pauses) is Verdict.CONFIRMED
+    assert judge(leadership, fetched_at(5500 + after_ms), at_ms=5500 + after_ms, pauses=pauses) is verdict
 
 
 def judge(leadership, response, *, at_ms, took_ms=0, sent=1, now=2, known=KNOWN, **pauses):
@@ -119,34 +107,59 @@ def fetched_at(leader_ms):
     return replace(quorum(50), voters=tuple(voters))
 
 
-def test_where_every_response_is_slow_the_third_counts():
+def proven_probes(times_ms, *, took_ms=0, **keywords):
+    """Returns for each response the probe, by its time, for which the head counts; None if the head does not count."""
     leadership = Leadership()
-    judge(leadership, quorum(50), at_ms=1000, known=None)
-    verdicts = [judge(leadership, fetched_at(at_ms), at_ms=at_ms, took_ms=1990) for at_ms in (3000, 5000, 7000)]
-    assert verdicts == [Verdict.NO_LEASE, Verdict.NO_LEASE, Verdict.CONFIRMED]
+    found = []
+    for at_ms in times_ms:
+        sent = at_ms - took_ms
+        verdict = judge(leadership, fetched_at(at_ms), at_ms=at_ms, took_ms=took_ms, sent=sent, now=at_ms, **keywords)
+        found.append(leadership.as_of if verdict is Verdict.CONFIRMED else None)
+    return found
 
 
-def test_a_response_that_was_delayed_on_its_way_back_does_not_shorten_the_silence_after_it():
+@pytest.mark.parametrize("keywords", [{}, {"known": None}, {"pauses": True, "needs_lease": True}])
+def test_slow_response_counts_for_the_probe_before(keywords):
+    assert proven_probes([3000, 5000, 7000], took_ms=2000, **keywords) == [None, 1000, 3000]
+
+
+def test_tentative_head_is_preferred_to_an_earlier_probe():
+    assert proven_probes([3000, 5000, 7000], took_ms=2000, pauses=True) == [None, None, None]
+
+
+def test_response_after_a_silence_does_not_count_for_its_own_probe():
+    assert proven_probes([3000, 5600, 5800, 8000]) == [None, 3000, 5800, None]
+
+
+def test_delay_of_a_response_does_not_shorten_the_silence_after_it():
     leadership = Leadership()
-    judge(leadership, quorum(50), at_ms=1000, known=None)
-    assert judge(leadership, fetched_at(3000), at_ms=4300, took_ms=1300) is Verdict.NO_LEASE
-    assert judge(leadership, fetched_at(5600), at_ms=5600) is Verdict.NO_LEASE, "it may have been suspended for 2.6 s"
-    assert judge(leadership, fetched_at(5800), at_ms=5800) is Verdict.CONFIRMED
+    assert judge(leadership, fetched_at(3000), at_ms=4300, took_ms=1300, sent=1, now=2) is Verdict.NO_LEASE
+    judge(leadership, fetched_at(5600), at_ms=5600, sent=3, now=4)
+    assert leadership.as_of == 1, "it may have been suspended for 2.6 s"
 
 
-def test_earlier_slow_responses_do_not_shorten_the_silence_before_a_fast_one():
+def test_another_leader_does_not_end_the_silence_of_this_one():
     leadership = Leadership()
-    judge(leadership, quorum(50), at_ms=1000, known=None)
-    for at_ms in (3000, 5000):
-        assert judge(leadership, fetched_at(at_ms), at_ms=at_ms, took_ms=1990) is Verdict.NO_LEASE
-    assert judge(leadership, fetched_at(8000), at_ms=8000) is Verdict.NO_LEASE
+    assert judge(leadership, fetched_at(5000), at_ms=5000, sent=1, now=2) is Verdict.NO_LEASE
+    assert judge(leadership, quorum(49, epoch=4), at_ms=6000, sent=3, now=4) is Verdict.DEPOSED
+    judge(leadership, fetched_at(7000), at_ms=7000, sent=5, now=6)
+    assert leadership.as_of == 1
 
 
-def test_the_responses_of_another_leader_do_not_end_the_silence_of_this_one():
+def test_deposed_leader_is_not_trusted_after_its_successor():
     leadership = Leadership()
-    assert judge(leadership, fetched_at(5000), at_ms=5000) is Verdict.NO_LEASE
-    assert judge(leadership, quorum(49, epoch=4), at_ms=6000) is Verdict.DEPOSED
-    assert judge(leadership, fetched_at(7000), at_ms=7000) is Verdict.NO_LEASE
+    assert judge(leadership, quorum(-2, epoch=6), at_ms=5000, known=None) is Verdict.UNKNOWN
+    assert judge(leadership, fetched_at(5000), at_ms=5010, known=None) is Verdict.NO_LEASE
+
+
+def test_unexpected_doubt_lasts_until_a_head_is_confirmed():
+    leadership = Leadership()
+    judge(leadership, quorum(50, fetched_ms_ago=900), at_ms=5000, known=None)
+    assert not leadership.is_in_doubt(6200)
+    assert judge(leadership, fetched_at(1_001_200), at_ms=6200, pauses=True) is Verdict.TENTATIVE
+    assert leadership.is_in_doubt(6200)
+    assert judge(leadership, fetched_at(1_001_300), at_ms=6300, pauses=True) is Verdict.CONFIRMED
+    assert not leadership.is_in_doubt(6300)
 
 
 def with_voters(count):
@@ -204,7 +217,8 @@ def test_the_fetches_of_a_later_leader_are_not_compared_with_the_clock_of_an_ear
     def later_leader(after_ms):
         response, now_ms = quorum(51, epoch=6), 1_000_000 + skew_ms + after_ms
         voters = tuple(replace(voter, last_fetch_ms=now_ms, last_caught_up_ms=now_ms) for voter in response.voters)
-        return judge(leadership, replace(response, voters=voters), at_ms=5100 + after_ms, known=known, pauses=True)
+        response = replace(response, voters=voters)
+        return judge(leadership, response, at_ms=5400 + after_ms, took_ms=300, known=known, pauses=True)
 
     leadership = Leadership()
     assert (
@@ -252,5 +266,6 @@ def test_head_below_a_position_is_asked_again(voters, offset, verdict):
 
 def test_suspended_leader_below_a_position():
     responses = Answers()
+    responses.now_ms += FOLLOWS_MS
     for _ in range(3):
         assert responses.take(quorum(49, fetched_ms_ago=0), known=POSITION, after_ms=20) is Verdict.NO_LEASE

@@ -19,8 +19,8 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeOpened,
     ProbeTimedOut,
 )
+from tidegate.sidecar.core.cluster.followers import FOLLOWS_MS
 from tidegate.sidecar.core.cluster.guarantee import obstacle_of
-from tidegate.sidecar.core.cluster.leadership import SILENCE_MS
 from tidegate.sidecar.core.cluster.load import Load
 from tidegate.sidecar.core.cluster.probes.settings import ACTIVE_MS, ProbeSettings
 from tidegate.sidecar.core.cluster.state import Change
@@ -95,11 +95,10 @@ def test_after_a_pause_a_head_below_what_any_broker_has_shown_does_not_count(hig
     talk.head(quorum(10))
     talk.shows(2, highest)
     talk.head_response(quorum(10))
-    while not talk.head_probes:
-        for node_id in list(talk.probes):
-            talk.probed(node_id, highest if node_id == 2 else 10)
-        talk.wait(500)
-    talk.now_ms += SILENCE_MS
+    for node_id in list(talk.probes):
+        talk.probed(node_id, highest if node_id == 2 else 10)
+    talk.now_ms += FOLLOWS_MS
+    talk.wait(500)
     talk.head_response(quorum(20, fetched_ms_ago=0))
     assert talk.core.cluster.view.head.offset == head
 

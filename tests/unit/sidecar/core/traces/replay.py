@@ -4,6 +4,7 @@
 """
 
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -241,7 +242,20 @@ class Replay:
         assert self._talk.head_probes, "no probe of the head is in flight"
         self._head = offset
         lease = {} if fetched_ms_ago is None else {"fetched_ms_ago": fetched_ms_ago}
-        self._talk.head_response(quorum(offset, epoch=epoch or EPOCH, **lease))
+        self._respond_with_head(quorum(offset, epoch=epoch or EPOCH, **lease))
+
+    def _respond_with_head(self, response):
+        """Lets the leader's clock run with the sidecar's."""
+        elapsed_ms = int(self._talk.now_ms)
+        voters = tuple(
+            replace(
+                voter,
+                last_fetch_ms=voter.last_fetch_ms + elapsed_ms,
+                last_caught_up_ms=voter.last_caught_up_ms + elapsed_ms,
+            )
+            for voter in response.voters
+        )
+        self._talk.head_response(replace(response, voters=voters))
 
     @sentence(r"(\d+) ms pass")
     def _wait(self, ms):
@@ -261,7 +275,7 @@ class Replay:
                 node_id = next(iter(talk.probes))
                 talk.probed(node_id, self._positions[node_id])
             elif answers_probes and talk.head_probes:
-                talk.head_response(quorum(self._head, epoch=EPOCH))
+                self._respond_with_head(quorum(self._head, epoch=EPOCH))
             elif talk.core.wakeup_ms() <= end_ms:
                 talk.now_ms = max(talk.now_ms, talk.core.wakeup_ms())
                 talk(Tick())

@@ -54,6 +54,12 @@ PLANTED = [
         "forward A's Metadata to broker 1",
     ),
     (
+        "delayed-fetch",
+        "a fetch counts as soon as it arrives",
+        "the controller of epoch 5 reports head 10; its followers last fetched 50 ms ago",
+        "forward A's Metadata to broker 1",
+    ),
+    (
         "first-use-after-bulk-job",
         "a first use does not wait",
         "B sends OffsetCommit for orders",
