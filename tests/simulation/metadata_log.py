@@ -7,6 +7,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from math import inf
 from random import Random
 
 from tests.simulation.clock import Clock
@@ -25,6 +26,7 @@ class Deposed:
 
     Attributes:
         late_fetches_ms: when one more fetch of a follower arrives, which was sent before the election.
+        skew_ms: of its clock; None: that of the present leader, so that its clock jumps at the election.
     """
 
     leader_id: int
@@ -34,6 +36,7 @@ class Deposed:
     reaches: frozenset[int]
     until_ms: float
     late_fetches_ms: Mapping[int, float] = field(default_factory=dict)
+    skew_ms: float | None = None
 
 
 class MetadataLog:
@@ -143,6 +146,7 @@ class MetadataLog:
             reaches=frozenset(random.sample(node_ids, random.randint(1, len(node_ids)))),
             until_ms=max(late_fetches_ms.values()) + random.uniform(500, 3000),
             late_fetches_ms=late_fetches_ms,
+            skew_ms=self._skew_ms,
         )
         self._leave(max(answered_ms.values()) + 2000 - now_ms + random.uniform(0, 100))
 
@@ -221,11 +225,8 @@ class MetadataLog:
         """Responds through the broker ``node_id``, as the leader that it knows; later if there is none."""
         deposed, now_ms = self.deposed, self._clock.now_ms
         if deposed is not None and node_id in deposed.reaches and now_ms < deposed.until_ms:
-            arrived_ms = {voter: at_ms for voter, at_ms in deposed.late_fetches_ms.items() if at_ms <= now_ms}
             then(
-                self._response(
-                    deposed.leader_id, deposed.epoch, deposed.high_watermark, deposed.last_fetch_ms, arrived_ms
-                )
+                self._response(deposed.leader_id, deposed.epoch, deposed.high_watermark, deposed.last_fetch_ms, deposed)
             )
         elif self.leader_id is None:
             self._stalled.append(partial(self.describe_quorum, node_id, then))
@@ -233,18 +234,19 @@ class MetadataLog:
             high_watermark = self.committed + 1 if self._has_committed else -1
             last_fetch_ms = now_ms - self._random.uniform(0, FETCHED_MS_MAX)
             self._reported_fetch_ms = max(self._reported_fetch_ms, last_fetch_ms)
-            then(self._response(self.leader_id, self.epoch, high_watermark, last_fetch_ms, {}))
+            then(self._response(self.leader_id, self.epoch, high_watermark, last_fetch_ms))
 
     def _response(
-        self, leader_id: int, epoch: int, high_watermark: int, last_fetch_ms: float, late_ms: Mapping[int, float]
+        self, leader_id: int, epoch: int, high_watermark: int, last_fetch_ms: float, deposed: Deposed | None = None
     ) -> QuorumDescription:
-        leader_now_ms = int(self._clock.now_ms + self._skew_ms)
-        voters = [Voter(replica_id=leader_id, last_fetch_ms=-1, last_caught_up_ms=leader_now_ms)]
+        now_ms = self._clock.now_ms
+        skew_ms = self._skew_ms if deposed is None or deposed.skew_ms is None else deposed.skew_ms
+        voters = [Voter(replica_id=leader_id, last_fetch_ms=-1, last_caught_up_ms=int(now_ms + skew_ms))]
         for replica_id in VOTERS:
             if replica_id != leader_id:
-                fetched_ms = int(last_fetch_ms + self._skew_ms) - self._random.randint(0, 50)
-                if replica_id in late_ms:
-                    fetched_ms = int(late_ms[replica_id] + self._skew_ms)
+                fetched_ms = int(last_fetch_ms + skew_ms) - self._random.randint(0, 50)
+                if deposed is not None and (late_ms := deposed.late_fetches_ms.get(replica_id, inf)) <= now_ms:
+                    fetched_ms = int(late_ms + skew_ms)
                 voters.append(Voter(replica_id=replica_id, last_fetch_ms=fetched_ms, last_caught_up_ms=fetched_ms))
         return QuorumDescription(
             leader_id=leader_id, leader_epoch=epoch, high_watermark=high_watermark, voters=tuple(voters)
