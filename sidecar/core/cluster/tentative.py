@@ -1,4 +1,4 @@
-"""What a tentative head proves: one from a leader that may have been suspended (ARCHITECTURE.md, "The lease check").
+"""What a tentative head proves: one from a leader that may have been deposed (ARCHITECTURE.md, "The lease check").
 
 After a pause of the sidecar's own, `leadership` cannot rule that out before the voters fetch again, which takes up to
 half a second. Except at level `linearizable`, no promise needs that. A head has to include two things, and each has a

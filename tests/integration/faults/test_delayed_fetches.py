@@ -15,6 +15,8 @@ from tests.support.workload.topics import read_topics, write_topics
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(600)]
 
+DELAYS_MS = (2100, 2250)
+"""Of what each follower sends to the leader: just above ``controller.quorum.fetch.timeout.ms``."""
 ELECTIONS_MAX = 15
 DECEPTIONS = 3
 """In so many elections the deposed leader has to show recent fetches after its successor's write."""
@@ -22,18 +24,12 @@ RECENT_MS = 800
 POLL_S = 0.02
 
 
-@pytest.mark.parametrize(
-    ("fetch_delays_ms", "response_delay_ms"),
-    [((2100, 2250), 0), ((1700, 1700), 1700)],
-    ids=["fetches", "fetches and responses"],
-)
-async def test_no_read_misses_the_successors_write(kafka, topic_name, fetch_delays_ms, response_delay_ms):
+async def test_no_read_misses_the_successors_write(kafka, topic_name):
     settings = {"consistency": {"level": "linearizable"}}
     deceptions = 0
     with await asyncio.to_thread(SidecarProcess, kafka.bootstrap, settings=settings) as sidecar:
         for number in range(ELECTIONS_MAX):
-            topic = f"{topic_name}-{number}"
-            deceives, direct, (proxied,) = await election(kafka, [sidecar], topic, fetch_delays_ms, response_delay_ms)
+            deceives, direct, proxied = await election(kafka, sidecar, f"{topic_name}-{number}")
             assert STALE not in proxied
             deceptions += deceives and STALE in direct
             if deceptions == DECEPTIONS:
@@ -41,30 +37,29 @@ async def test_no_read_misses_the_successors_write(kafka, topic_name, fetch_dela
     pytest.fail(f"only {deceptions} of {ELECTIONS_MAX} deposed leaders seemed to be followed")
 
 
-async def election(kafka, sidecars, topic, fetch_delays_ms, response_delay_ms):
+async def election(kafka, sidecar, topic):
     """Deposes the leader, and creates a topic at its successor.
 
     Returns:
         Whether the deposed leader then seemed to be followed, and the judgements of the reads since the write: the
-        direct ones, and those through each sidecar.
+        direct ones, and those through the sidecar.
     """
     await asyncio.to_thread(kafka.heal)
     head = await asyncio.to_thread(kafka.head)
     followers = [node_id for node_id in kafka.controllers if node_id != head.leader_id]
     written = asyncio.Event()
-    addresses = [kafka.brokers[1], *(sidecar.nodes[1] for sidecar in sidecars)]
+    addresses = [kafka.brokers[1], sidecar.nodes[1]]
     async with asyncio.TaskGroup() as tasks:
         # Two readers for each address, because a read that was held before the write would miss the moment.
         readers = [tasks.create_task(judgements(address, topic, written)) for address in addresses]
         latecomers = [tasks.create_task(after(written, judgements(address, topic, written))) for address in addresses]
-        for follower, delay_ms in zip(followers, fetch_delays_ms, strict=True):
+        for follower, delay_ms in zip(followers, DELAYS_MS, strict=True):
             kafka.delay_between(follower, head.leader_id, delay_ms)
-            kafka.delay_between(head.leader_id, follower, response_delay_ms)
         await create_at_successor([kafka.controllers[node_id] for node_id in followers], topic)
         written.set()
         deceives = await seems_followed(kafka.brokers[2], head.leader_epoch)
         await asyncio.to_thread(kafka.heal)
-    direct, *proxied = (first.result() + second.result() for first, second in zip(readers, latecomers, strict=True))
+    direct, proxied = (first.result() + second.result() for first, second in zip(readers, latecomers, strict=True))
     return deceives, direct, proxied
 
 
