@@ -225,7 +225,7 @@ def _other_log(patch: Patch) -> None:
 
 @bug("18", "a deposed leader is accepted until a later epoch is seen", Kind.ELECTIONS, "the_head_is_correct")
 def _no_lease(patch: Patch) -> None:
-    patch.setattr(head, "lease_holds", lambda response: True)
+    patch.setattr(head, "has_majority", lambda *_: True)
 
 
 @bug("19", "a session starts without a bound after an eviction or a restart of the sidecar", Kind.RESTARTS)

@@ -330,7 +330,7 @@ MUTATIONS = {
     "no hold-down": (response_times, "HOLD_DOWN_MS", 0, does_not_flap),
     "slow is not relative": (response_times.ResponseTimes, "_update_limit", fixed_limit, equally_slow_is_healthy),
     "an old head is used": (AfterBroker, "limited_to", any_head, survives_failover),
-    "a deposed leader is believed": (head, "lease_holds", lambda _: True, survives_failover),
+    "a deposed leader is believed": (head, "has_majority", lambda *_: True, survives_failover),
 }
 
 

@@ -10,7 +10,8 @@ Times that a leader reports are called timestamps. All other times are of the si
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter, has_majority, leader_time_ms
+from tidegate.sidecar.core.cluster import head as heads
+from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter
 from tidegate.sidecar.core.cluster.ids import Seq
 
 FOLLOWS_MS: Final = 1950
@@ -65,7 +66,7 @@ class Followers:
         Args:
             trusts_first: the first known fetch of a follower counts as answered.
         """
-        leader_ms = leader_time_ms(response)
+        leader_ms = heads.leader_time_ms(response)
         voters = {voter.replica_id: voter for voter in response.voters if voter.last_fetch_ms >= 0}
         for replica_id in self._last.keys() - {voter.replica_id for voter in response.voters}:
             del self._last[replica_id]
@@ -94,6 +95,6 @@ class Followers:
         earlier = {fetch.probe for fetch in self._answered.values() if fetch.probe.sent <= probe.sent}
         for candidate in (probe, *sorted(earlier, reverse=True)):
             following = [n for n, fetch in self._answered.items() if candidate.sent_ms <= fetch.follows_until_ms]
-            if has_majority(response, following):
+            if heads.has_majority(response, following):
                 return candidate
         return None

@@ -96,7 +96,7 @@ class Verdict(Enum):
     """Whether a DescribeQuorum response counts, and if not, why."""
 
     CONFIRMED = "confirmed"
-    TENTATIVE = "the leader may have been suspended while the sidecar was idle"
+    TENTATIVE = "the leader may have been deposed while the sidecar was idle"
     UNKNOWN = "the leader has not committed a record in its epoch yet"
     NO_LEASE = "no majority of the voters has fetched from the responding leader recently"
     DEPOSED = "a leader of a later epoch is known"
