@@ -2,6 +2,7 @@
 
 import json
 from http import HTTPStatus
+from importlib import import_module
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
@@ -15,6 +16,13 @@ RESPONSE_BYTES_MAX: Final = 64 << 20
 
 class SidecarUnreachable(ConnectionError):
     """No sidecar responds at the address, or none that accepts the token; the text says what to do."""
+
+
+def import_for_requests() -> None:
+    """Imports all that a request would import, for a thread that must not hold a module's lock during a fork."""
+    import_module("http.client")
+    # `socket` looks up this codec for each host.
+    "".encode("idna")
 
 
 class SidecarAdmin:

@@ -1,6 +1,10 @@
 """A sidecar as a child process, which ends with this one, however that ends.
 
 Its settings, credentials among them, go through a pipe: neither the disk nor the command line shows them.
+
+A keeper thread reads its `reports`, and replaces it. That thread imports nothing, because a process that is forked
+during an import inherits the module's lock. In uWSGI's master, the thread sleeps until the child ends, and the reports
+wait in a `mailbox` for the workers.
 """
 
 import json
@@ -16,10 +20,12 @@ from contextlib import suppress
 from typing import Any, Final, final
 
 from tidegate.child_sidecar.interpreter import find_python
+from tidegate.child_sidecar.mailbox import Mailbox
 from tidegate.child_sidecar.reports import Reports
 from tidegate.child_sidecar.secret_channel import SecretChannel
 from tidegate.runtime.printable import one_line
-from tidegate.runtime.unpatched import time
+from tidegate.runtime.unpatched import threads_are_greenlets, time
+from tidegate.runtime.uwsgi import is_uwsgi_master
 
 log = logging.getLogger("tidegate.child_sidecar")
 
@@ -34,6 +40,8 @@ RESTART_INTERVAL_S: Final = 1.0
 END_TIMEOUT_S: Final = 600.0
 """When a process that was told to shut down is killed. It bounds its own waits: this is for one that hangs."""
 _HANGS_S: Final = 120.0
+_READY_INTERVAL_S: Final = 0.01
+_MAILBOX_INTERVAL_S: Final = 1.0
 
 
 class NotReady(ConnectionError):
@@ -55,14 +63,15 @@ class ChildSidecar:
         takes_secrets: `offer` may replace the secret in `security`.
         on_report: the constructor waits `SHORT_WAIT_S` at most for the brokers, and a rejected login is tried less
             often. What the brokers reveal is passed to this function, in another thread; `process` has the reports.
+            The function must import nothing.
 
     Attributes:
         bootstrap: the address for clients.
         admin: the address of its admin listener.
         brokers: its bootstrap servers.
         fingerprints: of its TLS and login, as `client_options.fingerprints` has them.
+        user: the user name of its login; None if the login has none.
         why_no_head: with `checks_head`, why the brokers refuse the head to its login; otherwise None.
-        is_ready: with `on_report`, whether the present process has been ready.
 
     Raises:
         ValueError: an argument is invalid; the message says which.
@@ -94,6 +103,7 @@ class ChildSidecar:
         # which a module of the program may hide, such as its own numbers.py.
         self._python_path = os.pathsep.join(map(os.path.abspath, [os.path.dirname(os.__file__), *sys.path]))
         self._channel = SecretChannel() if takes_secrets else None
+        self._mailbox = Mailbox() if is_uwsgi_master() else None
         self._settings: dict[str, Any] = {
             "parent": os.getpid(),
             "cluster": cluster,
@@ -103,8 +113,10 @@ class ChildSidecar:
             "checks_head": checks_head,
             "pauses_logins": on_report is not None,
             "secret_channel": None if self._channel is None else self._channel.childs_end,
+            "mailbox": None if self._mailbox is None else self._mailbox.ends,
         }
-        self.is_ready = False
+        self._is_ready = False
+        self._mailbox_reader_pid: int | None = None
         self._on_report = on_report
         # This memory is shared with forked processes, which have no thread that reads the reports.
         self._has_been_ready = mmap.mmap(-1, 1)
@@ -116,20 +128,20 @@ class ChildSidecar:
         try:
             report = self._start_first()
         except BaseException:
-            self._close_channel()
+            self._close_sockets()
             raise
         self.bootstrap: str = report["bootstrap"]
         self.admin: str = report["admin"]
         self.brokers: list[str] = report["brokers"]
         self.fingerprints: dict[str, list[str]] = report["fingerprints"]
+        self.user: str | None = report.get("user")
         self.why_no_head: str | None = report["why_no_head"]
         # Clients wait for a replacement, so it serves them as well as it can, and does not give up.
         self._settings |= {"first_port": int(self.bootstrap.rpartition(":")[2]), "timeout_s": None}
-        self._keeper = threading.Thread(target=self._keep_running, name="tidegate sidecar", daemon=True)
-        self._keeper.start()
+        self._keeper = self._start_keeper()
         if on_report is not None:
             try:
-                self._readiness_handled.wait(max(0.0, began_s + SHORT_WAIT_S - time.monotonic()))
+                self._wait_for_readiness(began_s + SHORT_WAIT_S)
             except BaseException:
                 self.close(SHORT_WAIT_S)
                 raise
@@ -137,11 +149,32 @@ class ChildSidecar:
     @property
     def has_been_ready(self) -> bool:
         """With `on_report`, whether the child or a replacement has been ready. Forked programs see this too."""
-        return bool(self._has_been_ready[0])
+        # The keeper sets the byte before it empties the mailbox, so the byte is read last.
+        return self.is_ready or bool(self._has_been_ready[0])
+
+    @property
+    def is_ready(self) -> bool:
+        """With `on_report`, whether the present process has been ready."""
+        return self._is_ready if self._mailbox is None else "is_ready" in self._mailbox.peek()
+
+    def read_mailbox(self) -> None:
+        """In a worker of uWSGI, starts the thread that calls `on_report` in place of the master's keeper, once."""
+        is_in_master = os.getpid() == self._settings["parent"] and is_uwsgi_master()
+        if self._mailbox is None or self._on_report is None or is_in_master or self._mailbox_reader_pid == os.getpid():
+            return
+        self._mailbox_reader_pid = os.getpid()
+        with suppress(RuntimeError):
+            threading.Thread(
+                target=self._follow_mailbox, args=[self._mailbox], name="tidegate reports", daemon=True
+            ).start()
 
     def offer(self, secret: str, *, waits: bool) -> bool | None:
         """Lets the sidecar try a secret of its user; as `SecretChannel.offer`. Forked processes may call this too."""
         return None if self._channel is None else self._channel.offer(secret, SHORT_WAIT_S if waits else 0.0)
+
+    def send(self, secret: str) -> bool:
+        """As `offer` without a wait, but returns whether the offer is on its way."""
+        return self._channel is not None and self._channel.send(secret)
 
     def close(self, patience_s: float | None = None) -> None:
         """Returns when it has shut down in order. Clients that still use it get errors.
@@ -156,15 +189,44 @@ class ChildSidecar:
             if self._process.poll() is None:
                 # A close would not tell it: a forked process may have the pipe, too.
                 self._write(b"\n")
-            self._close_channel()
+            self._close_sockets()
         self._keeper.join(END_TIMEOUT_S if patience_s is None else patience_s)
         if patience_s is None and self._keeper.is_alive():
             self._process.kill()
             self._keeper.join()
 
-    def _close_channel(self) -> None:
+    def _close_sockets(self) -> None:
         if self._channel is not None:
             self._channel.close()
+        if self._mailbox is not None:
+            self._mailbox.close()
+
+    def _start_keeper(self) -> threading.Thread:
+        """With a mailbox, returns when the thread is asleep, because the first fork may follow at once."""
+        must_sleep = self._mailbox is not None and not threads_are_greenlets()
+        awake = threading.Lock()
+        awake.acquire()
+
+        def keep() -> None:
+            if must_sleep:
+                self._reports.sleep_until_input(awake.release)
+            self._keep_running()
+
+        keeper = threading.Thread(target=keep, name="tidegate sidecar", daemon=True)
+        keeper.start()
+        if must_sleep:
+            awake.acquire()
+        return keeper
+
+    def _wait_for_readiness(self, deadline_s: float) -> None:
+        if self._mailbox is None:
+            self._readiness_handled.wait(max(0.0, deadline_s - time.monotonic()))
+            return
+        while not self.is_ready and time.monotonic() < deadline_s:
+            # The report of readiness is left to a worker, because acting on that report may outlast the deadline.
+            for report in self._mailbox.claim(["rejected_login"]):
+                self._pass_on(report)
+            self._closed.wait(_READY_INTERVAL_S)
 
     def _start_first(self) -> dict[str, Any]:
         self._spawn()
@@ -240,17 +302,32 @@ class ChildSidecar:
     def _follow_reports(self) -> None:
         """Returns when the process has ended."""
         while (report := self._reports.next()) is not None:
-            if "secrets" in report:
-                self._settings["secrets"] = report["secrets"]
-                continue
-            if "is_ready" in report:
-                self.is_ready = True
-                self._has_been_ready[0] = 1
-            if self._on_report is not None:
-                self._on_report(self, report)
-            if self.is_ready:
+            self._note(report)
+            if "secrets" not in report:
+                self._pass_on(report)
+            if self._is_ready:
                 self._readiness_handled.set()
-        self.is_ready = False
+        if self._mailbox is not None:
+            for content in self._mailbox.drain():
+                self._note(content)
+        self._is_ready = False
+
+    def _follow_mailbox(self, mailbox: Mailbox) -> None:
+        while not self._closed.is_set():
+            for report in mailbox.claim():
+                self._pass_on(report)
+            self._closed.wait(_MAILBOX_INTERVAL_S)
+
+    def _note(self, report: Mapping[str, Any]) -> None:
+        if "secrets" in report:
+            self._settings["secrets"] = report["secrets"]
+        if "is_ready" in report:
+            self._is_ready = True
+            self._has_been_ready[0] = 1
+
+    def _pass_on(self, report: Mapping[str, Any]) -> None:
+        if self._on_report is not None:
+            self._on_report(self, report)
 
     def _spawn(self) -> None:
         """Starts a process, and hands it the settings."""
@@ -262,13 +339,16 @@ class ChildSidecar:
             # Those of the program, which take time to find.
             "PYDANTIC_DISABLE_PLUGINS": "__all__",
         }
+        descriptors = [] if self._channel is None else [self._channel.childs_end]
+        if self._mailbox is not None:
+            descriptors += self._mailbox.ends
         self._process = subprocess.Popen(  # noqa: S603 - the command is ours
             [find_python(), "-P", "-m", __name__],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             cwd=self._directory_for_process(),
             env=environment,
-            pass_fds=() if self._channel is None else (self._channel.childs_end,),
+            pass_fds=descriptors,
             # Ctrl-C in a terminal is for this process, which may still need its clients.
             start_new_session=True,
         )

@@ -9,6 +9,8 @@ It shuts down in order when anything follows on standard input, or its parent ha
     why_no_head          after that, with `checks_head`: why the brokers refuse the head
     secrets              with `secret_channel`: the borrowed secret in use and the spare ones, for a replacement
 
+With `mailbox`, all reports after the first go there instead.
+
 A program of 0.10.0 may start this version, if the installation was upgraded while it ran. Such a program passes only
 `parent`, `cluster`, `sections`, `timeout_s`, `first_port` and `checks_head`, and closes the pipe after one report.
 """
@@ -19,7 +21,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -27,6 +29,7 @@ from typing import Any, Final
 import uvloop
 
 from tidegate.child_sidecar import NotReady
+from tidegate.child_sidecar.mailbox import MailboxWriter
 from tidegate.child_sidecar.secret_channel import receive_offer
 from tidegate.child_sidecar.starting import Addresses, serve_until, start, until_logged_in, why_no_head
 from tidegate.client_libraries.client_options.fingerprints import fingerprints_of
@@ -107,31 +110,39 @@ async def _run(sections: dict[str, Any], settings: dict[str, Any]) -> None:
         admin=str(app.config.admin.bind),
         brokers=[str(server) for server in app.config.cluster.bootstrap_servers],
         fingerprints=fingerprints,
+        user=app.config.cluster.security.sasl.username,
         why_no_head=await why_no_head(app, running) if is_ready and settings["checks_head"] else None,
     )
+    mailbox = MailboxWriter(settings["mailbox"]) if settings.get("mailbox") else None
+    report = _report if mailbox is None else mailbox.post
     async with asyncio.TaskGroup() as group:
         tasks = []
         if not is_ready:
-            tasks.append(group.create_task(_report_readiness(app, running, checks_head=settings["checks_head"])))
+            readiness = _report_readiness(app, running, report, checks_head=settings["checks_head"])
+            tasks.append(group.create_task(readiness))
         if settings.get("secret_channel") is not None:
-            tasks.append(group.create_task(_follow_secrets(app, settings)))
+            tasks.append(group.create_task(_follow_secrets(app, settings, report)))
         await serve_until(ended, app, running, DRAIN_MS)
         for task in tasks:
             task.cancel()
+    if mailbox is not None:
+        mailbox.close()
 
 
-async def _report_readiness(app: App, running: asyncio.Task[None], *, checks_head: bool) -> None:
-    await until_logged_in(app, lambda why: _report(rejected_login=why))
-    _report(is_ready=True)
+async def _report_readiness(
+    app: App, running: asyncio.Task[None], report: Callable[..., None], *, checks_head: bool
+) -> None:
+    await until_logged_in(app, lambda why: report(rejected_login=why))
+    report(is_ready=True)
     if checks_head and (why := await why_no_head(app, running)):
-        _report(why_no_head=why)
+        report(why_no_head=why)
 
 
-async def _follow_secrets(app: App, settings: dict[str, Any]) -> None:
-    def report(in_use: str, spares: Sequence[str]) -> None:
-        _report(secrets={"in_use": in_use, "spares": spares})
+async def _follow_secrets(app: App, settings: dict[str, Any], report: Callable[..., None]) -> None:
+    def report_secrets(in_use: str, spares: Sequence[str]) -> None:
+        report(secrets={"in_use": in_use, "spares": spares})
 
-    offered = app.offered_secrets(report, settings.get("secrets", {}).get("spares", ()))
+    offered = app.offered_secrets(report_secrets, settings.get("secrets", {}).get("spares", ()))
     loop = asyncio.get_running_loop()
     with socket.socket(fileno=settings["secret_channel"]) as channel:
         channel.setblocking(False)

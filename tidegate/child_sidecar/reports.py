@@ -2,9 +2,12 @@
 
 import json
 import math
+import operator
 import os
 import selectors
 import threading
+from collections.abc import Callable
+from functools import partial
 from typing import IO, Any, Final, final
 
 from tidegate.runtime.unpatched import threads_are_greenlets, time
@@ -44,6 +47,16 @@ class Reports:
             report = None
         # A library in the process may print too.
         return report if isinstance(report, dict) else self.next(timeout_s)
+
+    def sleep_until_input(self, release_lock: Callable[[], None]) -> None:
+        """Releases a lock, and blocks in a read. A thread that acquires the lock knows that this thread is asleep.
+
+        No bytecode runs between the two calls, so this thread gives up the GIL only within the read.
+        """
+        read = partial(os.read, self._stdout.fileno(), _READ_BYTES)
+        call: Callable[[Any], Any] = operator.call
+        _, piece = map(call, (release_lock, read))
+        self._unread += piece
 
     def _wait_for_input(self, timeout_s: float | None) -> bool:
         with selectors.DefaultSelector() as selector:

@@ -20,6 +20,8 @@ from tidegate.runtime.install_advice import install_command
 
 Library: TypeAlias = Literal["confluent-kafka", "kafka-python", "aiokafka"]
 Role: TypeAlias = Literal["admin", "producer", "consumer"]
+OnCredentials: TypeAlias = Callable[[str, str], None]
+"""Gets a user name and a password."""
 
 _CLASSES: Final[Mapping[Library, Mapping[Role, tuple[str, str]]]] = {
     "confluent-kafka": {
@@ -95,12 +97,19 @@ def with_serializers(
     return settings
 
 
-def create_client(library: Library, role: Role, options: Mapping[str, Any], clients: OpenClients) -> Any:
+def create_client(
+    library: Library,
+    role: Role,
+    options: Mapping[str, Any],
+    clients: OpenClients,
+    on_credentials: OnCredentials | None = None,
+) -> Any:
     """Return a client of a library; raises as `client_class`, and whatever the library raises.
 
     Args:
         options: the library's own, under the names that it gives them.
         clients: gets the client, and learns when it is closed or dropped; not for those of aiokafka.
+        on_credentials: is called after each `set_sasl_credentials` that confluent-kafka has accepted.
     """
     settings = dict(options)
     serializers = {name for name in settings if _SERIALIZER_OPTION.fullmatch(str(name))}
@@ -120,6 +129,7 @@ def create_client(library: Library, role: Role, options: Mapping[str, Any], clie
     made._may_call_back = is_polled and has_callbacks
     made._pending_calls = set()
     made._wrappers = {}
+    made._on_credentials = on_credentials
     made._open_clients = clients
     clients.add(made, keep=role == "consumer")
     return made
@@ -183,8 +193,27 @@ def _reporting(client: Any, role: Role) -> Any:
     closing["__exit__"] = reporting(leave)
     closing["__del__"] = finalize
     # A client that cannot connect closes itself in its constructor, before it has `_open_clients`.
-    own = {**described, "_open_clients": None, "_has_reported": False}
+    own = {**described, "_open_clients": None, "_has_reported": False, "_on_credentials": None}
+    if hasattr(client, "set_sasl_credentials"):
+        own["set_sasl_credentials"] = _passing_credentials(client)
     return type(client.__name__, (client,), own | tracked | closing)
+
+
+def _passing_credentials(base: Any) -> Callable[..., Any]:
+    """Return a `set_sasl_credentials` that also calls the client's `_on_credentials`."""
+
+    @wraps(base.set_sasl_credentials, updated=())
+    def set_sasl_credentials(self: Any, /, *args: Any, **options: Any) -> Any:
+        result = _method(base, "set_sasl_credentials", self)(*args, **options)
+        given = dict(zip(("username", "password"), args, strict=False)) | options
+        user = given.get("username")
+        password = given.get("password")
+        # A mock in the place of the library's method accepts any arguments.
+        if self._on_credentials is not None and isinstance(user, str) and isinstance(password, str):
+            self._on_credentials(user, password)
+        return result
+
+    return set_sasl_credentials
 
 
 @cache

@@ -12,7 +12,6 @@ A finalizer can run in any thread at any moment, also in one of the client's own
 """
 
 import os
-import sys
 import threading
 import weakref
 from contextlib import suppress
@@ -20,6 +19,7 @@ from typing import Any, Final, final
 
 from tidegate.client_libraries import flushing
 from tidegate.runtime.unpatched import thread
+from tidegate.runtime.uwsgi import is_uwsgi_master
 
 PAUSE_S: Final = 0.01
 """Before a dropped client is first looked at: its finalizer, and the callback that dropped it, return meanwhile."""
@@ -74,7 +74,7 @@ class OpenClients:
             return False
         entry.kept = client
         # Without a thread, the client waits for the factory's end.
-        if not (_is_uwsgi_master() or (client._may_call_back and not _is_idle(client))):
+        if not (is_uwsgi_master() or (client._may_call_back and not _is_idle(client))):
             with suppress(RuntimeError):
                 # Under gevent this is a greenlet, as it must be to close a client whose threads are greenlets.
                 threading.Thread(target=self._release, args=[entry], name="tidegate release", daemon=True).start()
@@ -126,9 +126,3 @@ def _has_finished(client: Any) -> bool:
 def _is_idle(client: Any) -> bool:
     """For confluent-kafka, where the length of a producer counts its records and their delivery reports."""
     return not (len(client) if hasattr(client, "flush") else client._pending_calls)
-
-
-def _is_uwsgi_master() -> bool:
-    """uWSGI forks without telling Python, so a worker hangs if a thread of the master was waiting for the GIL."""
-    worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
-    return worker_id is not None and worker_id() == 0

@@ -2,6 +2,7 @@
 
 One of the `routes` says where the clients connect, and adapts their options. Threads take turns at being the
 `first_client`, which may start the sidecar. `late_start` serves the store if the factory does not wait for the brokers.
+`new_credentials` follows a password that a running client is given.
 """
 
 from __future__ import annotations
@@ -67,8 +68,9 @@ class Factory:
         write_barrier: its `consistency.write_barrier`; by default `auto`: when a call that changes metadata
             returns, the change can be used.
         address_map: what it dials instead of advertised addresses, such as `["kafka-1:9092=127.0.0.1:9092"]`.
-        wait_for_brokers: False is for services, which have to start during an outage too. The start of the factory's
-            own sidecar then waits 3 s at most for the brokers, and what they reveal is logged instead of raised.
+        wait_for_brokers: False is for services, which have to start during an outage too. Once the factory's own
+            sidecar listens, its start then waits for the brokers only for what is left of 3 s, and what they reveal
+            is logged instead of raised.
 
     Raises:
         TypeError: the store is missing.
@@ -309,7 +311,11 @@ class Factory:
                 self._check_open()
                 if self._route is None:
                     return self._create_first(library, role, client)
-        return create_client(library, role, self._route.options_for(client, self.bootstrap), self._clients)
+        return self._create_on(self._route, self.bootstrap, library, role, client)
+
+    def _create_on(self, route: Route, bootstrap: str, library: Library, role: Role, client: ClientOptions) -> Any:
+        on_credentials = route.on_credentials(client) if isinstance(route, ThroughChild) else None
+        return create_client(library, role, route.options_for(client, bootstrap), self._clients, on_credentials)
 
     def _create_first(self, library: Library, role: Role, client: ClientOptions) -> Any:
         """Factory and store only learn of the cluster once the client exists, so a failure leaves nothing behind."""
@@ -325,7 +331,7 @@ class Factory:
                 # A client of kafka-python reads metadata in its constructor.
                 self._store.tell(SidecarAdmin(child.admin))
             route = ThroughChild(child, self._arguments, client)
-            made = create_client(library, role, route.options_for(client, route.bootstrap), self._clients)
+            made = self._create_on(route, route.bootstrap, library, role, client)
             self._join_child(child, resources)
             self._use(route, resources)
         if self._is_closed:

@@ -14,11 +14,13 @@ from functools import partial
 from typing import Any, Final, TypeAlias, final
 
 from tidegate.child_sidecar import ChildSidecar, NotReady
+from tidegate.client_libraries import OnCredentials
 from tidegate.client_libraries.client_options import rules
 from tidegate.client_libraries.client_options.brokers import check_brokers, warn_of_tls_prefix
 from tidegate.client_libraries.client_options.dialects import DIALECTS
 from tidegate.client_libraries.client_options.reading import ClientOptions, split_brokers, uses_tls
-from tidegate.sidecar_admin import SidecarAdmin
+from tidegate.factory.new_credentials import follow_credentials
+from tidegate.sidecar_admin import SidecarAdmin, import_for_requests
 
 log = logging.getLogger("tidegate.factory")
 
@@ -90,6 +92,8 @@ class ChildArguments:
     def start(self, brokers: str | None, lender: ClientOptions | None = None) -> ChildSidecar:
         """Start the sidecar, with the TLS and login of a client if there is a `lender`; raises as `ChildSidecar`."""
         is_borrowed = lender is not None
+        if self.on_report is not None:
+            import_for_requests()
         try:
             return ChildSidecar(
                 brokers,
@@ -199,6 +203,7 @@ class ThroughChild:
 
     def options_for(self, client: ClientOptions, bootstrap: str) -> dict[str, Any]:
         """Return the client's copy."""
+        self._child.read_mailbox()
         lends_identity = self._arguments.lends_identity
         names_brokers = check_brokers(client, self._known, were_given=self._first is None)
         if client.brokers and client.brokers != self._checked_brokers and not client.uses_tls:
@@ -221,6 +226,11 @@ class ThroughChild:
                 "sidecar's login, whichever certificate is in the context; another principal needs another factory"
             )
         return client.for_child(bootstrap, keeps_login=not lends_identity)
+
+    def on_credentials(self, client: ClientOptions) -> OnCredentials:
+        """Return the function that gets what the program passes to this client's `set_sasl_credentials`."""
+        lender = None if self._arguments.is_explicit else self._first
+        return follow_credentials(self._child, client, lender, lends_identity=self._arguments.lends_identity)
 
     def _follow_secret(self, client: ClientOptions, lender: ClientOptions) -> None:
         """Check a client of the user whose login the sidecar has borrowed, and offer its secret to the sidecar."""

@@ -10,6 +10,7 @@ another principal. Each trial has a connection of its own, at one broker:
     a secret is replaced                           it becomes a spare after `PAUSE_S`, for a rotation that is undone
     the broker rejects a spare                     it is not tried again for `PAUSE_S`
     no broker responds                             it is tried again soon
+    a new secret is not taken, and nobody waits    that is logged, once
 
 Knows nothing of how offers arrive.
 """
@@ -37,6 +38,11 @@ RECONNECT_S: Final = 2.0
 """How long the result of an offer waits for the probes to log in with the new secret."""
 _WAITING_MAX: Final = 100
 _POLL_S: Final = 0.01
+_SPARE: Final = "it is kept as a spare, until a broker rejects the former secret and accepts the new one"
+_LENT: Final = (
+    'with identity="sidecar", it is not tried later; pass it again when the brokers reject the former secret, '
+    "and accept the new one"
+)
 
 
 @final
@@ -69,6 +75,7 @@ class OfferedSecrets:
         # Maps each spare secret to the time before which that secret is not tried.
         self._spares = dict.fromkeys(spares, -math.inf)
         self._unreviewed: set[str] = set()
+        self._unawaited: set[str] = set()
         self._replaced: str | None = None
         self._waiting: list[tuple[str, Callable[[bool], None]]] = []
         self._offered = asyncio.Event()
@@ -77,6 +84,8 @@ class OfferedSecrets:
         """Takes a client's secret; `on_result` learns whether the secret is in use, at once or after a review."""
         is_spare = secret != self._in_use
         if is_spare:
+            if on_result is None and secret not in self._spares:
+                self._unawaited = {secret, *self._unawaited.intersection(self._spares)}
             self._keep(secret)
             self._unreviewed = {secret, *self._unreviewed.intersection(self._spares)}
         if on_result is not None and is_spare and len(self._waiting) < _WAITING_MAX:
@@ -96,7 +105,11 @@ class OfferedSecrets:
             self._waiting = []
             offered = self._unreviewed
             self._unreviewed = set()
+            unawaited = self._unawaited
+            self._unawaited = set()
             await self._review(offered)
+            if unawaited - {self._in_use}:
+                log.warning("the sidecar has not taken a client's new secret: %s", _LENT if self._is_lent else _SPARE)
             for secret, on_result in waiting:
                 on_result(secret == self._in_use)
 

@@ -106,7 +106,7 @@ def test_settings_of_0_10_0_are_accepted(cluster):
             print(json.dumps(settings), file=child.stdin, flush=True)
             with child.stdout:
                 report = json.loads(child.stdout.readline())
-            assert report.keys() == {"bootstrap", "admin", "brokers", "fingerprints", "why_no_head"}
+            assert report.keys() == {"bootstrap", "admin", "brokers", "fingerprints", "user", "why_no_head"}
             client = login | {"security.protocol": "SASL_PLAINTEXT", "bootstrap.servers": report["bootstrap"]}
             assert cluster.shows_own_topic(AdminClient(client))
             print(file=child.stdin, flush=True)

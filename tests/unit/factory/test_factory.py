@@ -31,7 +31,7 @@ class Client:
         self.ends.append(kind)
 
 
-def create_client(_library, role, _options, clients):
+def create_client(_library, role, _options, clients, _on_credentials):
     client = Client()
     clients.add(client, keep=role == "consumer")
     return client
