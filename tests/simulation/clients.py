@@ -7,7 +7,16 @@ from typing import TYPE_CHECKING
 from tests.simulation import barrier_invariants, freshness_invariants, order_invariants, use_invariants
 from tests.simulation.brokers import Process
 from tests.simulation.links import Link, Work
-from tests.simulation.requests import BrokerResponse, Note, PlannedRequest, Seen, note_of, request_of, seen_in
+from tests.simulation.requests import (
+    BrokerResponse,
+    Note,
+    NotedRequest,
+    PlannedRequest,
+    Seen,
+    note_of,
+    request_of,
+    seen_in,
+)
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.cluster.view import Channel
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
@@ -40,6 +49,7 @@ class Client:
         routed_reads: the reads in flight to other brokers.
         flexible: its requests have headers with room for a ConsistencyState.
         floor: what the responses so far have shown, by log and session.
+        last_read: the first of its latest reads that were all alike.
         is_open: the upstream connection has opened; ``has_lost_broker``: it has ended.
     """
 
@@ -65,6 +75,7 @@ class Client:
         self._count = 0
         self._connected_at = driver.world.log.committed
         self._unsent: list[tuple[Exchange, Work]] = []
+        self.last_read: NotedRequest | None = None
         self.is_open = False
         self.has_lost_broker = False
         self._upstream = driver.connect(connection.node_id, on_open=self._opened, on_end=self._ended)
@@ -145,7 +156,7 @@ class Client:
             uses.record_forwarded(connection, request)
             exchange = connection.forward(request, 0, driver.clock.now_ms)
             self.send(exchange, driver.world.work_of(exchange, read_only=False))
-        else:
+        elif not driver.fast_reads.send(self, request):
             driver.handle(RequestReceived(connection, request))
 
     def see(self, exchange: Exchange, seen: Seen) -> None:
@@ -191,10 +202,10 @@ class Client:
         self.driver.after_reading(self.connection, partial(self.driver.handle, closed))
 
     def _answered(self, exchange: Exchange, response: BrokerResponse) -> None:
-        order_invariants.upstream_responses_belong_to_their_requests(
-            exchange, self.upstream_in_flight.popleft(), self.connection
-        )
-        self.driver.answered(exchange, response)
+        expected = self.upstream_in_flight.popleft()
+        if not self.driver.fast_reads.deliver(exchange, response):
+            order_invariants.upstream_responses_belong_to_their_requests(exchange, expected, self.connection)
+            self.driver.answered(exchange, response)
 
     # Responses
 
@@ -216,4 +227,6 @@ class Client:
             barrier_invariants.live_brokers_have_the_write(self.driver, note)
             use_invariants.no_broker_has_the_former_topic(self.driver, note)
             self.driver.acknowledged.add(note)
+        if exchange.kind is Kind.READ and note.token is None:
+            self.driver.fast_reads.may_repeat(self, note.planned)
         self.driver.world.counts["responses"] += 1

@@ -15,6 +15,7 @@ from tests.simulation.channels import Channels
 from tests.simulation.checks import Checks
 from tests.simulation.clients import Client
 from tests.simulation.data_invariants import no_produce_response_is_lost_for_a_read, no_response_is_lost_with_its_broker
+from tests.simulation.fast_reads import FastReads
 from tests.simulation.heads import Heads
 from tests.simulation.identities import Identities
 from tests.simulation.links import Link
@@ -118,6 +119,7 @@ class Driver:
         self.checks = Checks(self)
         self._heads = Heads(self)
         self.identities = Identities(self)
+        self.fast_reads = FastReads(self)
 
     # Events in, actions out
 
@@ -141,7 +143,7 @@ class Driver:
         world.trace.add(now_ms, seq, "event", event)
         world.counts["steps"] += 1
         if isinstance(event, ResponseReceived):
-            self._note_promise(event, seq)
+            self.note_promise(event, seq)
         elif isinstance(event, ChannelClosed):
             self.forget_routed(event.channel_id)
         elif isinstance(event, IdentityGone):
@@ -155,7 +157,7 @@ class Driver:
         for action in actions:
             if not isinstance(action, (Decided, Deliver)):
                 world.trace.add(now_ms, seq, "action", action)
-            self._carry_out(action, seq)
+            self.carry_out(action, seq)
         self._note_undecided_captures()
         if world.log_replaced:
             world.check_log_replaced()
@@ -164,7 +166,7 @@ class Driver:
         self._ticks = self._ticks + 1 if idle else 0
         invariants.check(self, event)
 
-    def _note_promise(self, event: ResponseReceived, seq: Seq) -> None:
+    def note_promise(self, event: ResponseReceived, seq: Seq) -> None:
         """Records what the responding broker has now, in case the core makes a promise of it."""
         channel = event.exchange.channel or event.exchange.connection.upstream
         broker = channel and self.core.cluster.view.brokers.get(channel.node_id)
@@ -191,7 +193,8 @@ class Driver:
             invariants.the_core_does_not_spin(self._ticks)
             self.handle(Tick())
 
-    def _carry_out(self, action: Action, seq: Seq) -> None:
+    def carry_out(self, action: Action, seq: Seq) -> None:
+        """Executes one action."""
         match action:
             case Send(exchange, channel, read_only):
                 self._send(exchange, channel.channel_id, read_only=read_only)
@@ -288,6 +291,10 @@ class Driver:
 
         self.clock.after(reading_ms, is_read)
 
+    def is_reading(self, connection: ClientConnection) -> bool:
+        """Returns whether a response of this connection is being read."""
+        return connection in self._reading
+
     def after_reading(self, connection: ClientConnection, then: Callable[[], None]) -> None:
         """Calls ``then`` when no response of this connection is being read any more."""
         if connection in self._reading:
@@ -336,10 +343,8 @@ class Driver:
             client.read_on()
             return
         if exchange.kind is Kind.READ:
-            freshness_invariants.proven_reads_are_fresh(self.world, exchange, note, response)
-            use_invariants.reads_show_the_writes_of_all_sessions(self, exchange, response)
-            use_invariants.a_repeated_read_shows_its_topics(self, exchange, response)
-        if not note.writes:
+            self.show_read(exchange, response)
+        elif not note.writes:
             note.client.see(exchange, seen_in(exchange, response))
         payload = RESPONSE
         if note.writes:
@@ -347,6 +352,14 @@ class Driver:
         self.handle(
             ResponseReceived(exchange, payload, leader_changed=note.planned.moved, state=state, topic_errors=missing)
         )
+
+    def show_read(self, exchange: Exchange, response: BrokerResponse) -> None:
+        """Judges the response to a gated read, which the session has seen from now on."""
+        note = note_of(exchange)
+        freshness_invariants.proven_reads_are_fresh(self.world, exchange, note, response)
+        use_invariants.reads_show_the_writes_of_all_sessions(self, exchange, response)
+        use_invariants.a_repeated_read_shows_its_topics(self, exchange, response)
+        note.client.see(exchange, seen_in(exchange, response))
 
     def _decided(self, exchange: Exchange, decision: str, seq: Seq) -> None:
         note = note_of(exchange)
@@ -415,7 +428,9 @@ class Driver:
             if not client.closed and exchange.sent == sent:
                 order_invariants.routed_reads_use_the_principal_of_their_client(client, note, routed.principal)
                 self.world.counts["routed as a client"] += routed.principal != "sidecar"
-                self.answered(exchange, response)
+                is_fast = not world.scenario.throttled and self.fast_reads.deliver(exchange, response)
+                if not is_fast:
+                    self.answered(exchange, response)
                 if world.throttles():
                     world.counts["throttled"] += 1
                     self.after_reading(exchange.connection, partial(self.handle, ChannelThrottled(channel)))

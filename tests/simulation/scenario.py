@@ -25,7 +25,8 @@ class Kind(Enum):
 KINDS = tuple(Kind)
 
 NEW_SEEDS = 3_000_000_000
-"""Seeds from here on also delay fetches. Lower seeds do not, because tests rely on the histories of some of them."""
+"""Seeds from here on also delay fetches, and half of them take the fast path. Lower seeds do neither, because tests
+rely on their histories."""
 
 OUTAGE = {
     "level": Level.SESSION,
@@ -44,6 +45,19 @@ OUTAGE = {
 
 OUTAGE_AFTER_WRITE = OUTAGE | {"outage_follows_write": True, "refused": "never", "burst": 0.6, "write_errors": 0.1}
 """Changes of a scenario: the outage begins between a successful write and the next head."""
+
+FAST_READS = {
+    "fast_path": True,
+    "level": Level.SESSION,
+    "scope": "service",
+    "brokers": 3,
+    "clients": 3,
+    "principals": 0,
+    "duration_ms": 2000.0,
+    "burst": 0.3,
+    "noop_ms": 80.0,
+}
+"""Changes of a scenario: clients share a session, and pause for long enough that many reads take the fast path."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,6 +89,7 @@ class Scenario:
         write_errors: how often a write is refused or times out.
         discovery_ms: how long the sidecar's discovery misses a broker that joins or is unfenced; 0: hardly at all.
         delays_fetches: the faults of elections include fetches that reach the leader after it was deposed.
+        fast_path: reads and their responses are offered to `FastPath` first, and clients repeat reads.
         only_fault: the name of the one fault that is injected; empty: all those of the kind.
         outage_ms: for how long the controllers go away, at some moment in the first half of the run.
         outage_follows_write: they go away just after a write instead, which brokers may never get. Clients also delete
@@ -127,6 +142,7 @@ class Scenario:
     write_errors: float
     discovery_ms: float
     delays_fetches: bool
+    fast_path: bool
     only_fault: str = ""
     outage_ms: float = 0.0
     outage_follows_write: bool = False
@@ -191,6 +207,7 @@ def scenario_of(seed: int) -> Scenario:
         write_errors=Random(f"share of write errors {seed}").choice((0.0, 0.0, 0.2, 0.7)),
         discovery_ms=Random(f"discovery {seed}").choice((0, 250)),
         delays_fetches=seed >= NEW_SEEDS,
+        fast_path=seed >= NEW_SEEDS and Random(f"takes fast path {seed}").random() < 0.5,
     )
 
 

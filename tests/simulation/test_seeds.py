@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from tests.simulation.scenario import KINDS, NEW_SEEDS, OUTAGE, OUTAGE_AFTER_WRITE
+from tests.simulation.scenario import FAST_READS, KINDS, NEW_SEEDS, OUTAGE, OUTAGE_AFTER_WRITE
 from tests.simulation.world import World
 from tidegate.sidecar.core.routing.reads.saturation import Saturation
 from tidegate.sidecar.core.sessions.levels import Level
@@ -73,7 +73,12 @@ COUNTS_MIN: Final = {
     "writes committed after their timeout": 20,
 }
 """How often each thing must happen at least for every `COUNTED_SEEDS`, so that the simulation proves something."""
-NEW_COUNTS_MIN: Final = COUNTS_MIN | {"fault delay_fetches": 10}
+NEW_COUNTS_MIN: Final = COUNTS_MIN | {
+    "fault delay_fetches": 10,
+    "fast forward": 50,
+    "fast responses": 50,
+    "fast on a cached route": 5,
+}
 
 
 # Coverage would take three times as long, so the short tests measure it.
@@ -188,6 +193,18 @@ def test_no_outage_breaks_an_invariant(changes):
         world.run()
         counts += world.counts
     assert counts["reads checked without controllers"] >= 100
+
+
+@pytest.mark.no_cover
+@pytest.mark.slow
+def test_no_fast_read_breaks_an_invariant():
+    counts = Counter()
+    for seed in range(NEW_SEEDS, NEW_SEEDS + CHUNK // 4):
+        world = World(seed, **FAST_READS)
+        world.run()
+        counts += world.counts
+    assert counts["fast route"] >= 10
+    assert counts["fast on a cached route"] >= 50
 
 
 def test_the_same_seed_gives_the_same_trace() -> None:
