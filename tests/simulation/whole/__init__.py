@@ -7,9 +7,12 @@
 Seeds from 1300 on also have logins, saturated brokers, and clusters that are formatted again. From 2200 on, brokers
 have names, hosts and DNS fail too, and producers start at the bootstrap port all the time, each beside a direct twin.
 From 1 200 000 000 on, most producers leave that port and pipeline, as librdkafka does, and brokers are steadily late.
+Seeds from 3 000 000 000 on are of another kind, with producers that have backlogs: see the package `producers`.
 
+    run.py         what both kinds of seeds share
     world.py       draws a seed's weather, and runs the rest
     network.py     sockets and lookups in memory; environment.py replaces clocks and random numbers
+    tcp.py         sockets with bounded buffers and resets, and the stop of the sidecar alone
     cluster.py     the brokers and controllers; hosts.py has their names and IP addresses
     faults.py      what happens to them
     clients.py     clients that know the brokers; starts.py has those that bootstrap, logins.py their SASL

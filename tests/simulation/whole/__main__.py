@@ -5,16 +5,17 @@ import itertools
 import random
 import sys
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from functools import partial
 
+from tests.simulation.whole.producers.world import PRODUCERS_FROM, ProducerWorld
 from tests.simulation.whole.world import LIBRDKAFKA_FROM, World
 
 show = partial(print, flush=True)
 
 
 def run_one(seed):
-    world = World(seed).run()
+    world = (ProducerWorld if seed >= PRODUCERS_FROM else World)(seed).run()
     for time_s, text in world.story:
         show(f"{time_s:8.3f} {text}")
     show(world.weather)
@@ -25,25 +26,28 @@ def run_one(seed):
 
 def run_many(seeds):
     """Seeds without busy writers hardly test freshness and usability, so they are counted separately."""
-    busy = Counter(seeds=0, failed=0)
-    quiet = Counter(seeds=0, failed=0)
+    kinds = defaultdict(lambda: Counter(seeds=0, failed=0))
     for seed in seeds:
-        world = World(seed)
-        counts = busy if world.has_busy_writers else quiet
+        if seed >= PRODUCERS_FROM:
+            world = ProducerWorld(seed)
+            counts = kinds["with busy producers"]
+        else:
+            world = World(seed)
+            counts = kinds["with busy writers" if world.has_busy_writers else "without busy writers"]
         try:
             world.run()
+            counts.update(world.counts())
         except Exception as error:  # noqa: BLE001 - the other seeds count too
             world.violations = [("the run", 0, repr(error))]
-        counts.update(seeds=1, failed=bool(world.violations), calls=len(world.calls), starts=len(world.starts))
-        counts.update({f"reads on channel {rank}": count for rank, count in world.cluster.routed_reads.items()})
+        counts.update(seeds=1, failed=bool(world.violations))
         for oracle, found in itertools.groupby(world.violations, key=lambda violation: violation[0]):
             texts = [text for _, _, text in found]
             counts[oracle] += 1
-            show(f"seed {seed} {vars(world.weather).get('faults')}: {len(texts)} of {oracle}: {texts[0]}")
-    show("with busy writers:", dict(busy))
-    show("without busy writers:", dict(quiet))
+            show(f"seed {seed} {vars(world.weather).get('faults', '')}: {len(texts)} of {oracle}: {texts[0]}")
+    for kind, counts in kinds.items():
+        show(f"{kind}:", dict(counts))
     show(f"in {time.process_time():.0f} s of processor time")
-    return bool(busy["failed"] or quiet["failed"])
+    return any(counts["failed"] for counts in kinds.values())
 
 
 parser = argparse.ArgumentParser(prog="python -m tests.simulation.whole", description=__doc__)

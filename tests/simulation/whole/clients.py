@@ -196,6 +196,13 @@ class Client:
     def delay_requests(self, delay_s):
         self._writer.transport.peer.extra_latency_s = delay_s
 
+    def stop_reading(self):
+        """Needs the sockets of `tcp`. A kernel keeps the buffers of such a connection small."""
+        transport = self._writer.transport
+        transport.pause_reading()
+        transport.socket.buffer_bytes = 16_384
+        transport.socket.other.buffer_bytes = 16_384
+
     def close(self):
         if self._writer is not None:
             self._writer.close()

@@ -119,12 +119,9 @@ class Cluster:
         async def respond(apis, payload, client, **named):
             if not self.has_logins or client.principal != ANONYMOUS_CLIENT.principal:
                 await self._wait_in_queue(apis._node_info.node_id)
-            api_key, version, correlation_id = peek_request(payload)
+            api_key, version, _ = peek_request(payload)
             if api_key == ApiKey.PRODUCE:
-                if self.produce_s:
-                    await asyncio.sleep(self.produce_s)
-                header = encode_response_header(ResponseHeader(correlation_id=correlation_id), api_key, version)
-                return header + encode_response(api_key, version, _produce(apis, payload))
+                return await self._produce(apis._node_info.node_id, payload)
             if api_key in _FORWARDED and (reconnected := self._reconnected.get(apis._node_info.node_id)):
                 await reconnected.wait()
             if api_key == ApiKey.DESCRIBE_CLUSTER:
@@ -141,6 +138,14 @@ class Cluster:
             return response if self._is_patched else strip_response(response, api_key, version)
 
         return patch.object(BrokerApis, "handle", respond)
+
+    async def _produce(self, node_id, payload):
+        if self.produce_s:
+            await asyncio.sleep(self.produce_s)
+        header, at = read_request_header(payload)
+        topic = decode_request(header.api_key, header.api_version, payload, at)["topic_data"][0]["name"]
+        is_refused = topic in OLD_TOPICS.values() and topic != OLD_TOPICS[node_id]
+        return produce_response(header, ErrorCode.NOT_LEADER_OR_FOLLOWER if is_refused else ErrorCode.NONE)
 
     async def _wait_in_queue(self, node_id):
         """No request overtakes another, also when the queue has just become shorter."""
@@ -399,13 +404,13 @@ def _broker_node(node_id, host, port):
     return BrokerNode(node_id=node_id, host=bound, port=port, advertised_host=host)
 
 
-def _produce(apis, payload):
-    header, at = read_request_header(payload)
-    topic = decode_request(header.api_key, header.api_version, payload, at)["topic_data"][0]["name"]
-    response = produced(header.api_version, moved=False)
-    if topic in OLD_TOPICS.values() and topic != OLD_TOPICS[apis._node_info.node_id]:
-        response["responses"][0]["partition_responses"][0]["error_code"] = ErrorCode.NOT_LEADER_OR_FOLLOWER
-    return response
+def produce_response(request_header, error_code=ErrorCode.NONE):
+    """Returns the payload of the response to a Produce request for one partition."""
+    version = request_header.api_version
+    body = produced(version, moved=False)
+    body["responses"][0]["partition_responses"][0]["error_code"] = error_code
+    header = ResponseHeader(correlation_id=request_header.correlation_id)
+    return encode_response_header(header, ApiKey.PRODUCE, version) + encode_response(ApiKey.PRODUCE, version, body)
 
 
 def _with_empty_disks(settings):

@@ -251,6 +251,10 @@ class Network(Loop):
         far = self.socket()
         near.peer = far.own = address
         far.peer = near.own
+        self._join(near, far, port)
+
+    def _join(self, near, far, port):
+        """Connects two sockets, and lets the server accept its end."""
         Link(near, port, is_server=False).peer = Link(far, port, is_server=True)
         far.link.peer = near.link
         port.links.append(far.link)
@@ -264,9 +268,8 @@ class Network(Loop):
         return await self.connect_accepted_socket(factory, sock)
 
     async def connect_accepted_socket(self, factory, sock, **_):
-        link = sock.link
-        protocol = link.protocol = factory()
-        link.resume_reading()
+        protocol = factory()
+        link = self._transport_of(sock, protocol)
         protocol.connection_made(link)
         try:
             await asyncio.sleep(0)
@@ -274,3 +277,8 @@ class Network(Loop):
             link.close()
             raise
         return link, protocol
+
+    def _transport_of(self, sock, protocol):
+        sock.link.protocol = protocol
+        sock.link.resume_reading()
+        return sock.link

@@ -1,15 +1,33 @@
-"""The simulation excuses only delays that the guarantee names."""
+"""The simulation excuses only what the manual names."""
 
 import re
 from pathlib import Path
 
 import pytest
 
-from tests.simulation.whole.excuses import EXCUSES
+from tests.simulation.whole import excuses
+from tests.simulation.whole.producers import excuses as producer_excuses
+
+ROOT = Path(__file__).parents[3]
+PRODUCER_PAGES = (
+    "README.md",
+    "docs/guarantee.md",
+    "docs/clients.md",
+    "docs/reference/edge-cases.md",
+)
 
 
-@pytest.mark.parametrize("excuse", EXCUSES)
+def text_of(*pages):
+    text = " ".join((ROOT / page).read_text() for page in pages)
+    without_markup = re.sub(r"\]\(.*?\)|[\[*]", "", text)
+    return " ".join(without_markup.split())
+
+
+@pytest.mark.parametrize("excuse", excuses.EXCUSES)
 def test_excuse_quotes_the_guarantee(excuse):
-    page = (Path(__file__).parents[3] / "docs/guarantee.md").read_text()
-    without_markup = re.sub(r"\]\(.*?\)|[\[*]", "", page)
-    assert excuse.__doc__.splitlines()[0] in " ".join(without_markup.split())
+    assert excuse.__doc__.splitlines()[0] in text_of("docs/guarantee.md")
+
+
+@pytest.mark.parametrize("excuse", producer_excuses.EXCUSES)
+def test_producer_excuse_quotes_the_manual(excuse):
+    assert excuse.__doc__.splitlines()[0] in text_of(*PRODUCER_PAGES)

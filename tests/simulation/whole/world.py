@@ -3,27 +3,21 @@
 import asyncio
 import contextlib
 import itertools
-import logging
-import random
-import traceback
 from collections import Counter
 from types import SimpleNamespace
 
 from tests.simulation.whole import clients, faults, starts
 from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import BROKERS, OLD_TOPICS, Cluster
-from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.hosts import NAMED_BROKERS, Hosts
 from tests.simulation.whole.logins import SCRAM, create_scram_user, keys_without_threads, scram_security
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.oracles import ORACLES
-from tests.support.simulated_time import STARTS_S
+from tests.simulation.whole.run import Run
 from tests.unit.sidecar.net.brokers.network import plain_login
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar.app import App
 
-RUN_S_MAX = 600
 RECOVERY_S = 60
 EXTENDED_FROM = 1300
 """Seeds from here on may have logins, and have more kinds of faults. Lower seeds keep the faults that tests need."""
@@ -34,7 +28,7 @@ LIBRDKAFKA_FROM = 1_200_000_000
 START_PAUSE_S = 1.5
 
 
-class World(logging.Handler):
+class World(Run):
     """A seed, and after `run` what has happened in it.
 
     Args:
@@ -44,13 +38,10 @@ class World(logging.Handler):
         noise_s: what a few round trips and late timers may add to any duration.
         registers: in the order in which their writes were called.
         starts: the producers that have started through the sidecar, each with its twin.
-        story: the time and text of faults, log lines and calls.
-        violations: the name of the oracle, the time and the text.
     """
 
     def __init__(self, seed, **sections):
-        super().__init__()
-        self.seed = seed
+        super().__init__(seed, ORACLES)
         dice = self._dice("weather")
         self.weather = SimpleNamespace(
             is_patched=dice.random() < 0.25,
@@ -79,32 +70,20 @@ class World(logging.Handler):
         self.bootstrap_servers = {DIRECT: list(self.addresses[DIRECT].values())}
         self.starts = []
         self.registers = [Register("topic", "records")]
-        self.calls, self.story, self.errors, self.violations = [], [], [], []
+        self.calls = []
         self.is_over = False
         self._crowd_numbers = itertools.count()
         self._sections = sections
         self._loop = Network(LateClock(self._dice("clock"), self.weather.lateness_s), self.weather.latency_s)
 
-    def run(self):
-        with simulated(self._loop, self.seed, self), asyncio.Runner(loop_factory=lambda: self._loop) as runner:
-            runner.run(asyncio.wait_for(self._run(), RUN_S_MAX))
-        self.violations = [(oracle.__name__, *found) for oracle in ORACLES for found in oracle(self)]
-        return self
+    def counts(self):
+        """Returns how much the seed has tried, for the summary of many seeds."""
+        routed = {f"reads on channel {rank}": count for rank, count in self.cluster.routed_reads.items()}
+        return {"calls": len(self.calls), "starts": len(self.starts), **routed}
 
     def is_routable(self, mechanism):
         """Returns whether the sidecar can send the reads of a client with this login to any broker."""
         return mechanism != SCRAM or self.weather.sidecar_scram_user == "client"
-
-    def note(self, text):
-        self.story.append((self._loop.time() - STARTS_S, text))
-
-    def emit(self, record):
-        text = f"{record.levelname} {record.name}: {record.getMessage()}"
-        if record.exc_info:
-            text += "\n" + "".join(traceback.format_exception(record.exc_info[1])[-4:])
-        self.note(text)
-        if record.exc_info or "unexpected" in text:
-            self.errors.append(self.story[-1])
 
     def record(self, call):
         if call.kind == "write" and call.route == THROUGH and not call.failure:
@@ -141,9 +120,6 @@ class World(logging.Handler):
         for (node_id, _cause), count in self.app.driver.counters.given_up.items():
             found[node_id] += count
         return found
-
-    def _dice(self, purpose):
-        return random.Random(f"{self.seed} {purpose}")
 
     async def _run(self):
         self.cluster = Cluster(
@@ -183,11 +159,7 @@ class World(logging.Handler):
             cluster["security"] = plain_login("sidecar")
         config = SidecarConfig.model_validate({"cluster": cluster, **self._sections})
         self.bootstrap_servers[THROUGH] = [(config.listeners[0].bind.host, config.listeners[0].bind.port)]
-        ready = asyncio.Event()
-        self.app = App(config, lambda _line: ready.set())
-        running = asyncio.create_task(self.app.run())
-        try:
-            await ready.wait()
+        async with self._running_sidecar(config):
             with contextlib.closing(Client(self, THROUGH, "bootstrap", None)) as client:
                 await client.open(self.bootstrap_servers[THROUGH][0])
                 if self.has_names:
@@ -196,9 +168,6 @@ class World(logging.Handler):
                 brokers = (await client.ask(self.registers[0].read()))["brokers"]
             self.addresses[THROUGH] = {each["node_id"]: (each["host"], each["port"]) for each in brokers}
             yield
-        finally:
-            self.app.stop()
-            await running
 
     def _clients(self):
         if self.has_names:

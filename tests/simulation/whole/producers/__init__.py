@@ -1,0 +1,9 @@
+"""Seeds from 3 000 000 000 on: busy producers through the sidecar, each beside a direct twin with the same plan.
+
+world.py    draws the weather, and runs the rest on the sockets of `tests.simulation.whole.tcp`
+plans.py    draws what a producer sends, and how it ends
+producer.py follows a plan, and records what it meets
+brokers.py  takes time for records and reads, and keeps the partitions' logs
+oracle.py   compares the twins; excuses.py says by how much they may differ
+bugs.py     patches that the oracle has to notice
+"""
