@@ -227,10 +227,12 @@ class Responses:
         return fit_node_endpoints(tail, walk, rewrite_endpoints([dict(each) for each in walk.endpoints], ports))
 
     def _start(self, exchange: Exchange, work: Pausing[None], size: int) -> None:
-        """Starts to read a response, unless it is one of many that have arrived together for its client."""
+        """Starts to read a response, unless it is one of many gated responses that have arrived together."""
         connection = exchange.connection
         tasks = self._driver.piecewise_tasks
-        if self._pipelined.admits(connection):
+        # A deferred response keeps the responses behind it off the relay's quick path. If those were deferred in turn,
+        # a producer that always has requests in flight would never get back there.
+        if exchange.kind is Kind.PLAIN or self._pipelined.admits(connection):
             tasks.start(connection, work, size)
         else:
             self._pipelined.defer(connection, tasks.defer(connection, work, size))
