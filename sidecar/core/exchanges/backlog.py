@@ -97,13 +97,15 @@ class Backlog:
         self._advance(now_ms)
         self.has_departed = True
 
-    def note_unread(self, unanswered: Sequence[Exchange], arrived_ms: float) -> None:
-        """Gives credit for the time that the unanswered requests lay unread in the client's socket.
+    def note_unread(self, first: Exchange, arrived_ms: float) -> None:
+        """Gives credit for the time that requests lay unread in the client's socket.
 
         Args:
-            arrived_ms: when the client's last data reached a socket whose reading the sidecar had not paused.
+            first: the request that the broker handles first. If that was read before the last data arrived, the broker
+                had work meanwhile, so no time was lost.
+            arrived_ms: since when the client's last data lay in a socket whose reading the sidecar had not paused.
         """
-        if unanswered and (unread_ms := unanswered[0].sent_ms - arrived_ms) >= UNREAD_MS_MIN:
+        if (unread_ms := first.arrived_ms - arrived_ms) >= UNREAD_MS_MIN:
             self._earned_ms = min(CREDIT_MS_MAX, max(self._earned_ms, unread_ms))
 
     def _advance(self, now_ms: float) -> None:
