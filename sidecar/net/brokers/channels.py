@@ -141,6 +141,7 @@ class Channels:
         channel = self._channels[channel_id].connection
         find = partial(self._find_in_core, channel_id)
         responses = channel.responses
+        begun_ms = self._driver.now_ms()
 
         def is_over() -> bool:
             # Once it is complete, it counts as its exchange's.
@@ -151,6 +152,11 @@ class Channels:
             if known is None or is_over() or channel.has_calls:
                 return False
             reads = core.gate.channels.reads_on(known)
+            # The core has forgotten a read that was recalled, or whose client has left. That read's response must not
+            # delay a short read, nor a read that took the channel for idle, and whose deadlines therefore run.
+            has_unwanted = 0 < len(reads) < channel.in_flight
+            if has_unwanted and (reads[0].sent_ms > begun_ms or not core.gate.channels.has_listing(known)):
+                return False
             # Other clients' reads of another kind probably have short responses, which need no room.
             kinds = {(read.request.api_key, read.request.lists_all_topics) for read in reads}
             return len(kinds) <= 1 and all(has_only_reads(read.connection) for read in reads)
