@@ -4,6 +4,8 @@ Responses are delivered in the order of requests, so a held read delays the prod
 functions only look at a `ClientConnection`; how long a delay may last is decided in `sidecar.core.routing`.
 """
 
+from itertools import takewhile
+
 from tidegate.codec.api_keys import ApiKey
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.exchange import READY, SETTLED, Exchange
@@ -68,6 +70,15 @@ def has_delayed_acknowledgements(connection: ClientConnection) -> bool:
             return True
         is_behind_read |= each.kind is Kind.READ and each.state not in (SETTLED, READY)
     return False
+
+
+def has_records_or_write_behind(read: Exchange) -> bool:
+    """Returns whether anything but further reads waits for a read, or will: a plain request's response, or a write."""
+    connection = read.connection
+    if connection.relayed.count or connection.writes_queued:
+        return True
+    behind = takewhile(lambda each: each is not read, reversed(connection.exchanges))
+    return any(each.kind is not Kind.READ for each in behind)
 
 
 def has_only_reads(connection: ClientConnection) -> bool:

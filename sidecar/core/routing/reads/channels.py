@@ -37,6 +37,8 @@ SUSPECT_MS: Final = 250
 """A broker that is silent for this long with reads in flight is probed, to find out whether the broker hangs."""
 RESPONSIVE_MS: Final = 10
 """After a response this recent, the busy channels of a broker and identity probably have only small reads."""
+QUEUED_MS: Final = 50
+"""A request that is unanswered for so much longer than a probe takes is queued at its broker, and not just far away."""
 _LAST_CHANCE_MS: Final = 2
 """Long enough for the event loop to poll."""
 _READ_MS: Final = 1.0
@@ -54,6 +56,7 @@ class _InFlight:
         owed_since_ms: since when the broker owes data; infinite while there are `waiting_responses`.
         listings: how many of the reads list all topics.
         waiting_responses: those that wait for the sidecar: in the socket for room, or in memory for their turn.
+        is_receiving: a large response has begun, and is not complete.
         has_last_chance: the sidecar was late for the deadline, and reads the socket once more before it gives up.
     """
 
@@ -63,6 +66,7 @@ class _InFlight:
     listings: int = 0
     is_congested: bool = False
     waiting_responses: set[Hashable] = field(default_factory=set)
+    is_receiving: bool = False
     has_last_chance: bool = False
 
     def heard(self, now_ms: float) -> None:
@@ -195,15 +199,14 @@ class Channels:
             follows: the only channel that the order of the connection allows; None: any.
         """
         connection, identity = exchange.connection, exchange.connection.identity
-        upstream = connection.upstream
+        upstream = self.way_to_own_broker(exchange, follows)
         channels: list[Channel] = []
         openable: list[NodeId] = []
         if follows is not None:
             fits = follows is not upstream and follows.identity == identity and not exchange.is_pinned
             channels = [follows] if fits else []
-            upstream = upstream if follows is upstream else None
         elif identity is not None and not exchange.is_pinned:
-            own = upstream.node_id if upstream is not None else None
+            own = None if connection.upstream is None else connection.node_id
             known = self.established
             channels = [each for (n, who), pool in known.items() if who == identity and n != own for each in pool]
             if exchange.request.lists_all_topics:
@@ -219,6 +222,50 @@ class Channels:
             openable=openable,
             backlogs=backlogs,
         )
+
+    def way_to_own_broker(self, exchange: Exchange, follows: Channel | None) -> Channel | None:
+        """Returns the connection on which a read can go to the client's own broker now; None if there is none.
+
+        That is the upstream connection, unless a backlog of records has overtaken the read. Behind that backlog, the
+        read would withhold all acknowledgements, and a producer that timed out would repeat every record. So the read
+        then takes a channel to the same broker, and waits for `open_beside_backlog` if there is none.
+
+        Args:
+            follows: the only channel that the order of the connection allows; None: any.
+        """
+        connection = exchange.connection
+        upstream = connection.upstream
+        node_id = connection.node_id
+        identity = connection.identity
+        if upstream is None or follows is upstream:
+            return upstream
+        if follows is not None:
+            is_own = (follows.node_id, follows.identity) == (node_id, identity)
+            return follows if is_own and not exchange.request.pinned else None
+        if identity is None or not self._is_overtaken_by_backlog(exchange):
+            return upstream
+        if pool := self.established.get((node_id, identity)):
+            return min(pool, key=self.backlog)
+        return upstream if self.has_failed(node_id, identity) else None
+
+    def open_beside_backlog(self, exchange: Exchange) -> None:
+        """Orders a channel to the client's own broker if `way_to_own_broker` needs one for this read."""
+        node_id = exchange.connection.node_id
+        identity = exchange.connection.identity
+        if identity is None or (node_id, identity) in self.established:
+            return
+        if self._is_overtaken_by_backlog(exchange):
+            self.open(node_id, identity)
+
+    def _is_overtaken_by_backlog(self, exchange: Exchange) -> bool:
+        """Returns whether a read has to avoid the upstream connection."""
+        connection = exchange.connection
+        # A read about the broker itself stays there in any case, because a channel may lead to another process.
+        if exchange.request.pinned or (since_ms := connection.backlog_since_ms(exchange)) is None:
+            return False
+        now_ms = self._turn.now_ms
+        round_trip_ms = self._cluster.response_times.response_ms(connection.node_id, now_ms) or 0.0
+        return now_ms - since_ms > round_trip_ms + QUEUED_MS
 
     def _is_reserved(self, channel: Channel) -> bool:
         """Returns whether listings must avoid a channel, because no other channel of the pool is without a listing.
@@ -316,6 +363,7 @@ class Channels:
             if now_ms - in_flight.silent_since_ms > SLOW_MS:
                 self.saturation.slow_response(next(iter(in_flight.reads)).sent_ms, channel.responded_ms, now_ms)
             in_flight.silent_since_ms = now_ms
+            in_flight.is_receiving = False
             in_flight.heard(now_ms)
             channel.responded_ms = now_ms
             self._in_flight[channel] = in_flight
@@ -337,6 +385,7 @@ class Channels:
     def data_received(self, channel: Channel, now_ms: float) -> None:
         """Notes that a large response is still arriving."""
         if (in_flight := self._in_flight.get(channel)) is not None:
+            in_flight.is_receiving = True
             in_flight.heard(now_ms)
 
     def response_waits(self, channel: Channel, response: Hashable) -> None:
@@ -360,7 +409,7 @@ class Channels:
             return False
         if exchange in in_flight.waiting_responses:
             return True
-        return in_flight.is_congested and next(iter(in_flight.reads)) is exchange and in_flight.owed_since_ms > since_ms
+        return in_flight.is_receiving and next(iter(in_flight.reads)) is exchange and in_flight.owed_since_ms > since_ms
 
     def hanging(self, timeout_ms: float, now_ms: float) -> list[Channel]:
         """Returns the channels whose brokers have owed data for so long."""

@@ -48,7 +48,7 @@ class Fallback:
 
         At the stall limit it is the client's own broker, because another one could delay produce and fetch further.
         """
-        own = self.own(exchange) if stall_is_over and follows in (None, exchange.connection.upstream) else None
+        own = self.own(exchange, follows) if stall_is_over else None
         return own or self.freshest(exchange, bound, follows)
 
     def channel_for_refresh(self, held: HeldRead) -> Channel | None:
@@ -142,8 +142,8 @@ class Fallback:
         """Returns the client's own connection if level and order allow it, and its broker is live."""
         if self._purgatory.settings.level is Level.LINEARIZABLE or bound.unreachable or exchange.rejection:
             return None
-        own = self.own(exchange)
-        if own is None or follows not in (None, own):
+        own = self.own(exchange, follows)
+        if own is None:
             return None
         broker = self._cluster.view.brokers.get(own.node_id)
         return own if broker is not None and broker.up else None
@@ -162,9 +162,9 @@ class Fallback:
         ]
         return max(usable, key=rank, default=None)
 
-    def own(self, exchange: Exchange) -> Channel | None:
+    def own(self, exchange: Exchange, follows: Channel | None = None) -> Channel | None:
         """Returns the connection to the client's own broker, or None if that cannot respond usefully."""
-        upstream = exchange.connection.upstream
+        upstream = self._channels.way_to_own_broker(exchange, follows)
         if upstream is None:
             return None
         if upstream.node_id not in self._cluster.view.brokers:

@@ -182,9 +182,25 @@ def test_reads_of_a_silent_broker_are_repeated_in_order() -> None:
     client = routed_reads(talk)
     assert talk.request(client, METADATA) == ["send Metadata to broker 2"]
     assert answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
-    assert talk.wait(100) == ["send Metadata upstream"], "the second would else show less than the first"
-    assert talk.respond(talk.last[-2]) == ["deliver"]
-    assert talk.wait(100) == ["release Metadata: stalled (broker behind)", "send Metadata upstream"]
+    first, second, _ = client.exchanges
+    assert talk.wait(100) == ["send Metadata upstream"] * 2, "the second would else show less than the first"
+    assert client.upstream_in_flight == [first, second]
+    assert talk.respond(first) == ["deliver"]
+    assert talk.respond(second) == ["deliver"]
+    assert not client.in_flight
+
+
+def test_recalled_read_without_records_behind_keeps_its_proof():
+    talk = Conversation()
+    client = routed_reads(talk)
+    assert answered(talk, sends(talk, client, ApiKey.PRODUCE)) == []
+    assert talk.request(client, METADATA) == ["send Metadata to broker 2"]
+    first, _, last = client.exchanges
+    assert talk.wait(100) == ["send Metadata upstream"]
+    talk.wait(50)
+    assert last.channel is None
+    talk.respond(first)
+    assert talk.shows(1, 10)[-1] == "send Metadata to broker 2"
 
 
 def test_a_pinned_read_closes_no_connection_with_produces() -> None:
