@@ -25,7 +25,6 @@ spec:
 
 ---
 # Source: tidegate/templates/configmap.yaml
-# For Jobs. The pods of a Deployment carry their configuration in the annotation tidegate/config.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -57,14 +56,7 @@ spec:
       labels:
         app.kubernetes.io/instance: application
       annotations:
-        tidegate/config: |-
-          admin:
-            bind: 0.0.0.0:9464
-          cluster:
-            bootstrap_servers:
-            - kafka-bootstrap.kafka:9092
-          limits:
-            drain_timeout_ms: 10000
+        tidegate/restart-keys: "0d80726baec030000f6e0e4cd6d3589e0c47e3dc410009e25f871fc27c3d51d3"
     spec:
       automountServiceAccountToken: false
       # The application's own time, then the sidecar's drain.
@@ -119,7 +111,4 @@ spec:
           name: application
       volumes:
         - name: tidegate
-          projected:
-            sources:
-              - downwardAPI:
-                  items: [{path: sidecar.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}]
+          configMap: {name: application-tidegate}

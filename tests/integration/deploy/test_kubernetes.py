@@ -231,6 +231,29 @@ def config_maps(cluster):
     return request(cluster, f"/api/v1/namespaces/{cluster['HELM_NAMESPACE']}/configmaps")["items"]
 
 
+def test_documented_rollback_passes_two_bad_upgrades(cluster):
+    helm(cluster, *documented_arguments())
+    working = pod_template(cluster, "orders")
+    for value in ("config.admin.token_file=/etc/tidegate/token", "secrets[0].name=typo"):
+        helm(cluster, "upgrade", "orders", str(CHART), "--reuse-values", "--set", value)
+    lines = (line for line in commands(PAGE) if line.startswith(("helm history ", "helm rollback ")))
+    history, rollback = (shlex.split(line)[1:] for line in lines)
+    (installed,) = (line for line in helm(cluster, *history).splitlines() if "Install complete" in line)
+    rollback[rollback.index("REVISION")] = installed.split()[0]
+    # No node runs the pods, so Helm must not wait for them.
+    rollback.remove("--wait")
+    helm(cluster, *rollback)
+    assert pod_template(cluster, "orders") == working
+
+
+def test_server_accepts_a_configuration_from_a_secret(cluster):
+    values = ("--set-json", 'secrets=[{"name": "conf", "items": [{"key": "sidecar.yaml", "path": "sidecar.yaml"}]}]')
+    helm(cluster, "install", "shop", str(CHART_0_11), *values)
+    released = pod_template(cluster, "shop")
+    helm(cluster, "upgrade", "shop", str(CHART), *values)
+    assert pod_template(cluster, "shop")["spec"]["volumes"] == released["spec"]["volumes"]
+
+
 @pytest.mark.parametrize("secrets", ["[]", '[{"name": "login"}]'])
 def test_a_release_of_0_11_is_upgraded_and_rolled_back(secrets, cluster):
     values = ("--set-json", f"secrets={secrets}")

@@ -29,7 +29,8 @@ def without_newer_dns(policy):
 FOLDER: Final = Path(__file__).parents[3] / "deploy/kubernetes"
 PAGE: Final = FOLDER.parents[1] / "deploy/kubernetes/README.md"
 DEPLOYMENT_EXAMPLE, JOB_EXAMPLE, HOOK_EXAMPLE = blocks("gotemplate", PAGE)
-VALUES_EXAMPLE: Final = yaml.safe_load(*blocks("yaml", PAGE, "In your own chart"))["tidegate"]
+DEPENDENCIES_EXAMPLE, _VALUES = blocks("yaml", PAGE, "In your own chart")
+VALUES_EXAMPLE: Final = yaml.safe_load(_VALUES)["tidegate"]
 VERSIONS: Final = ("1.29", "1.37")
 """The first Kubernetes with native sidecars, and the latest one whose schema is known."""
 

@@ -75,8 +75,8 @@ def is_followed(page: str, _: list[str]) -> None:
 
 
 def is_run_by_helm(_: str, arguments: list[str]) -> None:
-    """tests/integration/deploy/test_kubernetes.py installs and rolls back."""
-    assert arguments[0] in ("install", "rollback")
+    """tests/integration/deploy/test_kubernetes.py runs these."""
+    assert arguments[0] in ("install", "history", "rollback")
 
 
 def parsed_by_kubectl(_: str, arguments: list[str]) -> None:

@@ -1,10 +1,15 @@
 """The Helm chart renders the plain manifests, and Kubernetes accepts them."""
 
+import runpy
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tests.support.charts import parent_chart
+from tests.support.charts import CHART_0_11, parent_chart
+from tests.support.programs import program
 from tests.unit.deploy.manifests import DEPLOYMENT_EXAMPLE, FOLDER, VERSIONS, configured, helm, manifests, pod
 
 pytestmark = pytest.mark.ci
@@ -15,8 +20,30 @@ def test_helm_finds_no_fault_in_the_chart() -> None:
 
 
 def test_the_manifests_are_those_of_the_chart() -> None:
+    render = runpy.run_path(str(FOLDER / "render_manifests.py"))["manifests"]
     text = (FOLDER / "manifests.yaml").read_text()
-    assert text == helm("template", "application", "chart"), "helm template application chart > manifests.yaml"
+    assert text == render(program("helm", "Helm")), "run .venv/bin/python deploy/kubernetes/render_manifests.py"
+
+
+def test_manifests_add_only_the_grace_period_to_0_11():
+    found = manifests()
+    probe = pod(found)["initContainers"][0]["livenessProbe"]
+    assert probe.pop("terminationGracePeriodSeconds") == 10
+    assert found == manifests(helm("template", "application", str(CHART_0_11)))
+
+
+def test_an_overlay_configures_the_manifests(tmp_path):
+    patch = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "application-tidegate"},
+        "data": {"sidecar.yaml": "cluster: {bootstrap_servers: [patched:9092]}"},
+    }
+    overlay = {"resources": ["manifests.yaml"], "patches": [{"patch": yaml.safe_dump(patch)}]}
+    shutil.copy(FOLDER / "manifests.yaml", tmp_path)
+    (tmp_path / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
+    found = manifests(subprocess.check_output([program("kustomize", "kustomize"), "build", tmp_path], text=True))
+    assert list(map(str, configured(found).cluster.bootstrap_servers)) == ["patched:9092"]
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -41,9 +68,10 @@ def test_values_reach_sidecar_probes_and_policy() -> None:
 def test_another_chart_includes_only_the_sidecar(tmp_path: Path) -> None:
     found = manifests(helm("template", "shop", parent_chart(tmp_path, {}, DEPLOYMENT_EXAMPLE)))
     assert found.keys() == {"ConfigMap", "Deployment"}
+    ours = manifests(helm("template", "shop", "chart"))
     for key in ("initContainers", "volumes", "terminationGracePeriodSeconds"):
-        assert pod(found)[key] == pod(manifests())[key]
-    assert configured(found) == configured(manifests())
+        assert pod(found)[key] == pod(ours)[key]
+    assert configured(found) == configured(ours)
 
 
 def test_by_default_the_pod_starts_and_serves_without_kafka():

@@ -1,12 +1,14 @@
 """Long-running pods carry their configuration, Jobs stay as in 0.11.0, and the page's recipes render as written."""
 
 import re
+from pathlib import Path
 
 import pytest
 import yaml
 
 from tests.support.charts import CHART, CHART_0_11, configuration_in, names_everywhere, parent_chart
 from tests.unit.deploy.manifests import (
+    DEPENDENCIES_EXAMPLE,
     DEPLOYMENT_EXAMPLE,
     FOLDER,
     HOOK_EXAMPLE,
@@ -95,6 +97,43 @@ def test_secrets_are_mounted_so_that_they_reload(deployed):
     assert "subPath" not in mount
 
 
+@pytest.mark.parametrize("optional", [False, True])
+def test_a_secret_may_replace_the_configuration(optional, deployed, tmp_path):
+    own = {
+        "name": "conf",
+        "optional": optional,
+        "items": [{"key": "a", "path": "a"}, {"key": "b", "path": "sidecar.yaml"}],
+    }
+    values = {"secrets": [{"name": "ca"}, own]}
+    released = rendered(tmp_path, values, chart=CHART_0_11)
+    assert pod(deployed(values))["volumes"] == pod(released)["volumes"]
+
+
+def test_other_items_leave_the_configuration_in_the_pod(deployed):
+    found = deployed({"secrets": [{"name": "conf", "items": [{"key": "sidecar.yaml", "path": "old/sidecar.yaml"}]}]})
+    text = configuration_in(found["Deployment"]["spec"]["template"])
+    assert yaml.safe_load(text) == yaml.safe_load(found["ConfigMap"]["data"]["sidecar.yaml"])
+
+
+def test_pod_annotations_do_not_replace_the_configuration(tmp_path):
+    found = rendered(tmp_path, {"podAnnotations": {"tidegate/config": "other", "team": "orders"}})
+    assert configured(found) == configured(manifests())
+    assert found["Deployment"]["spec"]["template"]["metadata"]["annotations"]["team"] == "orders"
+
+
+def test_a_listed_port_outlasts_a_mistyped_one(tmp_path):
+    values = {"config": {"cluster": {"bootstrap_servers": ["kafka:9029"]}}, "networkPolicy": {"kafkaPorts": [9092]}}
+    brokers, *_ = rendered(tmp_path, values)["NetworkPolicy"]["spec"]["egress"]
+    assert {"port": 9092} in brokers["ports"]
+
+
+@pytest.mark.parametrize("name", ["a\u2028b", "a\u2029b"])
+def test_unicode_separators_reach_the_pod(name, deployed):
+    found = deployed({"config": {"listeners": [{"name": name}]}})
+    text = configuration_in(found["Deployment"]["spec"]["template"])
+    assert yaml.safe_load(text)["listeners"] == [{"name": name}]
+
+
 def test_configuration_stays_text(deployed):
     name = "no: 'a' \"b\" # {{ c }}"
     sasl = {"mechanism": "PLAIN", "username": name, "password_file": "/etc/tidegate/password"}
@@ -165,6 +204,12 @@ def test_recipes_are_valid_as_written(recipe, tmp_path):
     assert list(map(str, config.cluster.bootstrap_servers)) == ["kafka.kafka:9092"]
     (application,) = template["spec"]["containers"]
     assert application["env"] == [{"name": "KAFKA_BOOTSTRAP_SERVERS", "value": str(config.listeners[0].bind)}]
+
+
+def test_the_own_chart_passes_lint(tmp_path):
+    chart = Path(parent_chart(tmp_path, VALUES_EXAMPLE, DEPLOYMENT_EXAMPLE, JOB_EXAMPLE, HOOK_EXAMPLE))
+    (chart / "Chart.yaml").write_text(f"apiVersion: v2\nname: shop\nversion: 1.0.0\n{DEPENDENCIES_EXAMPLE}")
+    assert "0 chart(s) failed" in helm("lint", "--strict", str(chart))
 
 
 @pytest.mark.parametrize("recipe", [JOB_EXAMPLE, HOOK_EXAMPLE], ids=["Job", "hook"])

@@ -6,8 +6,7 @@ still start pods with the former configuration. A ConfigMap for each revision wo
 deletes the former ConfigMap during the upgrade, or keeps all of them for ever.
 */ -}}
 {{- define "tidegate.longRunningAnnotations" -}}
-tidegate/config: |
-  {{- include "tidegate.config" . | nindent 2 }}
+{{ include "tidegate.hookAnnotations" . }}
 {{- end }}
 
 {{- define "tidegate.longRunningContainer" -}}
@@ -16,9 +15,21 @@ tidegate/config: |
 
 {{- /* A list, for `volumes`. */ -}}
 {{- define "tidegate.longRunningVolumes" -}}
-- {{ include "tidegate.hookVolume" . | indent 2 | trim }}
+{{- $volume := "tidegate.hookVolume" }}
+{{- /* Kubernetes refuses two items with one path, but lets a Secret's item replace a key of the ConfigMap. */}}
+{{- if include "tidegate.isConfigInSecret" . }}{{ $volume = "tidegate.volume" }}{{ end -}}
+- {{ include $volume . | indent 2 | trim }}
 {{- if include "tidegate.needsDataVolume" . }}
 - {name: tidegate-data, emptyDir: {}}
+{{- end }}
+{{- end }}
+
+{{- /* Whether an entry of `secrets` has an item with the path of the configuration file. */ -}}
+{{- define "tidegate.isConfigInSecret" -}}
+{{- range .Values.secrets }}
+{{- range (include "tidegate.secret" . | fromJson).items }}
+{{- if eq (toString .path | clean) "sidecar.yaml" }}true{{ end }}
+{{- end }}
 {{- end }}
 {{- end }}
 

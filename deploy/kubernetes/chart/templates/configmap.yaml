@@ -1,4 +1,4 @@
-# For Jobs. The pods of a Deployment carry their configuration in the annotation tidegate/config.
+{{- /* For pods with `tidegate.volume`, such as those of Jobs. Other pods carry the configuration in an annotation. */ -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

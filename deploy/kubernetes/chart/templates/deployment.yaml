@@ -12,7 +12,11 @@ spec:
       labels:
         {{- merge (include "tidegate.labels" . | fromYaml) (include "tidegate.deploymentLabels" . | fromYaml) (include "tidegate.texts" .Values.podLabels | fromYaml) | toYaml | nindent 8 }}
       annotations:
-        {{- merge (include "tidegate.longRunningAnnotations" . | fromYaml) (include "tidegate.texts" .Values.podAnnotations | fromYaml) | toYaml | nindent 8 }}
+        {{- /* The configuration stays JSON: `toYaml` would break a line at U+2028, where `nindent` does not indent. */}}
+        {{- include "tidegate.longRunningAnnotations" . | nindent 8 }}
+        {{- with omit (include "tidegate.texts" .Values.podAnnotations | fromYaml) "tidegate/config" }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       {{- with include "tidegate.serviceAccountName" . }}
       serviceAccountName: {{ quote . }}
