@@ -54,9 +54,9 @@ def all_recalled_reads_are_unproven(monkeypatch):
 
 
 BUGS = (
-    Bug(read_is_repeated_behind_the_backlog, "silence", 0),
-    Bug(pause_forfeits_the_credit, "loss", 0),
-    Bug(backlog_is_never_abandoned, "order", 0),
-    Bug(routed_read_limits_records, "slowest_record", 0),
-    Bug(all_recalled_reads_are_unproven, "stale_refreshes", 0),
+    Bug(read_is_repeated_behind_the_backlog, "silence", 98),
+    Bug(pause_forfeits_the_credit, "loss", 84),
+    Bug(backlog_is_never_abandoned, "order", 13),
+    Bug(routed_read_limits_records, "slowest_record", 21),
+    Bug(all_recalled_reads_are_unproven, "stale_refreshes", 53),
 )

@@ -10,7 +10,7 @@ def like_its_twin(world):
     """A producer fares no worse through the sidecar than directly, except as the manual says."""
     for through, direct in world.pairs:
         pair = excuses.Pair(world, through, direct)
-        for judge in (_silence, _slowest_record, _stale_refreshes, _loss, _duplicates, _order):
+        for judge in (_silence, _slowest_record, _stale_refreshes, _acknowledged_loss, _loss, _duplicates, _order):
             for time_s, text in judge(pair):
                 yield time_s, f"{judge.__name__[1:]}: {through.plan.name} {text}"
 
@@ -40,10 +40,13 @@ def _stale_refreshes(pair):
                 yield attempt.ended_s, f"was shown {attempt.partitions} partitions after {seen}, and no record waited"
 
 
+def _acknowledged_loss(pair):
+    if lost := outcome.acknowledged(pair.through) - set(outcome.appended(pair.through)):
+        yield pair.through.exited_s, f"lost {len(lost)} acknowledged records"
+
+
 def _loss(pair):
     arrived = set(outcome.appended(pair.through))
-    if lost := outcome.acknowledged(pair.through) - arrived:
-        yield pair.through.exited_s, f"lost {len(lost)} acknowledged records"
     lost = set(outcome.appended(pair.direct)) - arrived
     if len(lost) > excuses.allowed(excuses.OF_LOSS, pair, lost):
         yield pair.through.exited_s, f"lost {len(lost)} records that arrived directly; {len(arrived)} arrived"

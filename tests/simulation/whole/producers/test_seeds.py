@@ -14,8 +14,17 @@ pytestmark = [pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(900)]
 SEEDS_MAX = 300
 CHUNK = 30
 CHUNKS = SEEDS_MAX // CHUNK if os.environ.get("TIDEGATE_NIGHTLY") else 1
-KNOWN_FAULTS = {}
-"""The symptom of each seed that fails, counted from `PRODUCERS_FROM`. None of them loses an acknowledged record."""
+KNOWN_FAULTS = {
+    68: {"order"},
+    69: {"slowest_record"},
+    163: {"order"},
+    168: {"silence"},
+    235: {"order"},
+    287: {"order"},
+    293: {"silence", "slowest_record"},
+    297: {"slowest_record"},
+}
+"""The symptoms of the seeds that fail, counted from `PRODUCERS_FROM`. They fail with release 0.10.0 too."""
 
 
 def symptoms(world):
@@ -31,7 +40,7 @@ def test_producers_fare_like_their_twins(chunk):
     counts = Counter()
     for number in range(chunk * CHUNK, (chunk + 1) * CHUNK):
         world = ProducerWorld(PRODUCERS_FROM + number).run()
-        assert symptoms(world) <= {KNOWN_FAULTS.get(number)}, f"python -m tests.simulation.whole {world.seed}"
+        assert symptoms(world) <= KNOWN_FAULTS.get(number, set()), f"python -m tests.simulation.whole {world.seed}"
         counts.update(world.counts())
     assert counts["requests"] >= 100 * CHUNK
     assert min(counts.values()) > 0

@@ -36,7 +36,7 @@ QUIET_S = 1.0
 """A seed ends once no broker has appended a record for so long."""
 
 
-def draw_weather(dice):
+def draw_weather(dice, plans):
     """Returns what all producers of a seed meet. Times count from the moment at which all of them are running."""
     stop_s = dice.choice((0, 0, 0, 0.3, 1, 2.5, 2.5))
     return SimpleNamespace(
@@ -47,9 +47,16 @@ def draw_weather(dice):
         buffer_bytes=dice.choice((131_072, 2_500_000)),
         late_s=dice.choice((0, 0.5, 2, 2)),
         others_read_s=dice.choice((0, 0, 0.03, 0.4)),
-        stops=[(dice.uniform(0.5, 3), stop_s)] if stop_s else [],
+        stops=[(_draw_stop_time_s(dice, plans), stop_s)] if stop_s else [],
         stuck_listers=dice.choice((0, 0, 0, 6)),
     )
+
+
+def _draw_stop_time_s(dice, plans):
+    """A stop matters most just before a producer's last burst and exit, which chance alone would seldom hit."""
+    at_s = dice.uniform(0.5, 3)
+    last_bursts = [plan.bursts[1] for plan in plans if len(plan.bursts) > 1 and plan.exits_s < math.inf]
+    return dice.choice(last_bursts).at_s - 0.05 if last_bursts and dice.random() < 0.75 else at_s
 
 
 class ProducerWorld(Run):
@@ -63,10 +70,10 @@ class ProducerWorld(Run):
 
     def __init__(self, seed, plans=None, **weather):
         super().__init__(seed, (like_its_twin, no_internal_error))
-        self.weather = draw_weather(self._dice("weather"))
-        vars(self.weather).update(weather)
         names = [f"producer-{number}" for number in range(PAIRS)]
         self.plans = plans or [draw_plan(self._dice(name), name, (LATE, LATE, LATE, PROMPT)) for name in names]
+        self.weather = draw_weather(self._dice("weather"), self.plans)
+        vars(self.weather).update(weather)
         self.addresses = {DIRECT: BROKERS}
         self.pairs = []
         self.seen = []
