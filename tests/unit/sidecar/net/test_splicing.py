@@ -12,6 +12,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
+from tests.support.simulated_time import in_simulated_time
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.wired import FETCH, OPAQUE, wired
 from tidegate.codec import encode_response
@@ -87,6 +88,7 @@ async def relayed(random, sockets, source_side, target_side, receive, data):
 
 
 @pytest.mark.parametrize("seed", range(5))
+@in_simulated_time
 async def test_produces(sockets, seed):
     random = Random(seed)
     topics = [{"name": "t", "partition_data": [{"records": random.randbytes(450_000)}]}]
@@ -100,6 +102,7 @@ async def test_produces(sockets, seed):
 
 
 @pytest.mark.parametrize("seed", range(5))
+@in_simulated_time
 async def test_fetches_and_the_leaders_behind_their_records(sockets, seed):
     random = Random(seed)
     partitions = [{"records": random.randbytes(size)} for size in (450_000, 10, 300_000)]

@@ -18,8 +18,8 @@ from tidegate.cli.group import tidegate
 from tidegate.sidecar_admin import SidecarAdmin
 
 
-class Scene:
-    """A cluster, and a sidecar before it."""
+class TokenSource:
+    """A sidecar before a cluster, and the two ways to ask it for a token."""
 
     def __init__(self, cluster: FakeCluster, sidecar: ServingSidecar) -> None:
         self.cluster = cluster
@@ -41,13 +41,13 @@ class Scene:
 
 
 @pytest.fixture
-async def scene() -> AsyncIterator[Scene]:
+async def scene() -> AsyncIterator[TokenSource]:
     async with FakeCluster(1) as cluster, running(settings(cluster.brokers[1].address, consistency=PATIENT)) as sidecar:
         await sidecar.ready()
-        yield Scene(cluster, sidecar)
+        yield TokenSource(cluster, sidecar)
 
 
-async def test_tells_what_the_session_has_seen(scene: Scene) -> None:
+async def test_tells_what_the_session_has_seen(scene: TokenSource) -> None:
     offset = scene.cluster.commit(seen_by=(1,))
     async with await RawConnection.open(scene.sidecar.bootstrap) as client:
         await client.ask(ALL_TOPICS, MetadataResponse)
@@ -60,7 +60,7 @@ async def test_tells_what_the_session_has_seen(scene: Scene) -> None:
         assert (result.exit_code, result.output) == (0, f"{context}\n")
 
 
-async def test_reads_wait_for_a_token_from_elsewhere(scene: Scene) -> None:
+async def test_reads_wait_for_a_token_from_elsewhere(scene: TokenSource) -> None:
     async with await RawConnection.open(scene.sidecar.bootstrap) as client:
         await client.ask(ALL_TOPICS, MetadataResponse)
         offset = scene.cluster.commit(seen_by=())
@@ -75,7 +75,7 @@ async def test_reads_wait_for_a_token_from_elsewhere(scene: Scene) -> None:
         assert await client.receive(MetadataResponse)
 
 
-async def test_refuses_with_the_reason(scene: Scene) -> None:
+async def test_refuses_with_the_reason(scene: TokenSource) -> None:
     foreign, unreached = ConsistencyContext("elsewhere", 1), ConsistencyContext(scene.cluster_id, 2**40)
     with pytest.raises(ValueError, match="the token is of the cluster 'elsewhere'"):
         await scene.context("service", foreign)
@@ -95,10 +95,10 @@ async def test_refuses_with_the_reason(scene: Scene) -> None:
 
 async def test_a_session_can_be_named_before_its_clients_come() -> None:
     async with FakeCluster(1) as cluster:
-        config = settings(cluster.brokers[1].address, consistency={"scope": "client_id"})
+        config = settings(cluster.brokers[1].address, consistency={**PATIENT, "scope": "client_id"})
         async with running(config) as sidecar:
             await sidecar.ready()
-            scene = Scene(cluster, sidecar)
+            scene = TokenSource(cluster, sidecar)
             assert (await scene.context("client_id:a b&c")).cluster_id == scene.cluster_id
             assert [session.name for session in sidecar.app.driver.core.sessions] == ["client_id:a b&c"]
 
@@ -107,7 +107,7 @@ async def test_before_the_cluster_is_known_there_is_no_token() -> None:
     async with FakeCluster(1) as cluster:
         await cluster.brokers[1].stop()
         async with running(settings(cluster.brokers[1].address)) as sidecar:
-            scene = Scene(cluster, sidecar)
+            scene = TokenSource(cluster, sidecar)
             while (await scene.command()).stderr.startswith("tidegate token: no sidecar responds"):
                 pass
             with pytest.raises(TimeoutError, match="not been described"):

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from typing import Any
 from unittest.mock import patch
 
@@ -13,7 +13,7 @@ from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest, Hang
 from tests.support.remedies import CHECK_ADDRESS, map_address
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time
 from tests.support.waiting import PATIENCE_S
-from tests.unit.sidecar.net.brokers.network import SILENCE, failure, ignore, settle, wait
+from tests.unit.sidecar.net.brokers.network import SILENCE, delay, failure, ignore, settle, wait
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import ClusterSecurity
@@ -33,12 +33,6 @@ from tidegate.sidecar.survey import (
 
 TIMEOUTS = Timeouts(connect_ms=10_000, response_ms=10_000, head_ms=20_000)
 HASTE = Timeouts(connect_ms=10_000, response_ms=3000, head_ms=4000)
-
-
-@pytest.fixture
-async def cluster() -> AsyncIterator[FakeCluster]:
-    async with FakeCluster(3) as cluster:
-        yield cluster
 
 
 async def look(cluster: FakeCluster, *, timeouts: Timeouts = TIMEOUTS) -> Survey:
@@ -76,7 +70,9 @@ def without_answer(request: FakeRequest) -> None:
     return None
 
 
-async def test_the_lag_of_each_broker(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_the_lag_of_each_broker(network) -> None:
+    cluster = await network.cluster(3)
     cluster.commit(seen_by=(1, 2))
     cluster.commit(seen_by=(2,))
     survey = await look(cluster)
@@ -91,7 +87,10 @@ async def test_the_lag_of_each_broker(cluster: FakeCluster) -> None:
     assert survey.cluster_id == "fake"
 
 
-async def test_records_committed_meanwhile_make_no_negative_lag(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_records_committed_meanwhile_make_no_negative_lag(network) -> None:
+    cluster = await network.cluster(3)
+
     def commits_behind(request: FakeRequest) -> dict[str, Any]:
         response = cluster.quorum()
         cluster.commit()
@@ -105,7 +104,9 @@ async def test_records_committed_meanwhile_make_no_negative_lag(cluster: FakeClu
     assert lags(survey) == [0, 0, 0]
 
 
-async def test_without_the_privilege_the_head_is_unknown(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_without_the_privilege_the_head_is_unknown(network) -> None:
+    cluster = await network.cluster(3)
     cluster.refuses_quorum = True
     survey = await look(cluster)
     assert "CLUSTER_AUTHORIZATION_FAILED; the principal needs Describe on the cluster" in reason_of(survey)
@@ -115,7 +116,9 @@ async def test_without_the_privilege_the_head_is_unknown(cluster: FakeCluster) -
     assert asked == [1, 1, 1], "each broker may refuse on its own; none is asked twice"
 
 
-async def test_one_broker_that_has_the_grant_is_enough(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_one_broker_that_has_the_grant_is_enough(network) -> None:
+    cluster = await network.cluster(3)
     for node_id in (1, 2):
         cluster.brokers[node_id].handlers[ApiKey.DESCRIBE_QUORUM] = lambda request: {
             "error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
@@ -153,7 +156,9 @@ def stale_voters(count: int) -> list[dict[str, Any]]:
     ids=["deposed leader", "new leader", "error"],
 )
 @pytest.mark.slow
-async def test_a_head_that_is_not_to_be_believed(cluster: FakeCluster, fields: dict[str, Any], reason: str) -> None:
+@in_simulated_time
+async def test_a_head_that_is_not_to_be_believed(network, fields: dict[str, Any], reason: str) -> None:
+    cluster = await network.cluster(3)
     for broker in cluster.brokers.values():
         broker.handlers[ApiKey.DESCRIBE_QUORUM] = changed(cluster, **fields)
     survey = await look(cluster, timeouts=HASTE)
@@ -164,7 +169,9 @@ async def test_a_head_that_is_not_to_be_believed(cluster: FakeCluster, fields: d
     assert head_of(await look(cluster)) == (100, 1)
 
 
-async def test_describe_quorum_is_repeated_until_the_head_is_confirmed(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_describe_quorum_is_repeated_until_the_head_is_confirmed(network) -> None:
+    cluster = await network.cluster(3)
     responses = [changed(cluster, high_watermark=-1)] * 4
 
     def improves(request: FakeRequest) -> dict[str, Any]:
@@ -177,7 +184,9 @@ async def test_describe_quorum_is_repeated_until_the_head_is_confirmed(cluster: 
 
 
 @pytest.mark.ci
-async def test_a_head_that_hangs_holds_no_position_up(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_a_head_that_hangs_holds_no_position_up(network) -> None:
+    cluster = await network.cluster(3)
     for broker in cluster.brokers.values():
         broker.handlers[ApiKey.DESCRIBE_QUORUM] = without_answer
     survey = await look(cluster, timeouts=HASTE)
@@ -186,7 +195,9 @@ async def test_a_head_that_hangs_holds_no_position_up(cluster: FakeCluster) -> N
 
 
 @pytest.mark.ci
-async def test_the_head_of_an_earlier_epoch_is_ignored(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_the_head_of_an_earlier_epoch_is_ignored(network) -> None:
+    cluster = await network.cluster(3)
     async with surveying(servers(cluster), ClusterSecurity(), HASTE) as client:
         cluster.leader_epoch = 5
         assert head_of(await client.survey()) == (100, 5)
@@ -201,7 +212,9 @@ async def test_the_head_of_an_earlier_epoch_is_ignored(cluster: FakeCluster) -> 
         assert head_of(await client.survey()) == (100, 4)
 
 
-async def test_brokers_without_describe_quorum_have_no_position(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_brokers_without_describe_quorum_have_no_position(network) -> None:
+    cluster = await network.cluster(3)
     for broker in cluster.brokers.values():
         del broker.versions[ApiKey.DESCRIBE_QUORUM]
     survey = await look(cluster)
@@ -211,14 +224,18 @@ async def test_brokers_without_describe_quorum_have_no_position(cluster: FakeClu
     assert survey.answered
 
 
-async def test_a_broker_that_shows_no_position(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_a_broker_that_shows_no_position(network) -> None:
+    cluster = await network.cluster(3)
     cluster.brokers[2].position = None
     survey = await look(cluster)
     assert offsets(survey) == [100, None, 100]
     assert lags(survey) == [0, None, 0]
 
 
-async def test_a_broker_that_is_down(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_a_broker_that_is_down(network) -> None:
+    cluster = await network.cluster(3)
     await cluster.brokers[2].stop()
     survey = await look(cluster)
     assert lags(survey) == [0, None, 0]
@@ -227,7 +244,9 @@ async def test_a_broker_that_is_down(cluster: FakeCluster) -> None:
 
 
 @pytest.mark.ci
-async def test_a_broker_that_stands_still(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_a_broker_that_stands_still(network) -> None:
+    cluster = await network.cluster(3)
     async with surveying(servers(cluster), ClusterSecurity(), HASTE) as client:
         assert lags(await client.survey()) == [0, 0, 0]
         response = cluster.brokers[2].handlers.pop(ApiKey.API_VERSIONS)
@@ -240,13 +259,19 @@ async def test_a_broker_that_stands_still(cluster: FakeCluster) -> None:
         await all_respond(client)
 
 
-async def test_the_timeout_of_probes_knows_how_slow_a_broker_is(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_the_timeout_of_probes_knows_how_slow_a_broker_is(network) -> None:
+    cluster = await network.cluster(3)
+    for broker in cluster.brokers.values():
+        delay(broker, ApiKey.API_VERSIONS, 0.25)
     with patch.object(PositionProbes, "opened", autospec=True, side_effect=PositionProbes.opened) as opened:
         await look(cluster)
-    assert {node_id for (_, node_id, round_trip_ms), _ in opened.call_args_list if round_trip_ms > 0} == {1, 2, 3}
+    assert {node_id for (_, node_id, round_trip_ms), _ in opened.call_args_list if round_trip_ms == 250} == {1, 2, 3}
 
 
-async def test_connections_are_kept_and_closed_in_the_end(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_connections_are_kept_and_closed_in_the_end(network) -> None:
+    cluster = await network.cluster(3)
     async with surveying(servers(cluster), ClusterSecurity(), TIMEOUTS) as client:
         await client.survey()
         opened = connections(cluster)
@@ -270,7 +295,9 @@ async def restart(broker: FakeBroker) -> None:
     await broker.start()
 
 
-async def test_brokers_that_come_and_go(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_brokers_that_come_and_go(network) -> None:
+    cluster = await network.cluster(3)
     async with surveying(servers(cluster, 1), ClusterSecurity(), TIMEOUTS) as client:
         third = cluster.brokers.pop(3)
         assert len((await client.survey()).brokers) == 2
@@ -282,7 +309,9 @@ async def test_brokers_that_come_and_go(cluster: FakeCluster) -> None:
         cluster.brokers[2] = second
 
 
-async def test_position_of_one_broker_while_another_hangs(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_position_of_one_broker_while_another_hangs(network) -> None:
+    cluster = await network.cluster(3)
     async with surveying(servers(cluster, 1), ClusterSecurity(), TIMEOUTS) as client:
         assert await client.list_brokers() == (1, 2, 3)
         was_asked = asyncio.Event()
@@ -300,13 +329,17 @@ async def test_position_of_one_broker_while_another_hangs(cluster: FakeCluster) 
         assert await client.position(2) is None
 
 
-async def test_any_bootstrap_server_will_do(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_any_bootstrap_server_will_do(network) -> None:
+    cluster = await network.cluster(3)
     await cluster.brokers[1].stop()
     survey = await look(cluster)
     assert lags(survey) == [None, 0, 0]
 
 
-async def test_a_cluster_that_cannot_be_reached_names_every_server(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_a_cluster_that_cannot_be_reached_names_every_server(network) -> None:
+    cluster = await network.cluster(3)
     for broker in cluster.brokers.values():
         await broker.stop()
     client = ClusterClient(servers(cluster), ClusterSecurity(), TIMEOUTS)
@@ -317,7 +350,9 @@ async def test_a_cluster_that_cannot_be_reached_names_every_server(cluster: Fake
     ]
 
 
-async def test_a_cluster_that_names_unreachable_addresses(cluster: FakeCluster) -> None:
+@in_simulated_time
+async def test_a_cluster_that_names_unreachable_addresses(network) -> None:
+    cluster = await network.cluster(3)
     cluster.listed = {7: Address("nobody.invalid", 9092)}
     survey = await look(cluster)
     assert not survey.answered
@@ -351,16 +386,16 @@ def hang_up(request: FakeRequest) -> None:
     ],
     ids=["SASL listener", "silence", "no brokers", "controller", "versions"],
 )
-async def test_an_unusable_port_is_explained(
-    cluster: FakeCluster, prepare: Callable[[FakeBroker], object], reason: str
-) -> None:
+@in_simulated_time
+async def test_an_unusable_port_is_explained(network, prepare: Callable[[FakeBroker], object], reason: str) -> None:
+    cluster = await network.cluster(3)
     prepare(cluster.brokers[1])
     async with surveying(servers(cluster, 1), ClusterSecurity(), HASTE) as client:
         with pytest.raises(ClusterUnreachable, match=reason):
             await client.survey()
 
 
-# In simulated time, with the default timeouts
+# With the default timeouts
 
 
 def client_of(cluster):

@@ -49,7 +49,7 @@ def alias_of(cluster):
 
 async def connect(cluster, is_bootstrap=True):
     found = load_cluster(alias_of(cluster), FILE)
-    connector = Connector(found.security, bootstrap=found.bootstrap_servers if is_bootstrap else ())
+    connector = Connector(found.security, timeout_ms=60_000, bootstrap=found.bootstrap_servers if is_bootstrap else ())
     (await connector.connect(found.bootstrap_servers[0])).close()
 
 

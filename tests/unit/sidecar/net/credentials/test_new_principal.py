@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from concurrent.futures import Future
 
 import pytest
 
@@ -9,16 +10,16 @@ from tests.support.certificates import Authority
 from tests.support.fake_broker import FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.issuer import encoded
-from tests.support.raw_client import RawConnection
-from tests.support.sidecar_app import serving
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
-from tests.unit.sidecar.net.traffic import request
+from tests.unit.sidecar.net.brokers.network import wait
+from tests.unit.sidecar.net.simulated_sidecar import FETCH, simulated
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import ClusterSecurity, Ssl
 from tidegate.config.tls import server_context
-from tidegate.sidecar.net.brokers import broker_connection
 from tidegate.sidecar.net.brokers.broker_connection import NO_TOPICS, connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
+from tidegate.sidecar.net.credentials import secret_file
 from tidegate.sidecar.net.credentials.access import Access
 
 
@@ -120,31 +121,34 @@ async def test_a_refused_token_ends_the_connection(session):
         session.connection.ensure_open()
 
 
-async def test_neither_readiness_nor_a_client_notices(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(broker_connection, "_REAUTHENTICATE_AFTER_S_MIN", 0.0)
+def run_at_once(name, work):
+    """Replaces a thread, for which simulated time would not wait."""
+    done = Future()
+    done.set_result(work())
+    return done
+
+
+@in_simulated_time
+async def test_neither_readiness_nor_a_client_notices(network, tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(secret_file, "run_in_daemon_thread", run_at_once)
     (file := tmp_path / "token").write_text(FIRST)
     security = {"protocol": "SASL_PLAINTEXT", "sasl": {"mechanism": "OAUTHBEARER", "token_file": str(file)}}
-    async with FakeCluster(1, sasl=FakeSasl(tokens=TOKENS, lifetime_ms=40)) as cluster:
-        broker = cluster.brokers[1]
-        broker.handlers[ApiKey.FETCH] = lambda _: {}
-        async with (
-            serving(str(broker.address), listener={"identity": "sidecar"}, cluster={"security": security}) as sidecar,
-            await RawConnection.open(sidecar.nodes[1]) as client,
-        ):
-            probed = sidecar.app.driver.broker_pool.broker(1).probe_connection
-            caplog.clear()
-            for token in (FIRST, OTHER, "opaque"):
-                # The sidecar reads the file in a thread, and would warn of a file that is half written.
-                (tmp_path / "next").write_text(token)
-                (tmp_path / "next").replace(file)
-                principal = None
-                while principal != TOKENS[token] or probed.session.credentials.token != token:
-                    await client.send_bytes(request(ApiKey.FETCH, 12, {}))
-                    await client.receive_frame()
-                    principal = broker.asked_for(ApiKey.FETCH)[-1].principal
-                    assert probed.is_open
-                    assert sidecar.app.readiness().ready
-            assert [record.message for record in caplog.records if record.levelname == "WARNING"] == []
+    settings = {"listener": {"identity": "sidecar"}, "cluster": {"security": security}}
+    sasl = FakeSasl(tokens=TOKENS, lifetime_ms=2000)
+    async with simulated(network, broker_count=1, sasl=sasl, **settings) as sidecar:
+        client = await sidecar.connect()
+        probed = sidecar.app.driver.broker_pool.broker(1).probe_connection
+        for token in (FIRST, OTHER, "opaque"):
+            file.write_text(token)
+            # Every session is renewed within its lifetime.
+            for _ in range(10):
+                await wait(0.2)
+                assert await client.ask(FETCH) is not None
+                assert probed.is_open
+                assert sidecar.app.readiness().ready
+            assert sidecar.brokers[1].asked_for(ApiKey.FETCH)[-1].principal == TOKENS[token]
+            assert probed.session.credentials.token == token
+        assert [record.message for record in caplog.records if record.levelname == "WARNING"] == []
 
 
 async def test_an_old_socket_that_does_not_respond_ends_the_connection(session):
