@@ -309,9 +309,11 @@ async def test_writes_wait_for_a_moving_broker(network):
 
 # Answers rotate
 
+EACH_LOOKUP = 0
+
 
 class Rotation(list):
-    """An answer that has another of the hosts at each lookup, or after each period."""
+    """A DNS answer with one of the hosts: the next one after each period, or at `EACH_LOOKUP`."""
 
     def __init__(self, hosts, period_s):
         self._hosts = hosts
@@ -325,29 +327,45 @@ class Rotation(list):
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
-    ("count", "period_s", "moves_max"), [(2, 0, 0), (3, 5, 1), (3, 30, 5), (2, 60, 5), (40, 0, 5), (40, 5, 5)]
+    ("host_count", "period_s", "has_to_move", "moves_max"),
+    [
+        pytest.param(2, EACH_LOOKUP, False, 0, id="the address is back at the next lookup"),
+        pytest.param(3, 5, False, 1, id="the address is back after 10 s"),
+        pytest.param(3, 30, True, 5, id="one of three addresses is gone for a minute"),
+        pytest.param(2, 60, True, 5, id="one of two addresses is gone for a minute"),
+        pytest.param(40, EACH_LOOKUP, True, 5, id="the address is back after 40 lookups"),
+        pytest.param(40, 5, True, 5, id="the address is back after 195 s"),
+    ],
 )
 @in_simulated_time
-async def test_rotation_with_scram_at_linearizable(network, count, period_s, moves_max):
+async def test_rotating_answers_cost_few_moves_and_no_read(network, host_count, period_s, has_to_move, moves_max):
+    """For four minutes, DNS returns one of broker 2's addresses at a time, and a client comes every ten seconds.
+
+    The probe connection moves to another address only if its own stays missing, and then about once a minute, because
+    each move costs logins. Clients stay at the addresses that they have, and their reads must still be proven there:
+    a read of a SCRAM client cannot be routed, and at level `linearizable` an unproven read fails.
+    """
     async with named_brokers(network, **STRICT) as kafka:
-        hosts = [OLD, *(f"10.0.{number}.2" for number in range(1, count))]
+        hosts = [OLD, *(f"10.0.{number}.2" for number in range(1, host_count))]
         for host in hosts:
             kafka.serve(host, 2)
         network.names["kafka-2"] = Rotation(hosts, period_s)
-        clients = []
-        probed = [OLD]
+        latest_client_by_host = {}
+        probed_hosts = [OLD]
         for _ in range(24):
-            clients.append(await kafka.scram_client(2))
+            client = await kafka.scram_client(2)
             await wait(10)
-            probed.append(kafka.probed_host(2))
-            for client in {host_of(client): client for client in clients}.values():
+            latest_client_by_host[host_of(client)] = client
+            probed_hosts.append(kafka.probed_host(2))
+            for client in latest_client_by_host.values():
                 assert await kafka.reads(client)
             assert kafka.guarantee == "full"
-        moves = sum(before != after for before, after in itertools.pairwise(probed))
-        assert moves <= moves_max
-        assert moves or moves_max <= 1, "an address that stays missing is left"
         assert not kafka.sidecar.close_causes
-        own_logins = [
-            each for each in kafka.brokers[2].asked_for(ApiKey.SASL_HANDSHAKE) if each.client_id == "tidegate"
-        ]
-        assert len(own_logins) <= 2 * (1 + moves), "one for probes and one for DescribeQuorum"
+
+        moves = sum(before != after for before, after in itertools.pairwise(probed_hosts))
+        assert moves <= moves_max
+        if has_to_move:
+            assert moves > 0
+        logins = kafka.brokers[2].asked_for(ApiKey.SASL_HANDSHAKE)
+        own_logins = [each for each in logins if each.client_id == "tidegate"]
+        assert len(own_logins) <= 2 * (1 + moves), "at each address, one for probes and one for DescribeQuorum"

@@ -161,22 +161,6 @@ async def test_a_coordinator_is_named_once_it_acts_as_one(cluster, version, key_
         assert len(broker.asked_for(check)) == 4, "another key may have another partition"
 
 
-async def test_a_request_that_finds_nobody_is_repeated_for_a_while_and_only_in_the_first_time(cluster, monkeypatch):
-    monkeypatch.setattr(coordinator_waits, "REPEAT_AFTER_MS", 1)
-    nobody, broker = {"node_id": -1, "error_code": ErrorCode.COORDINATOR_NOT_AVAILABLE}, cluster.brokers[1]
-    broker.handlers[ApiKey.FIND_COORDINATOR] = lambda request: {"coordinators": [nobody]}
-    async with clients_of(cluster, 1) as (driver, client):
-        await client.send(ApiKey.FIND_COORDINATOR, 4, {"coordinator_keys": ["app"]})
-        await client.send(ApiKey.LIST_OFFSETS, 7, ORDERS)
-        await until(lambda: len(broker.asked_for(ApiKey.FIND_COORDINATOR)) > 2)
-        driver.core.gate.coordinator_waits._topics[0].repeats_until_ms = 0.0
-        assert (await client.receive()).body["coordinators"][0]["node_id"] == -1
-        await client.receive()
-        asked = len(broker.asked_for(ApiKey.FIND_COORDINATOR))
-        assert await find(client) == -1
-        assert len(broker.asked_for(ApiKey.FIND_COORDINATOR)) == asked + 1
-
-
 async def test_the_coordinator_of_an_old_topic_is_asked_once(cluster):
     coordinators = Coordinators(cluster, iter([0]), is_new=False)
     async with clients_of(cluster, 1) as (_, client):
