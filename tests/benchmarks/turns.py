@@ -15,7 +15,6 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
-from unittest.mock import patch
 
 import uvloop
 
@@ -26,7 +25,8 @@ from tests.comparison.cases import CROWD
 from tests.support.address import Address
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.sidecar_app import running, settings
-from tests.unit.sidecar.net.fakes import BROKERS, Harness
+from tests.unit.sidecar.net.clients.scene import BROKERS, OneConnection, connected
+from tests.unit.sidecar.net.string_socket import at_once
 from tidegate.codec import encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import SIZE_BYTES, frame
@@ -39,10 +39,9 @@ from tidegate.codec.headers import (
 )
 from tidegate.codec.registry import known_versions, request_table, response_table
 from tidegate.codec.schema import Array, Field, Scalar, Struct
-from tidegate.config.sidecar import Limits
 from tidegate.sidecar import memory
 from tidegate.sidecar.core.sessions.apis import GATED_READS, api_name
-from tidegate.sidecar.net.brokers.forwarding.upstream import Upstream
+from tidegate.sidecar.net.relay import STREAM_BYTES_MIN
 
 THINGS: Final = 10_000
 INNER: Final = (10, 3)
@@ -85,40 +84,38 @@ def _value(field: Field, version: int, counts: Sequence[int], number: int) -> An
 
 async def longest_turns(key: int, version: int, things: int) -> tuple[int, float, int, float]:
     """Returns the size of the request and its longest iteration in ms, and the same of the response."""
-    with patch.object(Upstream, "open", lambda upstream, node_id: setattr(upstream, "node_id", node_id)):
-        harness = Harness(feed=lambda data: iter((data,)), limits=Limits(), carries_state=False, expose_state=False)
-    harness.opens()
-    header = RequestHeader(api_key=key, api_version=version, correlation_id=7, client_id="bench")
-    asked = filled(request_table(key).body, version, (things, *INNER))
-    request = frame(encode_request_header(header) + encode_request(key, version, asked))
-    request_ms = await _longest_turn(harness, harness.client.data_received, request)
-    for _ in range(4):
-        harness.commits(*BROKERS)
-        harness.waits(30)
-        for step in (harness.headed, lambda: harness.probed(1), lambda: harness.probed(2)):
-            step()
-    _, answered, _ = peek_request(bytes(harness._upstreams[-1][1].written[SIZE_BYTES : SIZE_BYTES + 8]))
-    head = encode_response_header(ResponseHeader(correlation_id=7), key, answered)
-    response = frame(
-        head + encode_response(key, answered, filled(response_table(key).body, answered, (things, *INNER)))
-    )
-    delivered: list[bytes] = []
-    harness._socket.write = delivered.append  # type: ignore[assignment, method-assign]  # the original copies
-    harness.client.relay.client.open(harness._socket)
-    response_ms = await _longest_turn(harness, harness.client.upstream.data_received, response)
-    assert sum(map(len, delivered)) > len(response) // 2, "the response must be delivered"
-    harness.leaves()
+    with connected(feed=at_once, stream_bytes_min=STREAM_BYTES_MIN) as scene:
+        header = RequestHeader(api_key=key, api_version=version, correlation_id=7, client_id="bench")
+        asked = filled(request_table(key).body, version, (things, *INNER))
+        request = frame(encode_request_header(header) + encode_request(key, version, asked))
+        request_ms = await _longest_turn(scene, scene.client.data_received, request)
+        for _ in range(4):
+            scene.commits(*BROKERS)
+            scene.waits(30)
+            for step in (scene.headed, lambda: scene.probed(1), lambda: scene.probed(2)):
+                step()
+        _, answered, _ = peek_request(bytes(scene.broker_transport.written[SIZE_BYTES : SIZE_BYTES + 8]))
+        head = encode_response_header(ResponseHeader(correlation_id=7), key, answered)
+        response = frame(
+            head + encode_response(key, answered, filled(response_table(key).body, answered, (things, *INNER)))
+        )
+        delivered: list[bytes] = []
+        scene.transport.write = delivered.append  # type: ignore[assignment, method-assign]  # the original copies
+        scene.client.relay.client.open(scene.transport)
+        response_ms = await _longest_turn(scene, scene.client.upstream.data_received, response)
+        assert sum(map(len, delivered)) > len(response) // 2, "the response must be delivered"
+        scene.leaves()
     return len(request), request_ms, len(response), response_ms
 
 
-async def _longest_turn(harness: Harness, receive: Callable[[bytes], None], data: bytes) -> float:
+async def _longest_turn(scene: OneConnection, receive: Callable[[bytes], None], data: bytes) -> float:
     longest_s = 0.0
     for start in range(0, len(data), CHUNK_BYTES):
         chunk = data[start : start + CHUNK_BYTES]
         begun_s = time.thread_time()
         receive(chunk)
         longest_s = max(longest_s, time.thread_time() - begun_s)
-    while harness.is_reading:
+    while scene.is_reading:
         begun_s = time.thread_time()
         await asyncio.sleep(0)
         longest_s = max(longest_s, time.thread_time() - begun_s)

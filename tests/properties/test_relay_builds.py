@@ -14,9 +14,10 @@ from random import Random
 
 import pytest
 
-from tests.unit.sidecar.net.fakes import Harness
+from tests.unit.sidecar.net.clients.scene import OneConnection, connected
 from tests.unit.sidecar.net.messages import FRAME_BYTES_MAX, REQUESTS, payloads_of, response_to
-from tests.unit.sidecar.net.scripts import apply, strings
+from tests.unit.sidecar.net.scripts import apply
+from tests.unit.sidecar.net.string_socket import at_once
 from tidegate.builds import INTERPRETED, running_build
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.messages.disposition import plain_request
@@ -25,7 +26,7 @@ SEEDS = 5000 if os.environ.get("TIDEGATE_NIGHTLY") else 150
 EXTREMES = (b"\0", b"\x7f", b"\x80", b"\xff", b"\x7f\xff\xff\xff", b"\x80\0\0\0", b"\xff\xff\xff\xff\x0f", b"\xff" * 6)
 
 
-class Mute(Harness):
+class Mute(OneConnection):
     """Its broker sends only what the steps say."""
 
     def _serve(self): ...
@@ -54,20 +55,22 @@ def conversation(random):
 
 async def outcome(steps):
     """Returns whether the client was closed, and a digest of bytes, counters and state after each step."""
-    digest, limits = hashlib.sha256(), Limits(frame_bytes=FRAME_BYTES_MAX)
-    harness = Mute(feed=lambda data: [data] * bool(data), limits=limits, carries_state=False, expose_state=False)
-    for step in steps:
-        seen = await apply(harness, step)
-        digest.update(repr(seen).encode())
-    harness.leaves()
+    digest = hashlib.sha256()
+    with connected(
+        kind=Mute, opens=False, feed=at_once, limits=Limits(frame_bytes=FRAME_BYTES_MAX), checks_bytes=True
+    ) as scene:
+        scene.transport.reports_end = False
+        for step in steps:
+            seen = await apply(scene, step)
+            digest.update(repr(seen).encode())
+        scene.leaves()
     return f"{'closed' if seen['ends'] else 'open'}:{digest.hexdigest()}"
 
 
 async def outcomes(first_seed, count):
     # Other tests cache requests under an ApiKey. It equals the number, but its repr changes the digest.
     plain_request.cache_clear()
-    with strings():
-        return [f"{seed}:{await outcome(conversation(Random(seed)))}" for seed in range(first_seed, first_seed + count)]
+    return [f"{seed}:{await outcome(conversation(Random(seed)))}" for seed in range(first_seed, first_seed + count)]
 
 
 @pytest.mark.slow

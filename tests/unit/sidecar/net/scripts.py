@@ -5,9 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random
 from typing import Any, Final
-from unittest.mock import patch
 
-from tests.unit.sidecar.net.fakes import STARTS_MS, Harness
+from tests.unit.sidecar.net.clients.scene import STARTS_MS, OneConnection, connected
 from tests.unit.sidecar.net.messages import (
     DECOY,
     FAULTS,
@@ -19,13 +18,13 @@ from tests.unit.sidecar.net.messages import (
     expected_responses,
     payloads_of,
 )
+from tests.unit.sidecar.net.snapshots import snapshot
 from tests.unit.sidecar.net.string_socket import Feed
 from tidegate.codec.frames import frame
 from tidegate.codec.headers import peek_request
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar.core.sessions.apis import PLAIN, TRAITS, Kind
 from tidegate.sidecar.core.sessions.session import Scope
-from tidegate.sidecar.net.brokers.forwarding.upstream import Upstream
 
 STEPS: Final = 40
 FINISHING_ROUNDS_MAX: Final = 200
@@ -145,33 +144,29 @@ class Script:
 
 
 @contextmanager
-def strings() -> Iterator[None]:
-    """Lets the test open upstream connections, and lowers the streaming limits."""
-    with (
-        patch.object(Upstream, "open", lambda upstream, node_id: setattr(upstream, "node_id", node_id)),
-        patch("tidegate.sidecar.net.clients.dispatcher.STREAM_BYTES_MIN", STREAM_BYTES_MIN),
-        patch("tidegate.sidecar.net.relay.STREAM_BYTES_MIN", STREAM_BYTES_MIN),
-    ):
-        yield
-
-
-def harness_for(script: Script, feed: Feed) -> Harness:
-    return Harness(
-        feed=feed,
-        limits=script.limits,
+def connected_for(script: Script, feed: Feed) -> Iterator[OneConnection]:
+    """Yields a connection with the settings of a script, which opens the upstream connection itself."""
+    with connected(
+        opens=False,
         carries_state=script.carries_state,
         expose_state=script.expose_state,
         scope=script.scope,
-    )
+        limits=script.limits,
+        checks_bytes=True,
+        feed=feed,
+    ) as scene:
+        # Whether a close is delayed depends on the feed: a single byte of an invalid response counts as a response.
+        scene.transport.reports_end = False
+        yield scene
 
 
-async def apply(harness: Harness, step: Step) -> dict[str, object]:
-    getattr(harness, step[0])(*step[1:])
-    await harness.settle()
-    return harness.snapshot()
+async def apply(scene: OneConnection, step: Step) -> dict[str, object]:
+    getattr(scene, step[0])(*step[1:])
+    await scene.settle()
+    return snapshot(scene)
 
 
-async def finish(harness: Harness) -> None:
+async def finish(scene: OneConnection) -> None:
     """Sends all outstanding responses, and lets the brokers catch up."""
     for _ in range(FINISHING_ROUNDS_MAX):
         for step in (
@@ -185,9 +180,9 @@ async def finish(harness: Harness) -> None:
             ("relayed",),
             ("broker_responds", 99),
         ):
-            getattr(harness, step[0])(*step[1:])
-            await harness.settle()
-        if harness.is_idle:
+            getattr(scene, step[0])(*step[1:])
+            await scene.settle()
+        if scene.is_idle:
             return
     raise AssertionError("some request is never answered")
 
@@ -197,14 +192,14 @@ def is_plain(api_key: int) -> bool:
     return TRAITS.get(api_key, PLAIN).kind is Kind.PLAIN
 
 
-def check_results(script: Script, harness: Harness) -> None:
+def check_results(script: Script, scene: OneConnection) -> None:
     """Checks responses, requests and metrics, independently of the path that the requests took."""
     said = payloads_of(script.sent)
-    assert harness.responses == expected_responses(said)
+    assert scene.responses == expected_responses(said)
     tokens = [each for each in said if each in TOKENS]
     said = [each for each in said if each not in TOKENS]
-    assert {load.in_flight for load in harness.driver.core.cluster.loads.values()} == {0}
-    shown = harness.driver.counters
+    assert {load.in_flight for load in scene.driver.core.cluster.loads.values()} == {0}
+    shown = scene.driver.counters
     # A read that was held is counted again when it goes.
     asked = Counter(key for key in (peek_request(each)[0] for each in said) if is_plain(key))
     decided = Counter()
@@ -214,6 +209,6 @@ def check_results(script: Script, harness: Harness) -> None:
         decided[api_key] += number if is_plain(api_key) else 0
     assert +decided == asked
     times = [*shown.forwarded_seconds.values(), *shown.request_seconds.values()]
-    assert sum(sum(each.counts) for each in times) == len(harness.responses) - len(expected_responses(tokens))
-    lasted_s = (harness.driver.now_ms() - STARTS_MS) / 1000
+    assert sum(sum(each.counts) for each in times) == len(scene.responses) - len(expected_responses(tokens))
+    lasted_s = (scene.driver.now_ms() - STARTS_MS) / 1000
     assert sum(each.total for each in times) <= len(said) * lasted_s + ROUNDING_S

@@ -5,7 +5,7 @@
         await client.ask(METADATA)
 
 Brokers are in the memory of the fixture `network`. Clients use Unix socket pairs instead of the sidecar's ports,
-because simulated time would not wait for TCP's acknowledgements.
+because simulated time would not wait for TCP's acknowledgements. `unstarted` returns the same sidecar before it runs.
 """
 
 import asyncio
@@ -264,3 +264,15 @@ async def simulated(network, *, broker_count=2, sasl=None, carries_state=False, 
         for each in sidecar.app.for_successor or ():
             each.socket.close()
         await instant()
+
+
+def unstarted(bootstrap, **cluster):
+    """Returns an `App` with these keys of `cluster`, for tests that start discovery and review the ports themselves.
+
+    It probes the brokers that its driver hears of. It binds no port, and runs no periodic task.
+    """
+    tree = {"cluster": {"bootstrap_servers": [str(server) for server in bootstrap], **cluster}}
+    app = App(SidecarConfig.model_validate(tree), lambda line: None)
+    for listener in app.driver.listeners:
+        listener.close()
+    return app

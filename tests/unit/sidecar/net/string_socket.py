@@ -14,6 +14,12 @@ def whole(data: bytes) -> Iterator[bytes]:
         yield data[position : position + STREAM_BYTES_MIN]
 
 
+def at_once(data: bytes) -> Iterator[bytes]:
+    """Delivers everything in one piece."""
+    if data:
+        yield data
+
+
 def bytewise(data: bytes) -> Iterator[bytes]:
     """Delivers one byte at a time."""
     for position in range(len(data)):

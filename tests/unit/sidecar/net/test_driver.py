@@ -1,16 +1,16 @@
 """The driver's duties: all actions of an event are carried out before the next event is taken."""
 
 import asyncio
+import contextlib
+from unittest.mock import patch
 
 import pytest
 
 from tests.support.fake_broker import FakeBroker
-from tests.support.simulated_time import at, elapsed_s, in_simulated_time, sleep_until
+from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to, sleep_until
 from tests.support.waiting import until
 from tests.unit.sidecar.net.brokers.network import SILENCE, delay, failure, ignore
-from tests.unit.sidecar.net.fakes import Harness
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.scripts import strings
 from tests.unit.sidecar.net.simulated_sidecar import (
     CREATE,
     FEW_PROBES,
@@ -23,65 +23,64 @@ from tests.unit.sidecar.net.simulated_sidecar import (
     instant,
     simulated,
 )
-from tests.unit.sidecar.net.string_socket import whole
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.consistency_state import ConsistencyState
-from tidegate.config.sidecar import Limits
+from tidegate.sidecar.core.cluster.actions import Probe
 from tidegate.sidecar.core.cluster.events import Address, ProbeClosed
-from tidegate.sidecar.core.cluster.ids import NodeId, Seq
 from tidegate.sidecar.core.exchanges.events import Tick
 from tidegate.sidecar.net.brokers.probes.reachability import PortState
 
-
-async def test_a_new_broker_in_a_response_keeps_event_order() -> None:
-    with strings():
-        harness = Harness(feed=whole, limits=Limits(), carries_state=False, expose_state=False)
-    driver, story = harness.driver, list[str]()
-    harness.probed(1)
-    harness.probed(2)
-
-    def probe(node_id: NodeId, sent: Seq) -> None:
-        story.append(f"probe {node_id}")
-        driver.handle(ProbeClosed(node_id, "closed"))
-        assert story[-1] == f"probe {node_id}", "the event waits until this action has ended"
-
-    handle = driver.core.handle
-
-    def noted(event: object, now_ms: float) -> object:
-        story.append(type(event).__name__)
-        return handle(event, now_ms)  # type: ignore[arg-type]  # only passes it on
-
-    driver.core.handle = noted  # type: ignore[method-assign,assignment]  # notes what passes
-    harness.broker_pool.probe = probe  # type: ignore[method-assign]  # ends at once
-    driver.clock_ms += 1000
-    driver.responses._assign_ports((Address(NodeId(9), "broker-9", 9092),))  # type: ignore[attr-defined]  # of `Responses`
-    assert story == ["BrokersSeen", "probe 1", "probe 2", "ProbeClosed", "ProbeClosed"]
-    driver.close()
-
-
-async def test_an_exception_in_one_action_loses_no_other() -> None:
-    with strings():
-        harness = Harness(feed=whole, limits=Limits(), carries_state=False, expose_state=False)
-    driver, probed = harness.driver, list[NodeId]()
-    harness.probed(1)
-    harness.probed(2)
-
-    def probe(node_id: NodeId, sent: Seq) -> None:
-        probed.append(node_id)
-        if node_id == 1:
-            raise RuntimeError("a bug")
-
-    harness.broker_pool.probe = probe  # type: ignore[method-assign]  # fails for one
-    driver.clock_ms += 1000
-    reported = []
-    asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(str(context["exception"])))
-    driver.handle(Tick())
-    assert (probed, reported) == ([1, 2], ["a bug"])
-    driver.close()
-
-
 DESCRIBE_CLUSTER = request(ApiKey.DESCRIBE_CLUSTER, 1, 7, {"endpoint_type": 1})
 BRIEF_HOLDS = {**NO_BARRIER, "wait_timeout_ms": 200}
+
+
+@contextlib.asynccontextmanager
+async def with_probes_due(network):
+    """Yields a driver whose timer has not run since time has passed, so that its next event has both brokers probed."""
+    async with simulated(network, cluster={"probe": {"idle_interval_ms": 1000}}) as sidecar:
+        skip_to(2)
+        yield sidecar.app.driver
+
+
+@in_simulated_time
+async def test_a_new_broker_in_a_response_keeps_event_order(network):
+    story = []
+
+    def fail_each_probe(action):
+        if isinstance(action, Probe):
+            story.append(f"probe {action.node_id}")
+            driver.handle(ProbeClosed(action.node_id, "closed"))
+            assert story[-1] == f"probe {action.node_id}", "the event waits until this action has ended"
+
+    def noted(event, now_ms):
+        story.append(type(event).__name__)
+        return handle(event, now_ms)
+
+    async with with_probes_due(network) as driver:
+        handle = driver.core.handle
+        with patch.object(driver.core, "handle", noted), patch.object(driver.broker_pool, "execute", fail_each_probe):
+            driver.responses._assign_ports((Address(9, "broker-9", 9092),))
+        assert story == ["BrokersSeen", "probe 1", "probe 2", "ProbeClosed", "ProbeClosed"]
+
+
+@in_simulated_time
+async def test_an_exception_in_one_action_loses_no_other(network):
+    probed = []
+    reported = []
+
+    def raise_at_first_probe(action):
+        if isinstance(action, Probe):
+            probed.append(action.node_id)
+            if action.node_id == 1:
+                raise RuntimeError("a bug")
+
+    async with with_probes_due(network) as driver:
+        with (
+            patch.object(asyncio.get_running_loop(), "call_exception_handler", reported.append),
+            patch.object(driver.broker_pool, "execute", raise_at_first_probe),
+        ):
+            driver.handle(Tick())
+        assert (probed, [str(each["exception"]) for each in reported]) == ([1, 2], ["a bug"])
 
 
 @in_simulated_time

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.unit.sidecar.net.messages import REQUESTS
-from tests.unit.sidecar.net.scripts import Script, check_results, finish, harness_for, strings
+from tests.unit.sidecar.net.scripts import Script, check_results, connected_for, finish
 from tests.unit.sidecar.net.string_socket import whole
 from tidegate.codec.pausing import Pausing
 from tidegate.sidecar.core.exchanges.exchange import Request
@@ -43,27 +43,26 @@ async def plays(seed: int) -> None:
         return (yield from read(self, *about, **more))
 
     with (
-        strings(),
         patch.object(Responses, "_read", reads),
         patch("tidegate.sidecar.net.clients.dispatcher.read_request", pauses.request),
         patch("tidegate.sidecar.net.clients.dispatcher.PAUSE_BYTES", 0),
+        connected_for(script, whole) as scene,
     ):
-        harness = harness_for(script, whole)
         for step in script.steps:
-            getattr(harness, step[0])(*step[1:])
+            getattr(scene, step[0])(*step[1:])
             if random.random() < 0.3:
                 # What comes next, comes while this is read.
                 await asyncio.sleep(0)
-                harness._socket.pump()
+                scene.transport.pump()
             else:
-                await harness.settle()
+                await scene.settle()
         while script.peaceful:
-            await finish(harness)
-            if not harness.is_reading:
-                check_results(script, harness)
+            await finish(scene)
+            if not scene.is_reading:
+                check_results(script, scene)
                 break
-        harness.leaves()
-        while harness.is_reading:  # noqa: ASYNC110 - it happens in this very loop
+        scene.leaves()
+        while scene.is_reading:  # noqa: ASYNC110 - it happens in this very loop
             await asyncio.sleep(0)
 
 

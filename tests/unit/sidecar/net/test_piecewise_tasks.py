@@ -3,23 +3,24 @@
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any, Final
-from unittest.mock import patch
 
 import pytest
 
+from tests.support.fake_broker import HangUp
 from tests.support.simulated_time import elapsed_s, in_simulated_time
-from tests.unit.sidecar.net.fakes import Harness, catch_up
+from tests.unit.sidecar.net.brokers.network import wait
+from tests.unit.sidecar.net.brokers.routed_reads import routing
+from tests.unit.sidecar.net.clients.scene import OneConnection, connected
 from tests.unit.sidecar.net.messages import request
+from tests.unit.sidecar.net.string_socket import at_once
 from tidegate.codec import decode_response, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import FrameReader, frame
 from tidegate.codec.headers import ResponseHeader, encode_response_header, peek_request, response_body_offset
 from tidegate.codec.pausing import PAUSE_BYTES, Pausing
-from tidegate.config.sidecar import Limits
-from tidegate.sidecar.core.cluster.events import ChannelClosed
-from tidegate.sidecar.core.cluster.ids import OWN, NodeId
-from tidegate.sidecar.net.brokers.forwarding.upstream import Upstream
+from tidegate.sidecar.net.brokers.connector import WINDOW_S
 from tidegate.sidecar.net.piecewise_tasks import PiecewiseTasks, in_pieces
+from tidegate.sidecar.net.relay import STREAM_BYTES_MIN
 
 METADATA: Final = ApiKey.METADATA
 NAMES: Final = [f"topic-{number}" for number in range(1000)]
@@ -40,35 +41,33 @@ def response(version: int, correlation_id: int, missing: str = "") -> bytes:
 
 
 @pytest.fixture
-async def harness() -> AsyncIterator[Harness]:
-    with patch.object(Upstream, "open", lambda upstream, node_id: setattr(upstream, "node_id", node_id)):
-        found = Harness(feed=lambda data: iter((data,)), limits=Limits(), carries_state=False, expose_state=False)
-        found.opens()
+async def scene() -> AsyncIterator[OneConnection]:
+    with connected(feed=at_once, stream_bytes_min=STREAM_BYTES_MIN) as found:
         yield found
 
 
-async def turn_until_rest(harness: Harness) -> int:
+async def turn_until_rest(scene: OneConnection) -> int:
     """Delivers the received data; returns in how many iterations of the event loop it was processed."""
-    for socket in (harness._socket, harness._upstreams[-1][1]):
+    for socket in (scene.transport, scene.broker_transport):
         socket.pump()
     turns = 0
-    while harness.is_reading:
+    while scene.is_reading:
         await asyncio.sleep(0)
         turns += 1
-    await harness.settle()
+    await scene.settle()
     return turns
 
 
-async def ask(harness: Harness, data: bytes) -> int:
+async def ask(scene: OneConnection, data: bytes) -> int:
     """Sends requests, and lets the brokers catch up; returns in how many iterations the requests were read."""
-    harness.client_sends(data)
-    turns = await turn_until_rest(harness)
-    await catch_up(harness)
+    scene.client_sends(data)
+    turns = await turn_until_rest(scene)
+    await scene.catch_up()
     return turns
 
 
-def payloads(harness: Harness) -> list[bytes]:
-    return list(FrameReader(1 << 24).feed(bytes(harness._socket.written)))
+def payloads(scene: OneConnection) -> list[bytes]:
+    return list(FrameReader(1 << 24).feed(bytes(scene.transport.written)))
 
 
 async def test_each_turn_of_the_loop_runs_one_piece() -> None:
@@ -94,81 +93,81 @@ async def test_each_turn_of_the_loop_runs_one_piece() -> None:
 
 
 @pytest.mark.parametrize("version", [0, 1, 2, 3, 4, 12])
-async def test_a_long_response_is_read_in_pieces(harness: Harness, version: int) -> None:
+async def test_a_long_response_is_read_in_pieces(scene: OneConnection, version: int) -> None:
     """Metadata refreshes of a client with 10,000 topics once blocked everybody's produce for a second."""
-    assert await ask(harness, request(METADATA, version, 7, READ)) >= 1, "the request has many pieces too"
-    await ask(harness, request(ApiKey.HEARTBEAT, 4, 8, None))
-    read, _ = harness.requests
+    assert await ask(scene, request(METADATA, version, 7, READ)) >= 1, "the request has many pieces too"
+    await ask(scene, request(ApiKey.HEARTBEAT, 4, 8, None))
+    read, _ = scene.requests
     _, asked, _ = peek_request(read)
     assert asked == version
     came = response(asked, 7)
-    harness.broker_sends(frame(came) + frame(b"\0\0\0\x08\0heartbeat"))
-    assert await turn_until_rest(harness) >= len(came) // PAUSE_BYTES - 4
-    first, second = payloads(harness)
+    scene.broker_sends(frame(came) + frame(b"\0\0\0\x08\0heartbeat"))
+    assert await turn_until_rest(scene) >= len(came) // PAUSE_BYTES - 4
+    first, second = payloads(scene)
     assert second == b"\0\0\0\x08\0heartbeat"
     body = decode_response(METADATA, version, first, response_body_offset(first, METADATA, version))
     assert [topic["name"] for topic in body["topics"]] == NAMES
     assert [(broker["host"], broker["port"]) for broker in body["brokers"]] == [("sidecar", 20001)]
-    harness.leaves()
 
 
-async def ask_and_begin_to_read(harness: Harness) -> None:
-    await ask(harness, request(METADATA, 12, 7, READ))
-    harness.broker_sends(frame(response(12, 7)))
-    harness._upstreams[-1][1].pump()
-    assert harness.is_reading
+async def ask_and_begin_to_read(scene: OneConnection) -> None:
+    await ask(scene, request(METADATA, 12, 7, READ))
+    scene.broker_sends(frame(response(12, 7)))
+    scene.broker_transport.pump()
+    assert scene.is_reading
 
 
-async def test_a_long_response_is_delivered_after_the_broker_closed(harness: Harness) -> None:
-    await ask_and_begin_to_read(harness)
-    harness.broker_ends()
-    await turn_until_rest(harness)
-    assert len(payloads(harness)) == 1
-    assert {load.in_flight for load in harness.driver.core.cluster.loads.values()} == {0}
+async def test_a_long_response_is_delivered_after_the_broker_closed(scene: OneConnection) -> None:
+    await ask_and_begin_to_read(scene)
+    scene.broker_ends()
+    await turn_until_rest(scene)
+    assert len(payloads(scene)) == 1
+    assert {load.in_flight for load in scene.driver.core.cluster.loads.values()} == {0}
 
 
-async def test_a_client_may_close_while_its_response_is_read(harness: Harness) -> None:
+async def test_a_client_may_close_while_its_response_is_read(scene: OneConnection) -> None:
     faults: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: faults.append(context))
-    await ask_and_begin_to_read(harness)
-    harness.client.connection_lost(None)
-    await turn_until_rest(harness)
-    assert (faults, payloads(harness)) == ([], [])
+    await ask_and_begin_to_read(scene)
+    scene.transport.lose()
+    await turn_until_rest(scene)
+    assert (faults, payloads(scene)) == ([], [])
 
 
-async def test_a_channel_that_breaks_while_reading_delivers_one_response(harness: Harness) -> None:
-    harness.client_sends(request(ApiKey.CREATE_TOPICS, 7, 6, {"topics": []}))
-    await turn_until_rest(harness)
-    harness.commits(2)
-    harness.broker_responds(1)
-    await turn_until_rest(harness)
-    await catch_up(harness)
-    await ask(harness, request(METADATA, 12, 7, READ))
-    for correlation_id in (1, 2):
-        _, on_response = harness.broker_pool.relays.popleft()
-        on_response(response(12, correlation_id))
-        assert harness.is_reading
-        if correlation_id == 1:
-            harness.driver.handle(ChannelClosed(NodeId(2), 1001, OWN))
-        await turn_until_rest(harness)
-        await catch_up(harness)
-    assert [payload[:4] for payload in payloads(harness)] == [b"\0\0\0\x06", b"\0\0\0\x07"]
-    assert {load.in_flight for load in harness.driver.core.cluster.loads.values()} == {0}
-    harness.leaves()
+@in_simulated_time
+async def test_a_channel_that_breaks_while_reading_delivers_one_response(network) -> None:
+    async def respond_and_hang_up_once(asked):
+        if asked.client_id != "reader":
+            return sidecar.cluster.metadata()
+        await asked.send(frame(response(12, peek_request(asked.payload)[2])))
+        if len(sidecar.reads(1)) == 1:
+            raise HangUp
+        return None
+
+    async with routing(network) as (sidecar, client):
+        sidecar.brokers[1].handlers[METADATA] = respond_and_hang_up_once
+        # The sidecar's first connections have used up the rate at which it may open channels.
+        await wait(WINDOW_S)
+        client.responses.clear()
+        await client.send(request(METADATA, 12, 7, READ, about="reader"))
+        await wait(1)
+        assert len(sidecar.reads(1)) == 2, "the channel broke before the first response had been read to its end"
+        assert [payload[:4] for payload in client.responses] == [b"\0\0\0\x07"]
+        assert {load.in_flight for load in sidecar.app.driver.core.cluster.loads.values()} == {0}
 
 
-async def test_a_half_closed_client_gets_its_long_requests_response(harness: Harness) -> None:
-    harness.client_sends(request(METADATA, 12, 7, READ))
-    harness._socket.pump()
-    assert harness.is_reading
-    harness._socket.protocol.eof_received()
-    await turn_until_rest(harness)
-    await catch_up(harness)
-    assert not harness.client.closing()
-    harness.broker_sends(frame(response(12, 7)))
-    await turn_until_rest(harness)
-    assert len(payloads(harness)) == 1
-    assert harness.client.closing()
+async def test_a_half_closed_client_gets_its_long_requests_response(scene: OneConnection) -> None:
+    scene.client_sends(request(METADATA, 12, 7, READ))
+    scene.transport.pump()
+    assert scene.is_reading
+    scene.transport.protocol.eof_received()
+    await turn_until_rest(scene)
+    await scene.catch_up()
+    assert not scene.client.closing()
+    scene.broker_sends(frame(response(12, 7)))
+    await turn_until_rest(scene)
+    assert len(payloads(scene)) == 1
+    assert scene.client.closing()
 
 
 def pieces(done, *names):

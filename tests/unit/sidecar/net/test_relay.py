@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from tests.unit.codec.addressed import ADDRESSED
 from tests.unit.sidecar.core.messages.sample_requests import PRODUCE_VERSIONS, metadata, produce
-from tests.unit.sidecar.net.fakes import CLUSTER
+from tests.unit.sidecar.net.clients.scene import CLUSTER
 from tests.unit.sidecar.net.messages import request
 from tests.unit.sidecar.net.wired import FETCH, OPAQUE, response, wired
 from tidegate.builds import running_build
@@ -160,8 +160,8 @@ async def test_responses_without_endpoints_are_unchanged(wire, api):
 async def test_every_chunk_is_sent_at_once_and_none_is_copied(wire, api):
     sent = response(api)
     wire.ask(api)
-    with patch.object(wire._socket, "write") as write:
-        wire.client.relay.client.open(wire._socket)
+    with patch.object(wire.transport, "write") as write:
+        wire.client.relay.client.open(wire.transport)
         for start in range(0, len(sent), 50):
             wire.answer(chunk := sent[start : start + 50])
             assert write.call_args.args[0] is chunk

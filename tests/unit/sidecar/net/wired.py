@@ -1,26 +1,23 @@
-"""A relay between two sockets in memory."""
+"""`connected` for tests of the relay: every frame is streamed, and the test cuts the bytes itself."""
 
 import itertools
 from contextlib import contextmanager
 from unittest.mock import patch
 
 from tests.unit.codec.addressed import answer
-from tests.unit.sidecar.net.fakes import Harness
+from tests.unit.sidecar.net.clients.scene import OneConnection, connected
 from tests.unit.sidecar.net.messages import request
-from tests.unit.sidecar.net.scripts import strings
-from tests.unit.sidecar.net.string_socket import whole
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.codec.headers import ResponseHeader, encode_response_header, response_body_offset
 from tidegate.codec.walk import WALKED
-from tidegate.config.sidecar import Limits
 from tidegate.sidecar.net.clients.dispatcher import Dispatcher
 
 FETCH, OPAQUE = (ApiKey.FETCH, 17), (ApiKey.HEARTBEAT, 4)
 
 
-class Wire(Harness):
-    """A harness whose client and broker send exactly the given chunks."""
+class Wire(OneConnection):
+    """A connection whose client and broker send exactly the given chunks."""
 
     def ask(self, api):
         body = {"acks": 1} if api[0] == ApiKey.PRODUCE else {} if api[0] in WALKED else None
@@ -30,7 +27,7 @@ class Wire(Harness):
         """Returns what the client receives."""
         for start, end in itertools.pairwise([0, *sorted(cuts), len(data)]):
             self.client.upstream.data_received(data[start:end])
-        return self._socket.taken()
+        return self.transport.taken()
 
     def is_new(self, data):
         """Sends a request; returns whether the relay did not know it."""
@@ -41,13 +38,7 @@ class Wire(Harness):
 
 @contextmanager
 def wired(warm=True):
-    with (
-        strings(),
-        patch("tidegate.sidecar.net.relay.STREAM_BYTES_MIN", 0),
-        patch("tidegate.sidecar.net.clients.dispatcher.STREAM_BYTES_MIN", 0),
-    ):
-        wire = Wire(feed=whole, limits=Limits(), carries_state=False, expose_state=False)
-        wire.opens()
+    with connected(kind=Wire, stream_bytes_min=0) as wire:
         if warm:
             # Shows that the broker sends no ConsistencyState.
             wire.ask(OPAQUE)

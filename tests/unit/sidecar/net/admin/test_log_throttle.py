@@ -9,15 +9,13 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.raw_client import RawClientError, RawConnection
 from tests.support.sidecar_app import serving
+from tests.support.simulated_time import in_simulated_time
 from tests.support.waiting import until
 from tests.unit.sidecar.net.admin.fake_timer import FakeTimer
-from tests.unit.sidecar.net.fakes import Harness
-from tests.unit.sidecar.net.scripts import strings
-from tests.unit.sidecar.net.string_socket import whole
+from tests.unit.sidecar.net.brokers.network import wait
+from tests.unit.sidecar.net.simulated_sidecar import simulated
 from tests.unit.sidecar.net.traffic import request
 from tidegate.codec.api_keys import ApiKey
-from tidegate.config.sidecar import Limits
-from tidegate.sidecar.core.cluster.events import ProbeClosed, ProbeOpened
 from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.core.cluster.support import ClusterSupport
 from tidegate.sidecar.net.admin.log_throttle import (
@@ -114,16 +112,15 @@ def test_state_changes_are_logged_up_to_a_limit(caplog: pytest.LogCaptureFixture
     assert caplog.messages[-1] == "up"
 
 
-async def test_a_broker_that_is_back_is_logged_as_up(caplog: pytest.LogCaptureFixture) -> None:
+@in_simulated_time
+async def test_a_broker_that_is_back_is_logged_as_up(network, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "tidegate.sidecar")
-    with strings():
-        harness = Harness(feed=whole, limits=Limits(), carries_state=False, expose_state=False)
-    for _ in range(2):
-        harness.probed(1)
-        harness.driver.handle(ProbeClosed(NodeId(1), "closed"))
-        harness.driver.handle(ProbeOpened(NodeId(1)))
-    harness.probed(1)
-    harness.driver.close()
+    async with simulated(network, broker_count=1) as sidecar:
+        await sidecar.connect()
+        for _ in range(2):
+            await sidecar.brokers[1].stop()
+            await sidecar.brokers[1].start()
+            await wait(3)
     assert len([message for message in caplog.messages if message.startswith("broker 1 is up at ")]) == 3
 
 

@@ -50,6 +50,7 @@ from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.connector import Connector
 from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable, Discovery
+from tidegate.sidecar.net.brokers.probes.reachability import Reachability
 
 
 async def test_a_link_to_a_former_address_reports_nothing() -> None:
@@ -141,12 +142,13 @@ async def pooled(network, security=None, *, is_idle=False):
     driver.discover(1)
     if is_idle:
         driver.report(ProbeOpened(1, str(broker.address)))
-        driver.report(PositionReceived(1, driver.broker_pool.probes[1], 100))
-        driver.report(HeadReceived(1, driver.broker_pool.heads[1], quorum(100)))
+        driver.report(PositionReceived(1, driver.probes[1], 100))
+        driver.report(HeadReceived(1, driver.heads[1], quorum(100)))
         driver.clock_ms += 600_000
         driver.report(Tick())
         assert driver.core.probes.is_idle
     pool = BrokerPool(driver, Connector(security or ClusterSecurity()), [HostPort(*broker.address)])
+    driver.reachability = Reachability(pool, list, lambda: None)
     with contextlib.closing(pool):
         pool.execute(Watch(FIRST))
         await settle()

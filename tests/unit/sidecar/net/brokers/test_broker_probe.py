@@ -130,7 +130,7 @@ def watching(host="127.0.0.1", *, security=None, is_idle=False, spare=None, own=
     owner.discover(1, 2)
     # A sidecar is idle while some broker is live and nobody looks at its state.
     owner.report(ProbeOpened(2))
-    owner.report(PositionReceived(2, owner.broker_pool.probes[2], 100))
+    owner.report(PositionReceived(2, owner.probes[2], 100))
     if not is_idle:
         owner.report(StateRequested())
     probes = owner.core.probes

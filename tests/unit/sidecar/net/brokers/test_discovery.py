@@ -9,7 +9,7 @@ from tests.support.fake_login import FakeSasl
 from tests.support.remedies import CHECK_ADDRESS
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time
 from tests.unit.sidecar.net.brokers.network import amend, failure, ignore, plain_login, settle, wait
-from tests.unit.sidecar.net.brokers.pooled_driver import pooled_driver
+from tests.unit.sidecar.net.simulated_sidecar import unstarted
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.sidecar import ClusterSecurity
@@ -21,6 +21,8 @@ from tidegate.sidecar.net.brokers.discovery.description import describe
 from tidegate.sidecar.net.brokers.discovery.discovery import INTERVAL_S, RETRY_S, ClusterUnreachable
 
 REFUSED = f"cannot connect: Connection refused; {CHECK_ADDRESS}"
+TIMEOUT_S = 10
+"""How long discovery waits for a response."""
 
 
 def server(node_id):
@@ -32,9 +34,9 @@ def address(node_id):
 
 
 def discovering(*node_ids, security=None, is_idle=True):
-    """Returns the broker pool of a driver with these bootstrap servers; an idle one probes once a minute."""
-    servers = list(map(server, node_ids))
-    return pooled_driver(servers, security, idle_interval_ms=60_000 if is_idle else 1000).broker_pool
+    """Returns the broker pool of a sidecar with these bootstrap servers; an idle one probes once a minute."""
+    probe = {"idle_interval_ms": 60_000 if is_idle else 1000}
+    return unstarted(map(server, node_ids), security=security or ClusterSecurity(), probe=probe).driver.broker_pool
 
 
 async def with_live_brokers(network, *bootstrap, sasl=None, **named):
@@ -153,7 +155,7 @@ async def test_live_brokers_are_asked_first_by_position_each_for_the_whole_timeo
         listing = await pool.discovery.list_brokers()
         found.append((listing.server, listing.position, now_s()))
         ignore(brokers[hangs], ApiKey.DESCRIBE_CLUSTER)
-    assert found == [(server(2), 20, 0), (server(1), 10, 2), (server(3), 100, 6)]
+    assert found == [(server(2), 20, 0), (server(1), 10, TIMEOUT_S), (server(3), 100, 3 * TIMEOUT_S)]
     with pytest.raises(ClusterUnreachable) as caught:
         await pool.discovery.list_brokers()
     assert str(caught.value).splitlines() == [f"{server(n)}: the cluster was not described in time" for n in (2, 1, 3)]
@@ -292,8 +294,8 @@ async def test_a_server_that_hangs_does_not_stand_in(network):
     ignore((await network.cluster()).brokers[1], ApiKey.DESCRIBE_CLUSTER)
     pool = discovering(1)
     times = round_times(pool)
-    await wait(3)
-    assert (times, known(pool), pool.discovery.described.is_set()) == ([0, 2.5], (), False)
+    await wait(TIMEOUT_S + 1)
+    assert (times, known(pool), pool.discovery.described.is_set()) == ([0, TIMEOUT_S + 0.5], (), False)
 
 
 @in_simulated_time

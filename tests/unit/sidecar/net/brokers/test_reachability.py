@@ -11,12 +11,11 @@ from tests.support.sidecar_app import FAST, serving
 from tests.support.simulated_time import at, elapsed_s, in_simulated_time, skip_to
 from tests.support.waiting import until
 from tests.unit.sidecar.net.brokers.network import SILENCE, ignore, settle, wait
-from tests.unit.sidecar.net.brokers.pooled_driver import pooled_driver
+from tests.unit.sidecar.net.simulated_sidecar import unstarted
 from tidegate.codec.api_keys import ApiKey
-from tidegate.config.values import HostPort
 from tidegate.sidecar.core.cluster.events import Address, BrokersSeen, ClusterDescribed
 from tidegate.sidecar.net.brokers.probes import reachability
-from tidegate.sidecar.net.brokers.probes.reachability import PortState, Reachability
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
 
 
 async def test_a_listener_names_the_brokers_whose_ports_refuse():
@@ -32,6 +31,7 @@ async def test_a_listener_names_the_brokers_whose_ports_refuse():
 
 ACCEPTS, QUEUES, DROPS, REFUSES = PortState.ACCEPTS, PortState.QUEUES, PortState.DROPS, PortState.REFUSES
 FIRST, SECOND = ("10.0.0.1", 9092), ("10.0.0.2", 9092)
+DISCOVERY_TIMEOUT_S = 10
 
 
 def now_s():
@@ -49,8 +49,8 @@ async def start_broker(network, address):
     return broker
 
 
-class Scene:
-    """A `Reachability` with its driver and pool; broker N and bootstrap server N are `kafka-N`, at 10.0.0.N.
+class WatchedPorts:
+    """The `Reachability` of a sidecar; broker N and bootstrap server N are `kafka-N`, at 10.0.0.N.
 
     Attributes:
         changes: when the port of ``shown`` was said to have changed its state, and to which.
@@ -59,10 +59,10 @@ class Scene:
 
     def __init__(self, network, *node_ids, shown=1):
         network.names = {f"kafka-{n}": [f"10.0.0.{n}"] for n in (1, 2)}
-        servers = [HostPort(f"kafka-{n}", 9092) for n in (1, 2)]
-        self.driver = pooled_driver(servers)
+        self.driver = unstarted(["kafka-1:9092", "kafka-2:9092"]).driver
         self.pool = self.driver.broker_pool
-        self.ports = self.driver.reachability = Reachability(self.pool, lambda: servers, self._changed)
+        self.ports = self.driver.reachability
+        self.driver.listeners[0].follow_brokers = self._changed
         self.changes = []
         self.refreshes = []
         self._shown = shown
@@ -90,6 +90,18 @@ class Scene:
     def start_discovery(self):
         self.discovering = asyncio.create_task(self.pool.discovery.run())
 
+    async def until_a_broker_is_up(self):
+        is_up = asyncio.Event()
+        handle = self.driver.handle
+
+        def handle_and_check(event):
+            handle(event)
+            if self.pool.cluster.live:
+                is_up.set()
+
+        self.driver.handle = handle_and_check
+        await is_up.wait()
+
     def client_ends(self, node_id=1, *, was_open=True):
         """Returns a list that gets the time at which the client may be closed, and the state of the port."""
         found = []
@@ -115,7 +127,7 @@ class Scene:
 )
 @in_simulated_time
 async def test_clients_wait_half_a_second_at_most_for_one_attempt(network, fault, lookup, is_live, expected):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     if is_live:
         await start_broker(network, FIRST)
         await settle()
@@ -137,7 +149,7 @@ async def test_clients_wait_half_a_second_at_most_for_one_attempt(network, fault
 @pytest.mark.parametrize("state", [ACCEPTS, REFUSES])
 @in_simulated_time
 async def test_only_first_client_waits(network, state):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     if state is ACCEPTS:
         await start_broker(network, FIRST)
     first = scene.client_ends()
@@ -149,7 +161,7 @@ async def test_only_first_client_waits(network, state):
 
 @in_simulated_time
 async def test_no_wait_if_unknown_or_stopped(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     assert scene.client_ends(2) == [(0, REFUSES)]
     waiting = scene.client_ends()
     scene.ports.close()
@@ -166,7 +178,7 @@ async def test_no_wait_if_unknown_or_stopped(network):
 )
 @in_simulated_time
 async def test_after_a_probes_timeout_the_port_does_not_answer_before_the_brokers_host(network, fault, later):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     network.listen(*FIRST)
     network.faults[FIRST] = fault
     scene.ports.probe_timed_out(1)
@@ -177,7 +189,7 @@ async def test_after_a_probes_timeout_the_port_does_not_answer_before_the_broker
 
 @in_simulated_time
 async def test_a_probes_timeout_changes_no_port_that_refuses_nor_any_at_the_stop(network):
-    scene = Scene(network, 1, 2)
+    scene = WatchedPorts(network, 1, 2)
     scene.client_ends()
     await settle()
     scene.ports.probe_timed_out(1)
@@ -188,7 +200,7 @@ async def test_a_probes_timeout_changes_no_port_that_refuses_nor_any_at_the_stop
 
 @in_simulated_time
 async def test_a_later_client_joins_the_attempt_that_is_under_way(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     network.faults[FIRST] = SILENCE
     scene.client_ends()
     await wait(0.25)
@@ -199,7 +211,7 @@ async def test_a_later_client_joins_the_attempt_that_is_under_way(network):
 
 @in_simulated_time
 async def test_a_socket_that_is_connected_to_itself_has_reached_no_broker(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     network.names["kafka-1"] = ["::1"]
     opens = network.socket
     network.listen("::1", 9092)
@@ -211,7 +223,7 @@ async def test_a_socket_that_is_connected_to_itself_has_reached_no_broker(networ
 
 @in_simulated_time
 async def test_an_accepted_attempt_counts_for_a_second_and_for_that_listing_only(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     network.listen(*FIRST)
     await settle()
     for time_s in (0.125, 1, 1.125):
@@ -227,7 +239,7 @@ async def test_an_accepted_attempt_counts_for_a_second_and_for_that_listing_only
 
 @in_simulated_time
 async def test_four_attempts_a_second(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     scene.client_ends()
     at(0.5, network.names.clear)
     at(1.1, network.listen, *FIRST)
@@ -242,21 +254,20 @@ async def test_four_attempts_a_second(network):
 @pytest.mark.parametrize("away_s", [0.6 + 0.07 * step for step in range(12)])
 @in_simulated_time
 async def test_port_accepts_once_broker_is_up(network, fault, away_s):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     await start_broker(network, FIRST)
     network.faults[FIRST] = fault
     scene.client_ends()
     await wait(away_s)
     assert scene.ports.state(1) in (REFUSES, DROPS)
     network.faults.clear()
-    while not scene.pool.cluster.live:
-        await wait(0.001)
+    await scene.until_a_broker_is_up()
     assert scene.ports.state(1) is ACCEPTS
 
 
 @in_simulated_time
 async def test_lookup_once_a_second(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     network.listen(*SECOND)
     scene.client_ends()
     at(0.1, network.names.update, {"kafka-1": [SECOND[0]]})
@@ -266,7 +277,7 @@ async def test_lookup_once_a_second(network):
 
 @in_simulated_time
 async def test_silent_host_gets_a_new_address(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     network.faults[FIRST] = SILENCE
     scene.client_ends()
     await wait(1.6)
@@ -278,7 +289,7 @@ async def test_silent_host_gets_a_new_address(network):
 
 @in_simulated_time
 async def test_attempts_at_a_silent_host_overlap_and_end_after_two_seconds_or_with_a_success(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     network.faults[FIRST] = SILENCE
     scene.client_ends()
     await wait(3.1)
@@ -292,7 +303,7 @@ async def test_attempts_at_a_silent_host_overlap_and_end_after_two_seconds_or_wi
 
 @in_simulated_time
 async def test_the_first_of_several_addresses_that_accept_is_taken_and_a_local_fault_is_no_answer(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     scene.client_ends()
     await wait(0.9)
     network.names["kafka-1"] = ["10.0.0.3", "10.0.0.2", "10.0.0.4"]
@@ -306,7 +317,7 @@ async def test_the_first_of_several_addresses_that_accept_is_taken_and_a_local_f
 @pytest.mark.parametrize(("cause", "is_tried"), [("connect", True), ("resolve", True), ("timeout", False)])
 @in_simulated_time
 async def test_each_failure_is_checked_once(network, cause, is_tried):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     probe = scene.pool.broker(1)
     for count in (1, 2):
         network.listeners.clear()
@@ -328,7 +339,7 @@ async def test_each_failure_is_checked_once(network, cause, is_tried):
 
 @in_simulated_time
 async def test_failures_from_before_a_brokers_return_are_no_news(network):
-    scene = Scene(network, 1)
+    scene = WatchedPorts(network, 1)
     at(0.6, network.listen, *FIRST)
     await settle()
     for _ in range(2):
@@ -341,7 +352,7 @@ async def test_failures_from_before_a_brokers_return_are_no_news(network):
 
 @in_simulated_time
 async def test_a_port_that_refused_queues_until_its_broker_was_tried(network):
-    scene = Scene(network)
+    scene = WatchedPorts(network)
     network.listen(*FIRST)
     scene.ports.refused_before(1)
     scene.lists(1)
@@ -353,7 +364,7 @@ async def test_a_port_that_refused_queues_until_its_broker_was_tried(network):
 
 @in_simulated_time
 async def test_an_unlisted_broker_refuses_and_discovery_looks_for_it_once_it_accepts(network):
-    scene = Scene(network, 1, 2)
+    scene = WatchedPorts(network, 1, 2)
     network.faults[FIRST] = SILENCE
     waiting = scene.client_ends()
     await wait(0.25)
@@ -369,7 +380,7 @@ async def test_an_unlisted_broker_refuses_and_discovery_looks_for_it_once_it_acc
 
 
 async def unlisted_and_silent(network, duration_s):
-    scene = Scene(network, 1, 2)
+    scene = WatchedPorts(network, 1, 2)
     network.faults[FIRST] = SILENCE
     scene.unlists(1)
     await wait(duration_s)
@@ -387,7 +398,7 @@ async def test_silent_host_listed_again(network, silent_s, state):
 @pytest.mark.parametrize("unlisted_s", [None, 0.07, 0.4])
 @in_simulated_time
 async def test_silence_outlasts_changing_lists(network, unlisted_s):
-    scene = Scene(network, 1, 2)
+    scene = WatchedPorts(network, 1, 2)
     network.faults[FIRST] = SILENCE
     scene.ports.probe_timed_out(1)
     for _ in range(3):
@@ -431,7 +442,7 @@ async def test_new_name_inherits_no_silence(network):
 @pytest.mark.parametrize(("listed_s", "last_s"), [(40, 36.75), (1000, 596.75)])
 @in_simulated_time
 async def test_a_port_that_accepts_early_keeps_discovery_active(network, listed_s, last_s):
-    scene = Scene(network, 1, 2)
+    scene = WatchedPorts(network, 1, 2)
     network.listen(*FIRST)
     scene.unlists(1)
     at(listed_s, scene.lists, 1)
@@ -441,7 +452,7 @@ async def test_a_port_that_accepts_early_keeps_discovery_active(network, listed_
 
 @in_simulated_time
 async def test_an_unlisted_broker_is_tried_for_ten_minutes_and_a_stand_in_not_at_all(network):
-    scene = Scene(network)
+    scene = WatchedPorts(network)
     scene.driver.handle(BrokersSeen((Address(-2, "kafka-2", 9092),)))
     scene.lists(1)
     scene.unlists(1)
@@ -453,7 +464,7 @@ async def test_an_unlisted_broker_is_tried_for_ten_minutes_and_a_stand_in_not_at
 
 @in_simulated_time
 async def test_nothing_is_tried_after_the_close(network):
-    scene = Scene(network, 1, 2)
+    scene = WatchedPorts(network, 1, 2)
     scene.client_ends()
     await settle()
     scene.ports.close()
@@ -464,7 +475,7 @@ async def test_nothing_is_tried_after_the_close(network):
 
 @in_simulated_time
 async def test_the_bootstrap_port_is_as_open_as_the_best_of_the_brokers(network):
-    scene = Scene(network, shown=None)
+    scene = WatchedPorts(network, shown=None)
     assert (scene.ports.state(None), scene.ports.state(1), scene.ports.unprobed_broker()) == (QUEUES, QUEUES, None)
     scene.lists(1)
     scene.lists(2)
@@ -488,7 +499,7 @@ async def test_the_bootstrap_port_is_as_open_as_the_best_of_the_brokers(network)
 @in_simulated_time
 async def test_bootstrap_follows_servers(network, has_tried, listed, hangs, states):
     """If a server accepts but cannot describe the cluster, clients meet a close, as they would there."""
-    scene = Scene(network, *listed, shown=None)
+    scene = WatchedPorts(network, *listed, shown=None)
     broker = await start_broker(network, SECOND)
     if hangs:
         ignore(broker, ApiKey.API_VERSIONS)
@@ -496,7 +507,7 @@ async def test_bootstrap_follows_servers(network, has_tried, listed, hangs, stat
         del broker.handlers[ApiKey.API_VERSIONS]
     if has_tried:
         scene.start_discovery()
-    await wait(2.1 if hangs else 0.1)
+    await wait(DISCOVERY_TIMEOUT_S + 0.1 if hangs else 0.1)
     for _ in range(2):
         scene.ports.review()
         await wait(0.1)
@@ -506,10 +517,10 @@ async def test_bootstrap_follows_servers(network, has_tried, listed, hangs, stat
 @in_simulated_time
 async def test_bootstrap_queues_for_a_late_description(network):
     """A saturated broker with SASL answers ApiVersions at once, but not the request for the brokers."""
-    scene = Scene(network, shown=None)
+    scene = WatchedPorts(network, shown=None)
     ignore(await start_broker(network, SECOND), ApiKey.DESCRIBE_CLUSTER)
     scene.start_discovery()
-    await wait(2.1)
+    await wait(DISCOVERY_TIMEOUT_S + 0.1)
     scene.ports.review()
     await wait(0.1)
     assert [state for _, state in scene.changes] == [QUEUES]
@@ -517,7 +528,7 @@ async def test_bootstrap_queues_for_a_late_description(network):
 
 @in_simulated_time
 async def test_the_bootstrap_port_refuses_with_all_servers_and_then_queues_for_a_whole_round(network):
-    scene = Scene(network, shown=None)
+    scene = WatchedPorts(network, shown=None)
     discovery = scene.pool.discovery
     scene.start_discovery()
     await settle()

@@ -8,8 +8,17 @@ import pytest
 from tests.support.simulated_time import in_simulated_time, sleep_until
 from tests.unit.sidecar.net.audit.auditing import auditing
 from tests.unit.sidecar.net.brokers.network import ignore
-from tests.unit.sidecar.net.clients.scene import HEARTBEAT, LOGIN, PEER, READ, VERSIONS, WRITE, connected, produce
-from tests.unit.sidecar.net.fakes import CLUSTER, catch_up
+from tests.unit.sidecar.net.clients.scene import (
+    CLUSTER,
+    HEARTBEAT,
+    LOGIN,
+    PEER,
+    READ,
+    VERSIONS,
+    WRITE,
+    connected,
+    produce,
+)
 from tests.unit.sidecar.net.messages import STREAM_BYTES_MIN, TOKENS, raw_login, request, response_to
 from tests.unit.sidecar.net.simulated_sidecar import PEER as SIMULATED_PEER
 from tests.unit.sidecar.net.simulated_sidecar import instant, simulated, with_logins
@@ -299,7 +308,7 @@ async def test_a_repeated_read_is_counted_and_sent_like_the_first(may_create):
 
     with connected(limits=Limits(in_flight_per_connection=2)) as scene:
         await scene.sends(READ)
-        await catch_up(scene)
+        await scene.catch_up()
         await scene.responds()
         scene.driver.counters.requests.clear()
         await scene.sends(read(may_create) * 3)
@@ -385,7 +394,7 @@ async def test_a_response_that_has_to_be_kept_is_limited_even_if_streamed_ones_a
 @in_simulated_time
 async def test_a_large_response_behind_a_held_read_stays_with_its_broker_up_to_the_stall_limit(size, is_left):
     with connected(consistency={"stall_limit_ms": 100}) as scene:
-        await catch_up(scene)
+        await scene.catch_up()
         await scene.sends(READ + request(ApiKey.FETCH, 12, 1, {}, about=str(size)))
         scene.broker_responds(1, cut=1)
         await scene.settle()
@@ -426,7 +435,7 @@ def records_for(topic, size):
 @in_simulated_time
 async def test_a_use_of_a_new_topic_waits_until_its_broker_has_that_or_the_timeout(use, waits):
     with connected(consistency={"write_barrier": "on_use", "wait_timeout_ms": 1000}) as scene:
-        await catch_up(scene)
+        await scene.catch_up()
         await scene.asks(offsets_of("older"))
         await scene.creates("new")
         await scene.sends(VERSIONS + use)
@@ -441,7 +450,7 @@ async def test_a_use_of_a_new_topic_waits_until_its_broker_has_that_or_the_timeo
 @in_simulated_time
 async def test_a_produce_above_a_mebibyte_is_not_buffered_to_see_what_it_names(size, wanted):
     with connected(consistency={"write_barrier": "on_use"}) as scene:
-        await catch_up(scene)
+        await scene.catch_up()
         await scene.creates("new")
         scene.client.data_received(VERSIONS + struct.pack(">i", size) + records_for("old", 2000)[4:500])
         assert [row["api"] for row in held_rows(scene.driver.core, 0)] == ["Produce"] * (not wanted)
@@ -450,7 +459,7 @@ async def test_a_produce_above_a_mebibyte_is_not_buffered_to_see_what_it_names(s
 @in_simulated_time
 async def test_a_use_that_is_resumed_passes_whatever_is_pending_by_then():
     with connected(consistency={"write_barrier": "on_use"}) as scene:
-        await catch_up(scene)
+        await scene.catch_up()
         await scene.creates("new")
         await scene.sends(offsets_of("new") * 2)
         scene.client.resume_use()
