@@ -1,6 +1,7 @@
 """The relay's part of its contract with the dispatcher, at each limit."""
 
 import gc
+import inspect
 import sys
 import time
 import weakref
@@ -52,6 +53,7 @@ def test_known_requests_and_their_responses_pass_in_one_write_and_are_counted(mo
     assert lone.counters.forwarded_seconds[OPAQUE[0]].total == 0.5
 
 
+@pytest.mark.skipif(not inspect.isbuiltin(time.monotonic), reason="the compiled relay reads the real clock")
 def test_the_default_clock_is_the_monotonic_one():
     lone = LoneRelay()
     lone.relay.clock_s, before_s = time.monotonic, time.monotonic()

@@ -20,6 +20,9 @@ from tidegate.config.values import AddressMapping, HostPort
 from tidegate.sidecar.net.brokers.connector import Connector, Priority
 from tidegate.sidecar.net.credentials.access import ClientTls
 
+PATIENCE_MS = 60_000
+"""The timeout on real sockets, which no pause of the machine reaches."""
+
 
 @needs_other_host
 async def test_all_addresses_of_a_host_are_tried(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -28,13 +31,15 @@ async def test_all_addresses_of_a_host_are_tried(monkeypatch: pytest.MonkeyPatch
 
     async with FakeCluster() as cluster:
         monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
-        (await Connector(ClusterSecurity()).connect(HostPort("kafka", cluster.brokers[1].address.port))).close()
+        (
+            await Connector(ClusterSecurity(), PATIENCE_MS).connect(HostPort("kafka", cluster.brokers[1].address.port))
+        ).close()
         assert cluster.brokers[1].accepted == 1
 
 
 async def test_the_fourth_connection_to_a_broker_waits_for_a_second():
     async with FakeCluster() as cluster:
-        connector, server = Connector(ClusterSecurity()), HostPort(*cluster.brokers[1].address)
+        connector, server = Connector(ClusterSecurity(), PATIENCE_MS), HostPort(*cluster.brokers[1].address)
         started_s = time.monotonic()
         for connection in await asyncio.gather(*(connector.connect(server) for _ in range(4))):
             connection.close()
@@ -48,7 +53,7 @@ async def test_a_throttle_counts_when_its_request_was_cancelled():
 
     async with FakeCluster() as cluster:
         cluster.brokers[1].handlers[ApiKey.DESCRIBE_CLUSTER] = throttles
-        connection = await Connector(ClusterSecurity()).connect(HostPort(*cluster.brokers[1].address))
+        connection = await Connector(ClusterSecurity(), PATIENCE_MS).connect(HostPort(*cluster.brokers[1].address))
         delays = []
         connection.report_delays(lambda *delay: delays.append(delay))
         call = asyncio.create_task(connection.call_newest(ApiKey.DESCRIBE_CLUSTER, {}))
