@@ -1,11 +1,10 @@
 """The sidecar's own connections to a broker end with its address, also one that is still being opened."""
 
-import asyncio
 import contextlib
 
 import pytest
 
-from tests.support.fake_broker import FakeBroker, FakeCluster, FakeRequest
+from tests.support.fake_broker import FakeBroker, FakeCluster
 from tests.support.fake_login import FakeSasl
 from tests.support.sidecar_app import serving
 from tests.support.simulated_time import elapsed_s, in_simulated_time
@@ -14,6 +13,7 @@ from tests.support.waiting import until
 from tests.unit.sidecar.core.conversation import quorum
 from tests.unit.sidecar.net.brokers.network import failure, ignore, plain_login, settle, wait
 from tests.unit.sidecar.net.lone_driver import LoneDriver
+from tests.unit.sidecar.net.simulated_sidecar import simulated
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
@@ -48,23 +48,23 @@ from tidegate.sidecar.core.exchanges.events import BrokerAnswered, Event, NoAnsw
 from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_pool import BrokerPool
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.connector import Connector
+from tidegate.sidecar.net.brokers.connector import WINDOW_S, Connector
 from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable, Discovery
 from tidegate.sidecar.net.brokers.probes.reachability import Reachability
 
 
-async def test_a_link_to_a_former_address_reports_nothing() -> None:
-    async with FakeCluster(2) as cluster, serving(str(cluster.brokers[1].address)) as sidecar:
-        driver, old = sidecar.app.driver, cluster.brokers[2]
-        await until(lambda: NodeId(2) in driver.core.cluster.live)
-
-        async def never(_: FakeRequest) -> None:
-            await asyncio.Event().wait()
-
-        old.handlers[ApiKey.API_VERSIONS] = never
-        asked = len(old.asked)
+@in_simulated_time
+async def test_a_link_to_a_former_address_reports_nothing(network) -> None:
+    async with simulated(network) as sidecar:
+        cluster = sidecar.cluster
+        driver = sidecar.app.driver
+        old = cluster.brokers[2]
+        await wait(WINDOW_S)
+        ignore(old, ApiKey.API_VERSIONS)
+        accepted = old.accepted
         driver.broker_pool.execute(OpenChannel(NodeId(2), OWN))
-        await until(lambda: len(old.asked) > asked)
+        await settle()
+        assert old.accepted == accepted + 1
         events: list[Event] = []
         handle = driver.handle
 
@@ -78,11 +78,11 @@ async def test_a_link_to_a_former_address_reports_nothing() -> None:
         driver.broker_pool.execute(Unwatch(NodeId(2)))
         driver.broker_pool.execute(Watch(Address(NodeId(2), *moved.address)))
         driver.broker_pool.execute(OpenChannel(NodeId(2), OWN))
-        await until(lambda: (NodeId(2), OWN) in driver.core.gate.channels.established)
+        await settle()
+        assert (NodeId(2), OWN) in driver.core.gate.channels.established
         assert not [event for event in events if isinstance(event, ChannelClosed | ProbeClosed)], (
             "the core would take it for the end of the new connection"
         )
-        await old.stop()
 
 
 @needs_other_host
@@ -126,7 +126,7 @@ async def test_after_an_upgrade_a_live_broker_is_asked_second(monkeypatch: pytes
     assert asked == [first, third, unlisted, second]
 
 
-# In simulated time
+# On a lone driver
 
 FIRST = Address(1, "127.0.0.1", 9001)
 READ = encode_request_header(RequestHeader(api_key=ApiKey.API_VERSIONS, api_version=0, correlation_id=0, client_id=""))
