@@ -161,6 +161,8 @@ async def test_a_broker_that_reads_nothing_is_disconnected(
         own = sidecar.app.driver.counters.broker_connections
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             await client.api_versions()
+            # The sidecar's connection for DescribeQuorum counts too, and may open after the client's.
+            await until(lambda: sidecar.app.driver.core.cluster.view.head is not None)
             before = own[1]
             records = {"topic_data": [{"partition_data": [{"records": bytes(900_000)}]}], "acks": 1}
             sending = asyncio.create_task(client.send_bytes(request(ApiKey.PRODUCE, 9, records) * 30))
