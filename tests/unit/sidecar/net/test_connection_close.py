@@ -1,6 +1,7 @@
 """Why client connections are closed, and that each close is counted and logged."""
 
 import asyncio
+import contextlib
 import logging
 import struct
 from collections.abc import AsyncIterator
@@ -40,9 +41,11 @@ async def refused_after_s(sidecar: ServingSidecar) -> float:
     """Returns how long a new client waits before it is closed, by the event loop's clock."""
     loop = asyncio.get_running_loop()
     start_s = loop.time()
-    async with await RawConnection.open(sidecar.nodes[1]) as client:
-        await client.send(API_VERSIONS)
-        await expect_close(client)
+    # The reset may arrive before the client has seen that it is connected.
+    with contextlib.suppress(ConnectionResetError):
+        async with await RawConnection.open(sidecar.nodes[1]) as client:
+            await client.send(API_VERSIONS)
+            await expect_close(client)
     return loop.time() - start_s
 
 
@@ -209,8 +212,10 @@ async def test_clients_above_the_limit_are_refused(cluster: FakeCluster, caplog:
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             assert await client.api_versions()
             for _ in range(3):
-                async with await RawConnection.open(sidecar.nodes[1]) as another:
-                    await expect_close(another)
+                # The reset may arrive before the client has seen that it is connected.
+                with contextlib.suppress(ConnectionResetError):
+                    async with await RawConnection.open(sidecar.nodes[1]) as another:
+                        await expect_close(another)
             assert await client.api_versions()
         assert closed(sidecar, "client", "too_many_connections") == 3
     lines = [record.message for record in caplog.records if "refused" in record.message]
