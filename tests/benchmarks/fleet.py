@@ -110,8 +110,9 @@ async def record(kafka, seconds, environment, starting):
         # The default executor has too few threads for all sidecars.
         with ThreadPoolExecutor(1) as thread:
             await asyncio.wrap_future(thread.submit(serve_steadily, sidecar, seconds))
-    started_s = gateway.own_log[0][0]
-    return [(at_s - started_s, *rest) for at_s, *rest in gateway.own_log if at_s - started_s < seconds]
+    requests = gateway.own_requests()
+    started_s = requests[0].at_s
+    return [(each.at_s - started_s, each.node_id, each.payload) for each in requests if each.at_s < started_s + seconds]
 
 
 async def record_several(kafka, seconds, environments):

@@ -1,6 +1,6 @@
 """The latency of reads while one of three brokers responds 200 ms late, and after the backend has lost its log.
 
-Each case gets new relays and a new sidecar with default settings. The results are in docs/reference/measurements.md.
+Each case gets a new gateway and a new sidecar with default settings. The results are in docs/reference/measurements.md.
 """
 
 import argparse
@@ -14,9 +14,9 @@ from statistics import median
 from tests.benchmarks.many_readers import CLUSTERS
 from tests.support import slow_broker_cases as cases
 from tests.support.compose_backend import ComposeBackend, first_read
+from tests.support.gateway import Gateway
 from tests.support.kafka import jars
 from tests.support.sidecar import SidecarProcess
-from tests.support.slow_brokers import SlowBrokers
 
 CASES = {
     "at a healthy broker after a write, beside an idle consumer": cases.beside_consumer,
@@ -28,12 +28,12 @@ WARM_UP_READS = 1000
 
 def measure(brokers, case, reads) -> list[str]:
     """Returns the cells of a case."""
-    with SlowBrokers(brokers) as relays:
-        direct = case(relays, relays.nodes, reads)
-    with SlowBrokers(brokers) as relays, SidecarProcess(relays.bootstrap) as sidecar:
-        through = case(relays, sidecar.nodes, reads)
+    with Gateway(brokers) as gateway:
+        direct = case(gateway, gateway.nodes, reads)
+    with Gateway(brokers) as gateway, SidecarProcess(gateway.bootstrap) as sidecar:
+        through = case(gateway, sidecar.nodes, reads)
     figures = [f"{of(direct.latencies_ms):.1f} → {of(through.latencies_ms):.1f}" for of in (median, max)]
-    return [*figures, f"{relays.requests_with(through.client_id)[cases.SLOW]} of {reads}"]
+    return [*figures, f"{gateway.requests_with(through.client_id)[cases.SLOW]} of {reads}"]
 
 
 def restart_ms() -> list[float]:

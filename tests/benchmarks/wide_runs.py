@@ -1,4 +1,4 @@
-"""One run of a job of `wide.py`: new relays, a new sidecar and a new client. Knows neither the goals nor the tables."""
+"""One run of a job of `wide.py`: a new gateway, sidecar and client. Knows neither the goals nor the tables."""
 
 import json
 import os
@@ -15,11 +15,12 @@ from unittest.mock import patch
 
 from tests.benchmarks.processes import cpu_s
 from tests.benchmarks.wide_clusters import KAFKA, NEW_PREFIX, old_topics
+from tests.support.gateway import Gateway
 from tests.support.kafka.java import end_group
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import SidecarProcess
-from tests.support.slow_brokers import SlowBrokers
 from tests.support.workload.spread import login_settings
+from tidegate.codec.frames import frame
 
 CONNECT_TIMEOUT_S = 60.0
 
@@ -66,24 +67,6 @@ class Run:
     sidecar_cpu_s: float = 0.0
 
 
-class CountingRelays(SlowBrokers):
-    """Also counts the bytes of the responses."""
-
-    response_bytes = 0
-
-    def totals(self):
-        """Returns the requests so far, and the bytes in both directions."""
-        requests = list(self._requests)
-        return len(requests), self.response_bytes + sum(len(request) for _, request in requests)
-
-    async def _forward_responses(self, node_id, responses, writer):
-        while True:
-            arrival_s, response = await responses.get()
-            await self._rules[node_id].wait_until_due(arrival_s)
-            self.response_bytes += len(response)
-            writer.write(response)
-
-
 def run(cluster, job, *, topic_count, round_trip_ms, environment, limit_s):
     """Runs a job once.
 
@@ -96,29 +79,31 @@ def run(cluster, job, *, topic_count, round_trip_ms, environment, limit_s):
             prefix = f"{NEW_PREFIX}{uuid.uuid4().hex[:4]}-"
             topics = [f"{prefix}{number:04}" for number in range(topic_count)]
             stack.callback(cluster.delete_new_topics)
-        relays = stack.enter_context(CountingRelays(cluster.sasl_brokers if job.logs_in else cluster.brokers))
-        for node_id in relays.nodes:
-            relays.delay(node_id, round_trip_ms)
-        sidecar = None if environment is None else stack.enter_context(_sidecar(relays, job, environment))
-        bootstrap = relays.bootstrap if sidecar is None else str(sidecar.bootstrap)
+        gateway = stack.enter_context(Gateway(cluster.sasl_brokers if job.logs_in else cluster.brokers))
+        for node_id in gateway.nodes:
+            gateway.delay(node_id, round_trip_ms)
+        sidecar = None if environment is None else stack.enter_context(_sidecar(gateway, job, environment))
+        bootstrap = gateway.bootstrap if sidecar is None else str(sidecar.bootstrap)
         client = stack.enter_context(job.start(cluster, bootstrap, topics))
         stack.callback(end_group, client)
-        return _measure(client, relays, sidecar, limit_s)
+        return _measure(client, gateway, sidecar, limit_s)
 
 
 @contextmanager
-def _sidecar(relays, job, environment):
+def _sidecar(gateway, job, environment):
     with TemporaryDirectory() as folder:
         settings = login_settings(PlainLogin.of("alice"), Path(folder)) if job.logs_in else {}
         with patch.dict(os.environ, environment):
-            sidecar = SidecarProcess(relays.bootstrap, settings=settings)
+            sidecar = SidecarProcess(gateway.bootstrap, settings=settings)
         with sidecar:
             yield sidecar
 
 
-def _measure(client, relays, sidecar, limit_s):
+def _measure(client, gateway, sidecar, limit_s):
     def totals():
-        return (*relays.totals(), cpu_s(sidecar.pid) if sidecar else 0.0)
+        requests = list(gateway.requests)
+        request_bytes = sum(len(frame(request.payload)) for request in requests)
+        return len(requests), request_bytes + gateway.response_bytes, cpu_s(sidecar.pid) if sidecar else 0.0
 
     # A client whose warnings fill the pipe would block.
     errors = []

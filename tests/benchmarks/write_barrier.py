@@ -4,7 +4,7 @@
 meanwhile, because every record of the log ends the waits for earlier ones. The results are in
 docs/reference/measurements.md.
 
-Probes are counted in further writes, through a second sidecar behind relays, because relays would change the times.
+Probes are counted in further writes, through a second sidecar behind a gateway, which would change the times.
 """
 
 import argparse
@@ -18,12 +18,12 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from tests.benchmarks.report import print_heading, print_row
+from tests.support.gateway import Gateway
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import VERSIONS
 from tests.support.raw_client import PlainLogin
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
-from tests.support.slow_brokers import SlowBrokers
 from tests.support.workload import KINDS, percentile
 from tests.support.workload.run import Port
 from tests.support.workload.spread import login_settings
@@ -45,17 +45,17 @@ class Release(NamedTuple):
 
     timed: SidecarProcess
     counted: SidecarProcess
-    relays: SlowBrokers
+    gateway: Gateway
 
 
 def start_release(stack, cluster, settings, python):
     """Starts the sidecars of the release that this interpreter has."""
-    relays = stack.enter_context(SlowBrokers(cluster.sasl_brokers))
+    gateway = stack.enter_context(Gateway(cluster.sasl_brokers))
     sidecars = [
         stack.enter_context(SidecarProcess(bootstrap, settings=settings, python=python))
-        for bootstrap in (cluster.sasl_bootstrap, relays.bootstrap)
+        for bootstrap in (cluster.sasl_bootstrap, gateway.bootstrap)
     ]
-    return Release(*sidecars, relays)
+    return Release(*sidecars, gateway)
 
 
 async def timed(address, writes):
@@ -97,9 +97,9 @@ async def count_probes(direct, release, kind, clients):
     address = release.counted.nodes[1]
     jobs = [kind(f"{address.port}-{clients}-{n}", COUNTED_ROUNDS, frozenset()) for n in range(clients)]
     await timed(direct, [write for job in jobs for write in job.setup()])
-    before = release.relays.probes()
+    before = release.gateway.probes()
     await asyncio.gather(*(timed(address, map(job.write, range(COUNTED_ROUNDS))) for job in jobs))
-    return max((release.relays.probes() - before).values()) / (clients * COUNTED_ROUNDS)
+    return max((release.gateway.probes() - before).values()) / (clients * COUNTED_ROUNDS)
 
 
 async def run(direct_address, releases, kinds, at_a_time, writes, limit_s):

@@ -6,7 +6,7 @@ Read `sidecar` first. A typical test starts a cluster and a sidecar, sends reque
     sidecars          sidecar_app, sidecars, routes, installing, command_config
     real clusters     kafka, matrix, backend, backend_processes, compose_backend
     fakes             fake_*, memory_backend, controller, quorum
-    the network       address, gateway, slow_brokers, tunnels, sockets, capture
+    the network       address, gateway, tunnels, sockets, capture
     logins            certificates, issuer, kdc, aws
     clients           raw_*, steady_*, state_client, fresh_client, factory_*, console, line_program, script, written
     what clients do   workload, admin_*, write_*, change_then_use, first_try, slow_broker_cases, kills, histories

@@ -1,6 +1,6 @@
 """What clients do while broker 2 is slow, for the tests that judge where reads go and the benchmark that times them.
 
-Each case takes the relays, the addresses that clients use (the relays' or a sidecar's), and a number of reads. It
+Each case takes the gateway, the addresses that clients use (the gateway's or a sidecar's), and a number of reads. It
 returns the `Reader` whose reads count.
 """
 
@@ -27,7 +27,7 @@ class Reader:
     """A client that reads Metadata on one connection. Client libraries would choose the broker themselves.
 
     Attributes:
-        client_id: unique, so that the relays can tell this client's requests.
+        client_id: unique, so that the gateway can tell this client's requests.
         latencies_ms: of each read.
         missed: how many reads did not show their topic.
     """
@@ -71,7 +71,7 @@ def new_topic(address, leader=HEALTHY):
     return topic
 
 
-def beside_consumer(relays, nodes, reads):
+def beside_consumer(gateway, nodes, reads):
     """A client writes and reads at a healthy broker, while a consumer has a Fetch parked at each healthy broker."""
     idle = {node_id: new_topic(nodes[HEALTHY], node_id) for node_id in nodes if node_id != SLOW}
     consumer = Consumer({"bootstrap.servers": str(nodes[HEALTHY]), "group.id": "idle", "enable.partition.eof": True})
@@ -80,32 +80,32 @@ def beside_consumer(relays, nodes, reads):
             _wait_for_topic(nodes, topic)
             consumer.incremental_assign([TopicPartition(topic, 0, 0)])
             assert consumer.poll(TIMEOUT_S) is not None, f"the consumer does not fetch from broker {node_id}"
-        relays.delay(SLOW, DELAY_MS)
+        gateway.delay(SLOW, DELAY_MS)
         for _ in range(reads):
             reader.read(new_topic(nodes[HEALTHY]))
     return reader
 
 
-def after_other_client(relays, nodes, reads):
+def after_other_client(gateway, nodes, reads):
     """A client reads at a healthy broker, each time after another client has written and read at the slow broker."""
     topic = new_topic(nodes[HEALTHY])
-    relays.delay(SLOW, DELAY_MS)
+    gateway.delay(SLOW, DELAY_MS)
     with Reader(nodes[SLOW]) as other, Reader(nodes[HEALTHY]) as reader:
         for _ in range(reads):
             new_topic(nodes[SLOW])
             # A change from elsewhere, so that the slow broker shows more than the write's probes have found.
-            new_topic(relays.nodes[SLOW])
+            new_topic(gateway.nodes[SLOW])
             other.read(topic)
             reader.read(topic)
     return reader
 
 
-def at_slow_broker(relays, nodes, reads):
+def at_slow_broker(gateway, nodes, reads):
     """The only client reads at a broker that becomes slow. Its first reads after that do not count."""
     topic = new_topic(nodes[SLOW])
     with Reader(nodes[SLOW]) as reader:
         reader.read(topic)
-        relays.delay(SLOW, DELAY_MS)
+        gateway.delay(SLOW, DELAY_MS)
         reader.read(topic, FIRST_READS)
         reader.reset()
         reader.read(topic, reads)

@@ -33,10 +33,10 @@ from tests.comparison.records.cells import (
 from tests.comparison.records.counts import HARMS
 from tests.comparison.records.libraries import DrivenClient
 from tests.comparison.records.outages import OUTAGES, Outage
+from tests.support.gateway import STALL_S, Gateway, Stall
 from tests.support.kafka import KafkaCluster
 from tests.support.raw_client import ask_once
 from tests.support.sidecar import SidecarError, SidecarProcess
-from tests.support.stalls import STALL_S, Stall, StallingGateway
 from tests.support.waiting import PATIENCE_S
 from tidegate.codec.api_keys import ApiKey
 
@@ -60,7 +60,7 @@ class Scene:
     kafka: KafkaCluster
     sidecars: Collection[SidecarProcess]
     clients: Sequence[DrivenClient]
-    gateways: Mapping[DrivenClient, StallingGateway] = field(default_factory=dict)
+    gateways: Mapping[DrivenClient, Gateway] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
 
     @contextlib.contextmanager

@@ -13,9 +13,9 @@ from tests.comparison.records.counts import Counts, excesses
 from tests.comparison.records.events import RECORD_BYTES, Event, Scene
 from tests.comparison.records.libraries import DrivenClient, Library
 from tests.comparison.records.topics import read_logs, topics_for
+from tests.support.gateway import Gateway
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import SidecarProcess
-from tests.support.stalls import StallingGateway, stalling_gateway
 
 START_S_MAX: Final = 120.0
 STARTING_MAX: Final = 30
@@ -158,12 +158,12 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
     return Run(counts=dict(counts), failures=[*scene.failures, *errors])
 
 
-def _gateways(kafka: KafkaCluster, stack: ExitStack) -> dict[str, StallingGateway]:
+def _gateways(kafka: KafkaCluster, stack: ExitStack) -> dict[str, Gateway]:
     """Returns a gateway for each of `TLS`. TLS to the brokers ends at the gateway, which has to read the requests."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(kafka.authority.sign("gateway").both_file)
-    plain = stack.enter_context(stalling_gateway(kafka.brokers))
-    secured = stack.enter_context(stalling_gateway(kafka.brokers, context))
+    plain = stack.enter_context(Gateway(kafka.brokers))
+    secured = stack.enter_context(Gateway(kafka.brokers, context))
     return {NO_TLS: plain, TLS_LISTENER: plain, TLS_TO_BROKERS: secured}
 
 

@@ -53,7 +53,7 @@ async def command(*words):
 
 
 async def test_gateway_that_rewrites_only_metadata(former):
-    async with Gateway(former.nodes) as gateway:
+    async with Gateway(former.nodes, strips_state=True) as gateway:
         gateway.rewrites_description = False
         await create(client_of(gateway.bootstrap), "direct")
         async with serving(str(gateway.nodes[1])) as sidecar:
@@ -66,7 +66,7 @@ async def test_gateway_that_rewrites_only_metadata(former):
 
 @pytest.mark.parametrize("words", [["lag", "--json"], ["wait"]], ids=["lag", "wait"])
 async def test_commands_go_through_the_gateway(former, words):
-    async with Gateway(former.nodes) as gateway:
+    async with Gateway(former.nodes, strips_state=True) as gateway:
         gateway.rewrites_description = False
         result = await command(*words, "--bootstrap", gateway.nodes[1])
         assert (result.exit_code, set(gateway.own_connections)) == (0, {1, 2, 3})
@@ -104,7 +104,7 @@ async def test_restarted_application_follows_the_name(former, new, monkeypatch):
 
 async def test_switch_behind_unchanged_addresses_needs_sighup(former, new):
     brokers = dict(former.nodes)
-    async with Gateway(brokers) as gateway:
+    async with Gateway(brokers, strips_state=True) as gateway:
         with await asyncio.to_thread(SidecarProcess, str(gateway.nodes[1])) as sidecar:
             running = client_of(sidecar.bootstrap)
             await create(running, "before")

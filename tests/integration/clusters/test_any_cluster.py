@@ -72,7 +72,7 @@ def scram(tmp_path):
 
 @pytest.fixture
 async def gateway(cluster):
-    async with Gateway(cluster.nodes) as gateway:
+    async with Gateway(cluster.nodes, strips_state=True) as gateway:
         yield gateway
 
 
@@ -187,7 +187,7 @@ async def test_scram_and_tls_at_400_ms(scram_cluster, scram, tmp_path, caplog):
     security = scram | {"protocol": "SASL_SSL", "ssl": {"ca_file": str(authority.ca_file)}}
     login = ALICE | {"sasl.mechanism": SCRAM}
     tls = {"security.protocol": "SASL_SSL", "ssl.ca.location": str(authority.ca_file)}
-    async with Gateway(scram_cluster.nodes, context) as gateway:
+    async with Gateway(scram_cluster.nodes, context, strips_state=True) as gateway:
         gateway.round_trip_s = 0.4
         direct = asyncio.create_task(asyncio.to_thread(provision, gateway.bootstrap, login | tls))
         async with sidecar_of(gateway, security) as sidecar:
@@ -221,7 +221,7 @@ async def test_scram_and_tls_become_slower_than_the_timeout_of_probes(scram_clus
         reads = [client.describe_configs([admin.ConfigResource("BROKER", str(node_id))]) for node_id in (1, 2, 3)]
         return [bool(result_of(futures)) for futures in reads], sorted(client.list_topics(timeout=PATIENCE_S).brokers)
 
-    async with Gateway(scram_cluster.nodes, context) as gateway:
+    async with Gateway(scram_cluster.nodes, context, strips_state=True) as gateway:
         section = {"bootstrap_servers": gateway.bootstrap, "security": security}
         async with running(settings(cluster=section)) as sidecar:
             await sidecar.ready()
@@ -308,8 +308,8 @@ async def test_without_positions_reads_cause_no_probes(gateway):
     async with sidecar_of(gateway) as sidecar:
         await until(lambda: len(sidecar.app.driver.core.cluster.live) == 3)
         assert await topic_at(node(sidecar, 1), "orders") == await topic_at(gateway.nodes[1], "orders")
-        started_s, before = time.monotonic(), gateway.own_requests[ApiKey.API_VERSIONS]
-        await look_until(sidecar, lambda: gateway.own_requests[ApiKey.API_VERSIONS] > before + 6)
+        started_s, before = time.monotonic(), gateway.probes().total()
+        await look_until(sidecar, lambda: gateway.probes().total() > before + 6)
         assert time.monotonic() - started_s > 0.9, "three brokers, each once a second"
 
 
@@ -334,7 +334,7 @@ async def test_a_scram_client_outlives_the_probe(scram_cluster, scram, monkeypat
         login = Credentials(mechanism=SCRAM, username="bob", password="secret")
         return await connect(*address, credentials=login, timeout_ms=60_000, frame_bytes_max=1 << 20)
 
-    async with Gateway(scram_cluster.nodes) as gateway, sidecar_of(gateway, scram) as sidecar:
+    async with Gateway(scram_cluster.nodes, strips_state=True) as gateway, sidecar_of(gateway, scram) as sidecar:
         known = sidecar.app.driver.core.cluster
         await until(lambda: len(known.live) == 3)
         others = {at.port: await gateway.listen(node_id) for node_id, at in gateway.nodes.items()}

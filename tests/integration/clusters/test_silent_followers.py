@@ -27,16 +27,16 @@ CLUSTERS = {
 
 
 def replica_ids(gateway):
-    for _, _, payload in gateway.own_log:
-        header, start = read_request_header(payload)
+    for request in gateway.own_requests():
+        header, start = read_request_header(request.payload)
         if header.api_key == ApiKey.LIST_OFFSETS:
-            yield int.from_bytes(payload[start : start + 4], signed=True)
+            yield int.from_bytes(request.payload[start : start + 4], signed=True)
 
 
 @pytest.mark.parametrize(("traits", "asked"), CLUSTERS.values(), ids=CLUSTERS)
 async def test_replicated_topic_is_proven(traits, asked):
     with BackendThread(embedded(controllers=1)) as cluster:
-        async with Gateway(cluster.nodes) as gateway:
+        async with Gateway(cluster.nodes, strips_state=True) as gateway:
             vars(gateway).update(traits, ignores_replica_id=True)
             with await asyncio.to_thread(SidecarProcess, gateway.bootstrap) as sidecar:
                 async with await StateClient.open(sidecar.nodes[1]) as admin:

@@ -67,17 +67,9 @@ def test_timed_out_write_blocks_nobody(kafka, topic_name):
         assert results["sidecar"] == results["direct"], sidecar.log_tail()
 
 
-class InterruptingGateway(Gateway):
+def after_create_topics(interrupt):
     """Calls `interrupt` when Kafka has acknowledged a CreateTopics, and before the sidecar gets that response."""
-
-    def __init__(self, brokers, interrupt):
-        super().__init__(brokers)
-        self._interrupt = interrupt
-
-    def _rewritten(self, node_id, header, payload, throttle_ms):
-        if header.api_key == ApiKey.CREATE_TOPICS:
-            self._interrupt()
-        return super()._rewritten(node_id, header, payload, throttle_ms)
+    return lambda header: interrupt() if header.api_key == ApiKey.CREATE_TOPICS else None
 
 
 async def test_reads_wait_through_an_election(kafka, topic_name):
@@ -92,7 +84,8 @@ async def test_reads_wait_through_an_election(kafka, topic_name):
         await asyncio.sleep(ELECTION_S)
         kafka.resume(busy)
 
-    async with InterruptingGateway(kafka.brokers, fail_over) as gateway:
+    async with Gateway(kafka.brokers) as gateway:
+        gateway.on_response = after_create_topics(fail_over)
         with await asyncio.to_thread(SidecarProcess, gateway.bootstrap) as sidecar:
             routes = {"direct": kafka.bootstrap, "sidecar": str(sidecar.bootstrap)}
             admins = {route: AdminClient({"bootstrap.servers": bootstrap}) for route, bootstrap in routes.items()}
@@ -130,7 +123,8 @@ async def test_outage_in_a_bulk_job(kafka, topic_name):
 
     # A bulk job's writes are acknowledged as with `on_use`.
     settings = {"consistency": {"write_barrier": "on_use"}}
-    async with InterruptingGateway(kafka.brokers, fail_after_the_last) as gateway:
+    async with Gateway(kafka.brokers) as gateway:
+        gateway.on_response = after_create_topics(fail_after_the_last)
         with await asyncio.to_thread(SidecarProcess, gateway.bootstrap, settings=settings) as sidecar:
             await asyncio.to_thread(run_job, sidecar)
             assert await asyncio.to_thread(use, kafka.bootstrap) == ("delivered", "found")

@@ -1,6 +1,6 @@
 """Where reads go while a broker is slow or hangs, and that reads succeed after the cluster has lost its log.
 
-The relays see where each read goes, so no test judges a time; tests/benchmarks/slow_broker.py measures the same cases.
+The gateway sees where each read goes, so no test judges a time; tests/benchmarks/slow_broker.py times the same cases.
 """
 
 import pytest
@@ -9,10 +9,10 @@ from tests.support import raw_topics
 from tests.support import slow_broker_cases as cases
 from tests.support.backend import BackendThread
 from tests.support.compose_backend import ComposeBackend, first_read
+from tests.support.gateway import Gateway
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.slow_broker_cases import SLOW, Reader, new_topic
-from tests.support.slow_brokers import SlowBrokers
 
 pytestmark = pytest.mark.slow
 
@@ -30,28 +30,28 @@ def backend():
 
 
 def assert_avoids_slow_broker(brokers, case):
-    with SlowBrokers(brokers) as relays, SidecarProcess(relays.bootstrap) as sidecar:
-        reader = case(relays, sidecar.nodes, READS)
-    reached = relays.requests_with(reader.client_id)
+    with Gateway(brokers) as gateway, SidecarProcess(gateway.bootstrap) as sidecar:
+        reader = case(gateway, sidecar.nodes, READS)
+    reached = gateway.requests_with(reader.client_id)
     assert reader.missed == 0
     assert reached.total() >= READS
     assert reached[SLOW] <= STRAY_READS_MAX, reached
 
 
 def assert_avoids_hung_broker(brokers):
-    with SlowBrokers(brokers) as relays, SidecarProcess(relays.bootstrap) as sidecar:
+    with Gateway(brokers) as gateway, SidecarProcess(gateway.bootstrap) as sidecar:
         admin = SidecarAdmin(sidecar.admin)
         topic = new_topic(sidecar.nodes[SLOW])
         with Reader(sidecar.nodes[SLOW]) as reader:
             reader.read(topic)
-            relays.delay(SLOW, None)
-            with Reader(relays.nodes[SLOW], timeout_s=0.5) as direct, pytest.raises(TimeoutError):
+            gateway.delay(SLOW, None)
+            with Reader(gateway.nodes[SLOW], timeout_s=0.5) as direct, pytest.raises(TimeoutError):
                 direct.read(topic)
             admin.wait_until(lambda: admin.broker(SLOW)["probe_age_ms"] > SILENCE_MS, "the broker answers probes")
             reader.reset()
             reader.read(topic, READS)
         assert reader.missed == 0
-        assert relays.requests_with(reader.client_id)[SLOW] == 0
+        assert gateway.requests_with(reader.client_id)[SLOW] == 0
         assert raw_topics.partition(sidecar.nodes[SLOW], topic), "a new connection is served too"
 
 

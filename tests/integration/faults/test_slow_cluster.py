@@ -9,10 +9,10 @@ import pytest
 from confluent_kafka import KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient
 
+from tests.support.gateway import Gateway
 from tests.support.sidecar import SidecarProcess
 from tests.support.sidecar_admin import SidecarAdmin
 from tests.support.slow_broker_cases import HEALTHY, Reader, new_topic
-from tests.support.slow_brokers import SlowBrokers
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka]
 
@@ -54,12 +54,12 @@ def start_readers(pool, route, topic, ended):
     return [*readers, pool.submit(read_with_librdkafka, route.bootstrap, topic, ended)]
 
 
-def run_phases(relays, admin):
+def run_phases(gateway, admin):
     """Returns the samples of `/readyz`."""
     samples = []
     for delay_ms, duration_s in PHASES:
-        for node_id in relays.nodes:
-            relays.delay(node_id, delay_ms)
+        for node_id in gateway.nodes:
+            gateway.delay(node_id, delay_ms)
         end_s = time.monotonic() + duration_s
         while time.monotonic() < end_s:
             samples.append(admin.get("/readyz")[1])
@@ -69,14 +69,14 @@ def run_phases(relays, admin):
 
 def test_all_brokers_respond_late(kafka):
     ended = threading.Event()
-    with SlowBrokers(kafka.brokers) as relays, SidecarProcess(relays.bootstrap) as sidecar:
+    with Gateway(kafka.brokers) as gateway, SidecarProcess(gateway.bootstrap) as sidecar:
         admin = SidecarAdmin(sidecar.admin)
         topic = new_topic(sidecar.nodes[HEALTHY])
         admin.wait_until(lambda: admin.get("/readyz")[1]["guarantee"] == "full", "the guarantee is not full")
         with ThreadPoolExecutor(8) as pool:
-            routes = [start_readers(pool, route, topic, ended) for route in (relays, sidecar)]
+            routes = [start_readers(pool, route, topic, ended) for route in (gateway, sidecar)]
             try:
-                samples = run_phases(relays, admin)
+                samples = run_phases(gateway, admin)
             finally:
                 ended.set()
         direct, through = ([shown for reader in readers for shown in reader.result()] for readers in routes)

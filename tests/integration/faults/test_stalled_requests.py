@@ -15,9 +15,9 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.comparison.records.topics import read_logs
+from tests.support.gateway import STALL_S, Gateway, Stall
 from tests.support.kafka import KafkaCluster
 from tests.support.sidecar import SidecarProcess
-from tests.support.stalls import STALL_S, Stall, stalling_gateway
 from tests.support.waiting import PATIENCE_S
 from tidegate.codec.api_keys import ApiKey
 
@@ -34,7 +34,7 @@ def create_topic(admin: AdminClient, name: str) -> None:
 def upgrade_in_stall(kafka: KafkaCluster, prefix: str, api_key: ApiKey, script: Script) -> dict[str, object]:
     """Returns the script's result on each route, once the sidecar has been upgraded."""
     with (
-        stalling_gateway(kafka.brokers) as gateway,
+        Gateway(kafka.brokers) as gateway,
         SidecarProcess(gateway.bootstrap) as sidecar,
         ThreadPoolExecutor() as pool,
     ):

@@ -26,7 +26,7 @@ def create_then_list(bootstrap):
 
 async def test_a_change_can_be_used_without_positions():
     with BackendThread(embedded(controllers=1)) as cluster:
-        async with Gateway(cluster.nodes) as gateway:
+        async with Gateway(cluster.nodes, strips_state=True) as gateway:
             gateway.versions = OLD
             cluster.lag(300)
             assert await asyncio.to_thread(create_then_list, gateway.bootstrap) == ["orders"]

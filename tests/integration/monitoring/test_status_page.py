@@ -11,11 +11,11 @@ from tests.support import raw_topics
 from tests.support.address import Address
 from tests.support.browser import Browser
 from tests.support.fake_broker import FakeCluster
+from tests.support.gateway import Gateway
 from tests.support.programs import program
 from tests.support.raw_client import RawConnection
 from tests.support.sidecar import PATIENT
 from tests.support.sidecar_app import ALL_TOPICS, running, settings
-from tests.support.slow_brokers import SlowBrokers
 from tests.support.state_client import StateClient
 from tests.support.waiting import until
 from tidegate.backend.cluster import Backend
@@ -105,14 +105,14 @@ async def test_a_broker_that_is_always_late_is_not_up_to_date() -> None:
 async def test_slow_broker_is_marked():
     responses = "[...document.querySelectorAll('.response')].map((cell) => cell.innerText).join('|')"
     async with FakeCluster(2) as cluster, Browser.start() as browser:
-        with SlowBrokers({node_id: broker.address for node_id, broker in cluster.brokers.items()}) as relays:
-            config = settings(relays.nodes[1])
+        with Gateway({node_id: broker.address for node_id, broker in cluster.brokers.items()}) as gateway:
+            config = settings(gateway.nodes[1])
             async with running(config) as sidecar:
                 await sidecar.ready()
                 await browser.open(f"http://{config.admin.bind}/")
-                relays.delay(2, 200)
+                gateway.delay(2, 200)
                 await browser.until(rf"/^[\d.]+\sms\|[2-9]\d\d\sms\savoided$/.test({responses})")
-                relays.delay(2, 0)
+                gateway.delay(2, 0)
                 await browser.until(f"!{TEXT}.includes('avoid')")
                 assert browser.errors == []
 
