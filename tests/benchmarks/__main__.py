@@ -11,28 +11,20 @@ from typing import Final
 
 from tests.benchmarks import (
     bulk,
-    codec,
     fleet,
-    gated_read,
-    header_tokens,
     held_reads,
-    hostile,
     large_read,
     large_responses,
-    leader_turns,
     listings,
     many_brokers,
     many_readers,
     new_connections,
     proxy_cost,
-    quorum,
     refused_reads,
     restarts,
     scale,
     short_connections,
     slow_broker,
-    slowest_broker,
-    starts,
     tls_memory,
     turns,
     wide,
@@ -57,7 +49,6 @@ class Benchmark:
 
 
 BENCHMARKS: Final[dict[str, Benchmark]] = {
-    "codec": Benchmark(title="codec: hot functions", run=lambda _: codec.main()),
     "proxy": Benchmark(
         title="the sidecar and other proxies", run=lambda quick: proxy_cost.main(["--quick"] if quick else [])
     ),
@@ -88,9 +79,6 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
             each.main(["--connections", "100"] if quick else []) for each in (new_connections, short_connections)
         ],
     ),
-    "hostile": Benchmark(
-        title="what hostile peers cost honest clients", run=lambda quick: hostile.main(["--quick"] if quick else [])
-    ),
     "readers": Benchmark(
         title="24 clients that read Metadata, on the backend and on real Kafka if Java is installed",
         run=lambda quick: many_readers.main(["--rounds", "1"] if quick else []),
@@ -99,33 +87,13 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
         title="reads while one broker responds slowly, on the backend and on real Kafka if Java is installed",
         run=lambda quick: slow_broker.main(["--reads", "3"] if quick else []),
     ),
-    "tokens": Benchmark(
-        title="probes saved by ConsistencyState",
-        run=lambda quick: header_tokens.main(["--seconds", "1"] if quick else []),
-    ),
-    "quorum": Benchmark(
-        title="the backend's quorum, and a Kafka controller if Java is installed",
-        run=lambda quick: quorum.main(["--quick"] if quick else []),
-    ),
-    "leader": Benchmark(
-        title="how long the active controller is away from the quorum",
-        run=lambda quick: leader_turns.main(["--partitions", "10000" if quick else "1000000"]),
-    ),
     "scale": Benchmark(
         title="a large backend: creating, listing and restarting, beside Kafka if Java is installed",
         run=lambda quick: scale.main(["--topics", "20"] if quick else []),
     ),
-    "starts": Benchmark(
-        title="starts with a long metadata log", run=lambda quick: starts.main(["--quick"] if quick else [])
-    ),
     "wide": Benchmark(
         title="jobs with many topics, on the backend and on real Kafka if Java is installed",
         run=lambda quick: wide.main(["--quick"] if quick else []),
-    ),
-    "reads": Benchmark(
-        title="latency of a gated read, on real Kafka",
-        run=lambda quick: gated_read.main(["--reads", "100" if quick else "1000"]),
-        needs_kafka=True,
     ),
     "refused": Benchmark(
         title="latency of a read if DescribeQuorum is refused, on real Kafka",
@@ -155,11 +123,6 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "fleet": Benchmark(
         title="what many sidecars cost a cluster, on real Kafka",
         run=lambda quick: fleet.main(["--minutes", "0.1", "--sidecars", "10", "--rounds", "1"] if quick else []),
-        needs_kafka=True,
-    ),
-    "visible": Benchmark(
-        title="how long a write barrier waits after the slowest broker, on real Kafka",
-        run=lambda quick: slowest_broker.main(["--rounds", "3"] if quick else []),
         needs_kafka=True,
     ),
 }

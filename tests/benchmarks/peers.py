@@ -48,19 +48,15 @@ def missing() -> str | None:
 
 
 @contextmanager
-def stub(port: int, responses: Mapping[tuple[int, int], bytes], *, quiet: bool = False) -> Iterator[int]:
-    """Runs a broker that responds to each (API key, version) with these bytes after the correlation id.
-
-    Args:
-        quiet: do not print requests that it has no response for.
-    """
+def stub(port: int, responses: Mapping[tuple[int, int], bytes]) -> Iterator[int]:
+    """Runs a broker that responds to each (API key, version) with these bytes after the correlation id."""
     with tempfile.NamedTemporaryFile() as file:
         for (key, version), response in responses.items():
             file.write(
                 key.to_bytes(2, "big") + version.to_bytes(2, "big") + len(response).to_bytes(4, "big") + response
             )
         file.flush()
-        with running([str(_built("stub")), str(port), file.name], port, quiet=quiet) as process:
+        with running([str(_built("stub")), str(port), file.name], port) as process:
             yield process.pid
 
 

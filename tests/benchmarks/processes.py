@@ -16,10 +16,9 @@ START_TIMEOUT_S = 20.0
 
 
 @contextmanager
-def running(command: Sequence[str], port: int, *, quiet: bool = False) -> Iterator[subprocess.Popen[str]]:
+def running(command: Sequence[str], port: int) -> Iterator[subprocess.Popen[str]]:
     """Runs a server during the block, which starts when the server listens on the port."""
-    errors = subprocess.DEVNULL if quiet else None
-    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=errors, start_new_session=True, text=True)
+    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True, text=True)
     try:
         deadline = time.monotonic() + START_TIMEOUT_S
         while True:

@@ -22,6 +22,7 @@ import socket
 import sys
 import tempfile
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -31,10 +32,10 @@ from unittest.mock import patch
 
 from tests.benchmarks.processes import cpu_s, peak_mb
 from tests.benchmarks.report import verdict
-from tests.benchmarks.starts import SESSION_TIMEOUT_MS, register_broker
 from tests.support.backend_processes import BackendProcesses
 from tests.support.kafka import KafkaCluster
 from tests.support.kafka.jars import VERSIONS, missing
+from tests.support.state_client import StateClient
 from tidegate.codec import decode_response, encode_request
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
@@ -44,6 +45,8 @@ PARTITIONS = 10
 TOPICS_PER_REQUEST = 500
 LISTS = 3
 TIMEOUT_S = 600
+SESSION_TIMEOUT_MS = 3_600_000
+"""The brokers that are only registered send no further heartbeats."""
 JVM_OPTIONS = "-Xmx1g -XX:TieredStopAtLevel=4"
 """Kafka's default heap and the full compiler, instead of the small ones of the tests."""
 
@@ -114,6 +117,45 @@ def backend(*, is_one_process, brokers_first=False):
         cluster = OurCluster(nodes, is_one_process=is_one_process, brokers_first=brokers_first)
         cluster.start()
         yield cluster
+
+
+async def register_broker(cluster, broker_id):
+    """Registers and unfences a broker that exists only for the controller."""
+    controller = cluster.controllers[cluster.active_controller()]
+    async with await StateClient.open(controller) as client:
+        versions = await client.ask(
+            ApiKey.API_VERSIONS, 4, {"client_software_name": "tidegate", "client_software_version": "1"}
+        )
+        features = [
+            {
+                "name": feature["name"],
+                "min_supported_version": feature["min_version"],
+                "max_supported_version": feature["max_version"],
+            }
+            for feature in versions.body["supported_features"]
+        ]
+        registration = {
+            "broker_id": broker_id,
+            "cluster_id": cluster.cluster_id,
+            "incarnation_id": uuid.uuid4().bytes,
+            "listeners": [{"name": "PLAINTEXT", "host": "127.0.0.1", "port": 1, "security_protocol": 0}],
+            "features": features,
+            "rack": None,
+            "is_migrating_zk_broker": False,
+            "log_dirs": [uuid.uuid4().bytes],
+            "previous_broker_epoch": -1,
+        }
+        epoch = (await client.ask(ApiKey.BROKER_REGISTRATION, 4, registration)).body["broker_epoch"]
+        heartbeat = {
+            "broker_id": broker_id,
+            "broker_epoch": epoch,
+            "current_metadata_offset": epoch,
+            "want_fence": False,
+            "want_shut_down": False,
+            "offline_log_dirs": [],
+        }
+        while (await client.ask(ApiKey.BROKER_HEARTBEAT, 1, heartbeat)).body["is_fenced"]:  # noqa: ASYNC110 -- it takes a second
+            await asyncio.sleep(0.1)
 
 
 @contextmanager
