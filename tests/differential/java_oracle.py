@@ -70,6 +70,10 @@ class Oracle:
         first, last = map(int, response.split())
         return range(first, last + 1)
 
+    def control_types(self) -> dict[str, int]:
+        """The number of each constant of Kafka's ControlRecordType."""
+        return json.loads(self._ask("control-types"))
+
     def _seen(self, order: str) -> Seen | None:
         outcome, _, rest = self._ask(order).partition(" ")
         if outcome == "none":

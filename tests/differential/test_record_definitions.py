@@ -7,6 +7,7 @@ from typing import Final
 import pytest
 
 from tests.differential.definitions import Definition, definitions, metadata_definitions, versions_of
+from tests.differential.java_oracle import Oracle
 from tests.differential.shapes import kafkas_shapes, our_shapes
 from tidegate.codec.log.control_records import CONTROL_TABLES, ControlType
 from tidegate.codec.log.metadata_records import METADATA_TABLES
@@ -50,7 +51,13 @@ def test_tables_have_exactly_the_versions_of_kafka(kafka_jars: Locate) -> None:
     assert ours == kafkas
 
 
-def test_control_record_types_match_kafka(kafka_jars: Locate) -> None:
+def test_control_record_types_match_kafka(kafka_jars: Locate, tmp_path: Path) -> None:
+    kafka_jars("4.4.0")
+    with Oracle("4.4.0", tmp_path) as oracle:
+        kafkas = oracle.control_types()
+    # Kafka's constant for a type that it does not know is never written.
+    del kafkas["UNKNOWN"]
+    assert {kind.name: kind.value for kind in ControlType} == kafkas
     assert [table.type_id for table in CONTROL_TABLES.values()] == list(ControlType)
 
 

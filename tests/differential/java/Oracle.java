@@ -29,7 +29,8 @@ import org.apache.kafka.common.record.internal.*;
  *
  * <p>One order a line, the bytes in hex, one answer a line: `ok HEX JSON`, `none` for what this version of Kafka does
  * not have, `wrong REASON`. Orders: `request KEY VERSION HEX`, `response ...`, `request-header ...`,
- * `response-header ...`, `metadata TYPE VERSION HEX`, `records HEX`, and `versions KEY`, answered by `FIRST LAST`.
+ * `response-header ...`, `metadata TYPE VERSION HEX`, `records HEX`, `versions KEY`, answered by `FIRST LAST`, and
+ * `control-types`, answered by a JSON object with the number of each type of control record.
  */
 public final class Oracle {
     private static final ObjectMapper JSON =
@@ -51,6 +52,13 @@ public final class Oracle {
             if (words[0].equals("versions")) {
                 ApiMessage message = type(words[1]).newRequest();
                 return message.lowestSupportedVersion() + " " + message.highestSupportedVersion();
+            }
+            if (words[0].equals("control-types")) {
+                ObjectNode types = JSON.createObjectNode();
+                for (ControlRecordType type : ControlRecordType.values()) {
+                    types.put(type.name(), type.type());
+                }
+                return types.toString();
             }
             Answer answer = words[0].equals("records")
                     ? records(HEX.parseHex(words[1]))
