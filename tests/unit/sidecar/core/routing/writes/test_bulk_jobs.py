@@ -126,6 +126,7 @@ class Clients:
             self.write()
 
     def use(self, names, *, is_first=True):
+        """Without ``is_first``, the client has been using these names since before all writes."""
         self.pause(0)
         since = dict.fromkeys(names.exact, self.turn.seq if is_first else 0)
         for series in self.table.mark_writes_used(Use(since=since, before=self.turn.seq)):
@@ -252,22 +253,33 @@ def test_the_changes_of_other_clients_are_not_counted_with_those_of_a_job():
 
 
 @pytest.mark.parametrize(
-    ("steps", "counts"),
-    [
-        ([CREATE], True),
-        ([CREATE, CONFIGS], True),
-        ([CONFIGS, CREATE], True),
-        ([CONFIGS, CONFIGS], False),
-        ([CREATE, "use", CONFIGS], False),
-    ],
+    "writes", [[CREATE], [CREATE, CONFIGS], [CONFIGS, CREATE]], ids=["created", "then configured", "created again"]
 )
-def test_any_use_of_new_partitions_is_a_first_one(steps, counts):
-    clients = Clients()
-    for step in steps:
-        clients.use(ORDERS) if step == "use" else clients.write(ORDERS, api_key=step)
-    clients.write(waits_ms=10_000)
+def test_any_use_of_a_created_topic_ends_a_bulk_job(writes):
+    """The partitions are new, also to a client that has used a topic of this name before."""
+    clients = bulk_job()
+    for api_key in writes:
+        clients.write(ORDERS, api_key=api_key)
     clients.use(ORDERS, is_first=False)
-    assert clients.is_bulk() is not counts
+    assert not clients.is_bulk()
+
+
+def test_traffic_on_a_configured_topic_does_not_end_a_bulk_job():
+    clients = bulk_job()
+    clients.write(ORDERS, api_key=CONFIGS)
+    clients.write(ORDERS, api_key=CONFIGS)
+    clients.use(ORDERS, is_first=False)
+    assert clients.is_bulk()
+
+
+def test_a_created_topic_is_new_only_until_its_first_use():
+    clients = Clients()
+    clients.write(ORDERS, api_key=CREATE)
+    clients.use(ORDERS)
+    clients.write(ORDERS, api_key=CONFIGS, waits_ms=10_000)
+    assert clients.is_bulk()
+    clients.use(ORDERS, is_first=False)
+    assert clients.is_bulk()
 
 
 def test_a_new_topic_is_unused_until_its_first_use_or_the_end_of_its_series():
