@@ -15,7 +15,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from tests.comparison.cases import CASES, Case, Scene
+from tests.comparison.cases import CASES, Case, RunningCase
 from tests.comparison.figures import heading, shortfalls
 from tests.comparison.records.cells import LIBRARIES, MODES, TLS, Cell
 from tests.comparison.records.events import EVENTS
@@ -63,7 +63,7 @@ def run_cases(names: Sequence[str]) -> dict[str, Any]:
     say(heading())
     with KafkaCluster() as kafka:
         # The first clients of a new cluster are slow: the offsets topic is missing, and Java has compiled nothing yet.
-        compare(kafka, Case(story=Scene.start_consumers))
+        compare(kafka, Case(story=RunningCase.start_consumers))
         for name in names:
             case = CASES[name]
             routes = compare(kafka, case)

@@ -41,7 +41,7 @@ SCRAM: Final = "SCRAM-SHA-256"
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Scene:
+class RunningCase:
     """The cluster and clients of a running case.
 
     Attributes:
@@ -76,18 +76,18 @@ class Scene:
             time.sleep(pause_s)
 
 
-def no_fault(scene: Scene) -> None:
+def no_fault(scene: RunningCase) -> None:
     """Nothing happens."""
     scene.watch()
 
 
-def late_broker(scene: Scene) -> None:
+def late_broker(scene: RunningCase) -> None:
     """The broker that leads the partition lags by 500 ms."""
     scene.kafka.lag(LAG_MS)
     scene.watch()
 
 
-def missing_topics(scene: Scene) -> None:
+def missing_topics(scene: RunningCase) -> None:
     """The leader of the partition lags, and the producer also has records for three topics that do not exist."""
     scene.kafka.lag(LAG_MS)
     for client in scene.clients:
@@ -95,7 +95,7 @@ def missing_topics(scene: Scene) -> None:
     scene.watch()
 
 
-def topics_come_and_go(scene: Scene) -> None:
+def topics_come_and_go(scene: RunningCase) -> None:
     """Topics are created and deleted continuously."""
 
     def act() -> None:
@@ -106,7 +106,7 @@ def topics_come_and_go(scene: Scene) -> None:
     scene.watch(act, pause_s=0.1)
 
 
-def acl_changes(scene: Scene) -> None:
+def acl_changes(scene: RunningCase) -> None:
     """ACLs change twice a second."""
 
     def act() -> None:
@@ -116,7 +116,7 @@ def acl_changes(scene: Scene) -> None:
     scene.watch(act, pause_s=0.5)
 
 
-def bulk_job(scene: Scene) -> None:
+def bulk_job(scene: RunningCase) -> None:
     """A job creates forty topics, each with a config and two ACLs, one call at a time; consumers start meanwhile."""
     end_s = time.monotonic() + 2 * scene.half_s
     while time.monotonic() < end_s:
@@ -128,7 +128,7 @@ def bulk_job(scene: Scene) -> None:
                 scene.start_consumers()
 
 
-def bulk_job_queued(scene: Scene) -> None:
+def bulk_job_queued(scene: RunningCase) -> None:
     """The same job makes all calls of a kind before it waits for the first; consumers start meanwhile."""
     end_s = time.monotonic() + 2 * scene.half_s
     while time.monotonic() < end_s:
@@ -142,24 +142,24 @@ def bulk_job_queued(scene: Scene) -> None:
         time.sleep(2)
 
 
-def controller_paused(scene: Scene) -> None:
+def controller_paused(scene: RunningCase) -> None:
     """The active controller is suspended for 5 s; a consumer starts meanwhile."""
     _stand_still(scene, [scene.kafka.active_controller()], 5)
 
 
-def quorum_lost(scene: Scene) -> None:
+def quorum_lost(scene: RunningCase) -> None:
     """Two of three controllers are suspended for 25 s; a consumer starts meanwhile."""
     active = scene.kafka.active_controller()
     other = next(each for each in scene.kafka.controllers if each != active)
     _stand_still(scene, [active, other], 25)
 
 
-def consumers_starting(scene: Scene) -> None:
+def consumers_starting(scene: RunningCase) -> None:
     """Consumers start continuously."""
     scene.watch(scene.start_consumers)
 
 
-def thousand_connections(scene: Scene) -> None:
+def thousand_connections(scene: RunningCase) -> None:
     """A thousand clients connect at once, repeatedly."""
 
     def act() -> None:
@@ -171,7 +171,7 @@ def thousand_connections(scene: Scene) -> None:
     scene.watch(act)
 
 
-def broker_killed(scene: Scene) -> None:
+def broker_killed(scene: RunningCase) -> None:
     """The broker that leads the partition is killed, and restarted after 5 s."""
     broker_id = scene.kafka.lagging_broker
     scene.kafka.kill(broker_id)
@@ -204,7 +204,7 @@ def _bob_may(operation: AclOperation, topic: str) -> AclBinding:
     return AclBinding(ResourceType.TOPIC, topic, literal, "User:bob", "*", operation, allow)
 
 
-def _stand_still(scene: Scene, controller_ids: Sequence[int], seconds: float) -> None:
+def _stand_still(scene: RunningCase, controller_ids: Sequence[int], seconds: float) -> None:
     for controller_id in controller_ids:
         scene.kafka.stop(controller_id)
     time.sleep(1)
@@ -228,7 +228,7 @@ class Case:
             routes.
     """
 
-    story: Callable[[Scene], object]
+    story: Callable[[RunningCase], object]
     mechanism: str | None = None
     more_ms_max: float = 10.0
     replicas: int = 1

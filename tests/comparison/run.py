@@ -8,7 +8,7 @@ from typing import Final
 
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
-from tests.comparison.cases import CALL_S_MAX, SCRAM, Case, Scene
+from tests.comparison.cases import CALL_S_MAX, SCRAM, Case, RunningCase
 from tests.comparison.client import Client
 from tests.comparison.figures import Figures
 from tests.support import raw_topics
@@ -54,7 +54,7 @@ def compare(kafka: KafkaCluster, case: Case, *, half_s: float = HALF_S) -> dict[
         }
         for client in clients.values():
             client.wait_working()
-        scene = Scene(
+        scene = RunningCase(
             kafka=kafka,
             clients=list(clients.values()),
             bootstraps=list(bootstraps.values()),

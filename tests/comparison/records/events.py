@@ -49,7 +49,7 @@ KNOCK_INTERVAL_S: Final = 0.02
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Scene:
+class RunningEvent:
     """The cluster, sidecars and clients of a running event.
 
     Attributes:
@@ -99,7 +99,7 @@ class Scene:
                 client.send(count, RECORD_BYTES)
 
 
-def brokers_throttle(scene: Scene) -> None:
+def brokers_throttle(scene: RunningEvent) -> None:
     """For 12 s, the brokers allow each client fewer bytes than it produces and fetches."""
     with scene.producing(), _quota(scene.kafka, 400, "producer_byte_rate", "consumer_byte_rate"):
         # A quota is an average over ten seconds, so these use it up at once.
@@ -107,17 +107,17 @@ def brokers_throttle(scene: Scene) -> None:
         time.sleep(12)
 
 
-def upgrade(scene: Scene) -> None:
+def upgrade(scene: RunningEvent) -> None:
     """The sidecar is upgraded."""
     _upgrades(scene, 1, PACE_S)
 
 
-def ten_upgrades(scene: Scene) -> None:
+def ten_upgrades(scene: RunningEvent) -> None:
     """The sidecar is upgraded ten times under classic Java groups; acknowledgements may pause for under 2 s."""
     _upgrades(scene, 10, pace_s=0.05)
 
 
-def upgrade_commit_stalls(scene: Scene) -> None:
+def upgrade_commit_stalls(scene: RunningEvent) -> None:
     """The sidecar is told to upgrade while each client's EndTxn stalls for 25 s before the broker."""
     # This stalls the second transaction's commit. A late copy arrives in the middle of the third, which is aborted.
     stalls = [
@@ -127,7 +127,7 @@ def upgrade_commit_stalls(scene: Scene) -> None:
     _upgrade_in(scene, _stalled(stalls))
 
 
-def client_starts(scene: Scene) -> None:
+def client_starts(scene: RunningEvent) -> None:
     """Producers start while all brokers are suspended for 4 s."""
     for broker_id in scene.kafka.brokers:
         scene.kafka.stop(broker_id)
@@ -136,18 +136,18 @@ def client_starts(scene: Scene) -> None:
         scene.kafka.heal()
 
 
-def client_idles(scene: Scene) -> None:
+def client_idles(scene: RunningEvent) -> None:
     """The clients have no record for 35 s."""
     time.sleep(35)
     scene.burst(10)
 
 
-def client_closes(scene: Scene) -> None:
+def client_closes(scene: RunningEvent) -> None:
     """The producers get 500 records, and close at once."""
     scene.burst(500, 1000)
 
 
-def client_closes_throttled(scene: Scene) -> None:
+def client_closes_throttled(scene: RunningEvent) -> None:
     """Producers with acks=0 get 9 MB and close at once, while the brokers take 300 kB a second from each."""
     with _quota(scene.kafka, 300_000, "producer_byte_rate"):
         scene.burst(600, 15_000)
@@ -156,8 +156,8 @@ def client_closes_throttled(scene: Scene) -> None:
         time.sleep(20)
 
 
-def _during(outage: Outage) -> Callable[[Scene], None]:
-    def story(scene: Scene) -> None:
+def _during(outage: Outage) -> Callable[[RunningEvent], None]:
+    def story(scene: RunningEvent) -> None:
         with scene.producing(), outage.of(scene.kafka):
             pass
 
@@ -165,8 +165,8 @@ def _during(outage: Outage) -> Callable[[Scene], None]:
     return story
 
 
-def _start_during(name: str, outage: Outage) -> Callable[[Scene], None]:
-    def story(scene: Scene) -> None:
+def _start_during(name: str, outage: Outage) -> Callable[[RunningEvent], None]:
+    def story(scene: RunningEvent) -> None:
         with contextlib.ExitStack() as clients, outage.of(scene.kafka):
             clients.enter_context(scene.producing())
 
@@ -174,15 +174,15 @@ def _start_during(name: str, outage: Outage) -> Callable[[Scene], None]:
     return story
 
 
-def _upgrade_during(name: str, outage: Outage) -> Callable[[Scene], None]:
-    def story(scene: Scene) -> None:
+def _upgrade_during(name: str, outage: Outage) -> Callable[[RunningEvent], None]:
+    def story(scene: RunningEvent) -> None:
         _upgrade_in(scene, outage.of(scene.kafka))
 
     story.__doc__ = f"The sidecar is told to upgrade during {name}."
     return story
 
 
-def _upgrade_in(scene: Scene, fault: contextlib.AbstractContextManager[None]) -> None:
+def _upgrade_in(scene: RunningEvent, fault: contextlib.AbstractContextManager[None]) -> None:
     starts = {sidecar: len(sidecar.log) for sidecar in scene.sidecars}
     with scene.producing():
         with fault:
@@ -228,7 +228,7 @@ def _quota(kafka: KafkaCluster, bytes_a_second: float, *keys: str) -> Iterator[N
         alter(remove=True)
 
 
-def _upgrades(scene: Scene, count: int, pace_s: float) -> None:
+def _upgrades(scene: RunningEvent, count: int, pace_s: float) -> None:
     """Upgrades one sidecar after the other: those of a real deployment do not share their processors."""
     with scene.producing(pace_s):
         for sidecar in scene.sidecars:
@@ -245,7 +245,7 @@ def _upgrades(scene: Scene, count: int, pace_s: float) -> None:
 
 
 @contextlib.contextmanager
-def _knocking(scene: Scene, sidecar: SidecarProcess) -> Iterator[None]:
+def _knocking(scene: RunningEvent, sidecar: SidecarProcess) -> Iterator[None]:
     """Connects to every port of the sidecar all the time; a refusal is a failure."""
     over = threading.Event()
 
@@ -286,7 +286,7 @@ class Event:
         pause_s_max: the limit of the wait for an acknowledgement through the sidecar.
     """
 
-    story: Callable[[Scene], None]
+    story: Callable[[RunningEvent], None]
     by_chance: Collection[str] = ()
     libraries: Collection[str] = LIBRARIES
     modes: Collection[str] = MODES

@@ -10,7 +10,7 @@ from typing import Final, final
 
 from tests.comparison.records.cells import NO_TLS, TLS_LISTENER, TLS_TO_BROKERS, Cell
 from tests.comparison.records.counts import Counts, excesses
-from tests.comparison.records.events import RECORD_BYTES, Event, Scene
+from tests.comparison.records.events import RECORD_BYTES, Event, RunningEvent
 from tests.comparison.records.libraries import DrivenClient, Library
 from tests.comparison.records.topics import read_logs, topics_for
 from tests.support.gateway import Gateway
@@ -131,7 +131,7 @@ def run(kafka: KafkaCluster, event: Event, cells: Sequence[Cell], *, copies: int
         if not event.cold:
             _start(clients)
         before = {client: (client.sent, client.joins) for client in clients}
-        scene = Scene(
+        scene = RunningEvent(
             kafka=kafka,
             sidecars=sidecars.values(),
             clients=clients,

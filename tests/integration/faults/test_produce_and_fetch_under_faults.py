@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from tests.comparison.cases import CASES, LAG_MS, Case, Scene, acl_changes
+from tests.comparison.cases import CASES, LAG_MS, Case, RunningCase, acl_changes
 from tests.comparison.figures import Figures
 from tests.comparison.run import DIRECT, SIDECAR, compare
 from tests.support.kafka import KafkaCluster
@@ -30,7 +30,7 @@ def test_no_duplicates_with_a_lagging_broker_and_missing_topics(kafka: KafkaClus
 
 
 def test_no_duplicates_while_acls_change(kafka: KafkaCluster) -> None:
-    def change_acls(scene: Scene) -> None:
+    def change_acls(scene: RunningCase) -> None:
         kafka.lag(LAG_MS)
         for client in scene.clients:
             # Makes the producer refresh its metadata repeatedly.
@@ -43,7 +43,7 @@ def test_no_duplicates_while_acls_change(kafka: KafkaCluster) -> None:
 def test_consumer_starts_without_controllers(kafka: KafkaCluster) -> None:
     served: list[bool] = []
 
-    def lose_quorum(scene: Scene) -> None:
+    def lose_quorum(scene: RunningCase) -> None:
         stopped = list(kafka.controllers)[:2]
         for controller_id in stopped:
             kafka.stop(controller_id)
