@@ -63,10 +63,10 @@ class ServingSidecar:
         heads: DescribeQuorum requests sent so far.
     """
 
-    def __init__(self, config: SidecarConfig) -> None:
+    def __init__(self, config: SidecarConfig, **arguments: Any) -> None:
         self.config = config
         self.lines: asyncio.Queue[str] = asyncio.Queue()
-        self.app = App(config, self.lines.put_nowait)
+        self.app = App(config, self.lines.put_nowait, **arguments)
         self.task = asyncio.create_task(self.app.run())
         self.bootstrap = Address(config.listeners[0].bind.host, config.listeners[0].bind.port)
         self.admin = Address(config.admin.bind.host, config.admin.bind.port)
@@ -106,9 +106,9 @@ class ServingSidecar:
 
 
 @contextlib.asynccontextmanager
-async def running(config: SidecarConfig) -> AsyncIterator[ServingSidecar]:
-    """Starts a sidecar without waiting for it, for tests of its start and its end."""
-    sidecar = ServingSidecar(config)
+async def running(config: SidecarConfig, **arguments: Any) -> AsyncIterator[ServingSidecar]:
+    """Starts a sidecar without waiting for it, for tests of its start and its end; `App` gets the ``arguments``."""
+    sidecar = ServingSidecar(config, **arguments)
     try:
         yield sidecar
     finally:

@@ -10,10 +10,9 @@ import pytest
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
 from tests.support.sidecar import SidecarProcess
-from tests.support.sidecar_app import settings
+from tests.support.sidecar_app import running, settings
 from tests.support.waiting import until
 from tests.unit.sidecar.connections.process import change, get, refuses, upgraded
-from tidegate.sidecar.app import App
 from tidegate.sidecar.net.clients.sockets import NamedSocket, Sockets
 
 IPV4 = "127.0.0.1"
@@ -58,17 +57,10 @@ async def served(port):
 
 @asynccontextmanager
 async def started(broker, bind, sockets=None):
-    is_ready = asyncio.Event()
-    app = App(settings(broker, admin={"bind": bind}), lambda _line: is_ready.set(), sockets=sockets)
-    running = asyncio.create_task(app.run())
-    running.add_done_callback(lambda _task: is_ready.set())
-    try:
-        await is_ready.wait()
-        yield app
-    finally:
-        if not running.done():
-            app.stop()
-        await running
+    async with running(settings(broker, admin={"bind": bind}), sockets=sockets) as sidecar:
+        await sidecar.ready()
+        yield sidecar.app
+        await sidecar.end()
 
 
 async def process(broker, bind):

@@ -21,6 +21,7 @@ from tests.support.address import Address
 from tests.support.certificates import Authority, Identity
 from tests.support.fake_broker import FakeCluster
 from tests.support.kafka.ports import free_ports
+from tests.support.sidecar_app import running
 from tests.support.state_client import StateClient
 from tests.support.waiting import PATIENCE_S, until
 from tests.unit.sidecar.security.secured import METADATA, until_closed
@@ -39,7 +40,7 @@ from tidegate.sidecar.process import serve
 pytestmark = [pytest.mark.ci, pytest.mark.row("6.2")]
 
 
-class Scene:
+class TlsSidecar:
     """A sidecar with TLS for clients, whose configuration and certificates are files."""
 
     def __init__(self, folder: Path, bootstrap: str) -> None:
@@ -93,19 +94,15 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-async def at(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> AsyncIterator[Scene]:
+async def at(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> AsyncIterator[TlsSidecar]:
     caplog.set_level(logging.INFO)
     async with FakeCluster(1) as cluster:
-        scene = Scene(tmp_path, str(cluster.brokers[1].address))
-        ready = asyncio.Event()
-        scene.app = App(load_sidecar(scene.file), lambda line: ready.set(), scene.file)
-        task = asyncio.create_task(scene.app.run())
-        async with asyncio.timeout(PATIENCE_S):
-            await ready.wait()
-        yield scene
-        scene.app.stop()
-        scene.app.stop()
-        await task
+        at = TlsSidecar(tmp_path, str(cluster.brokers[1].address))
+        async with running(load_sidecar(at.file), source=at.file) as sidecar:
+            await sidecar.ready()
+            at.app = sidecar.app
+            yield at
+            await sidecar.end()
 
 
 def said(caplog: pytest.LogCaptureFixture) -> list[str]:
@@ -113,7 +110,7 @@ def said(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 @pytest.mark.row("5.1")
-async def test_only_new_clients_get_the_new_certificate(at: Scene, caplog: pytest.LogCaptureFixture) -> None:
+async def test_only_new_clients_get_the_new_certificate(at: TlsSidecar, caplog: pytest.LogCaptureFixture) -> None:
     async with await StateClient.open(at.bootstrap, at.trust()) as client:
         assert (await client.ask(*METADATA)).body["cluster_id"] == "fake"
         assert await at.name() == "first"
@@ -125,7 +122,7 @@ async def test_only_new_clients_get_the_new_certificate(at: Scene, caplog: pytes
     assert at.app.driver.counters.reloads == {"done": 1}
 
 
-async def test_revoked_certificates_lose_their_connections(at: Scene) -> None:
+async def test_revoked_certificates_lose_their_connections(at: TlsSidecar) -> None:
     app, mallory = at.authority.sign("app"), at.authority.sign("mallory")
     (listener,) = at.tree["listeners"]
     listener["security"]["client_auth"] = "required"
@@ -151,7 +148,7 @@ async def test_revoked_certificates_lose_their_connections(at: Scene) -> None:
         await until_closed(client)
 
 
-async def test_clients_are_verified_again_one_after_the_other(at: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_clients_are_verified_again_one_after_the_other(at: TlsSidecar, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tidegate.sidecar.net.clients.listener.CLOSING_S", 3600)
     (listener,) = at.tree["listeners"]
     listener["security"] |= {"client_auth": "required", "allowed_clients": ["app"]}
@@ -173,7 +170,7 @@ async def test_clients_are_verified_again_one_after_the_other(at: Scene, monkeyp
 
 
 @pytest.mark.logs("its certificate was verified with a former")
-async def test_no_handshake_outlives_a_revocation(at: Scene, caplog: pytest.LogCaptureFixture) -> None:
+async def test_no_handshake_outlives_a_revocation(at: TlsSidecar, caplog: pytest.LogCaptureFixture) -> None:
     mallory = at.authority.sign("mallory")
     (listener,) = at.tree["listeners"]
     listener["security"]["client_auth"] = "required"
@@ -196,7 +193,7 @@ async def test_no_handshake_outlives_a_revocation(at: Scene, caplog: pytest.LogC
 
 @pytest.mark.row("5.1")
 @pytest.mark.usefixtures("quick")
-async def test_a_changed_file_is_reloaded_by_itself(at: Scene, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_changed_file_is_reloaded_by_itself(at: TlsSidecar, caplog: pytest.LogCaptureFixture) -> None:
     at.use(at.authority.sign("second"))
     await until(lambda: len(said(caplog)) == 1)
     assert await at.name() == "second"
@@ -208,7 +205,9 @@ async def test_a_changed_file_is_reloaded_by_itself(at: Scene, caplog: pytest.Lo
 
 
 @pytest.mark.logs("changed, but not applied until a restart")
-async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, caplog: pytest.LogCaptureFixture) -> None:
+async def test_reload_names_what_changed_and_what_needs_a_restart(
+    at: TlsSidecar, caplog: pytest.LogCaptureFixture
+) -> None:
     token = at.file.with_name("token")
     token.write_text("a-token")
     at.write(
@@ -237,14 +236,14 @@ async def test_reload_names_what_changed_and_what_needs_a_restart(at: Scene, cap
 
 
 @pytest.mark.logs("the cluster id changed")
-async def test_new_bootstrap_servers_lead_to_their_cluster(at: Scene) -> None:
+async def test_new_bootstrap_servers_lead_to_their_cluster(at: TlsSidecar) -> None:
     async with FakeCluster(1, cluster_id="other") as other:
         at.write(cluster={"bootstrap_servers": [str(other.brokers[1].address)]})
         await at.app.reload()
         await until(lambda: at.app.driver.core.cluster.members.cluster_id == "other")
 
 
-async def test_the_log_level_changes_where_it_is_configured(at: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_log_level_changes_where_it_is_configured(at: TlsSidecar, monkeypatch: pytest.MonkeyPatch) -> None:
     configured: list[tuple[str, str]] = []
     monkeypatch.setattr(logs, "configure", lambda level, form, out: configured.append((level, form)))
     await at.app.reload()
@@ -254,7 +253,7 @@ async def test_the_log_level_changes_where_it_is_configured(at: Scene, monkeypat
     assert configured == [("debug", "json")]
 
 
-async def test_the_audit_log_is_turned_on_and_off(at: Scene) -> None:
+async def test_the_audit_log_is_turned_on_and_off(at: TlsSidecar) -> None:
     path = at.file.with_name("audit.log")
     for file, count in ((path, 1), (None, 1), (path, 2)):
         at.write(logging={"audit_file": None if file is None else str(file)})
@@ -266,7 +265,7 @@ async def test_the_audit_log_is_turned_on_and_off(at: Scene) -> None:
     assert at.app.driver.counters.reloads == {"done": 3}
 
 
-async def test_certificates_are_reloaded_without_the_audit_folder(at: Scene) -> None:
+async def test_certificates_are_reloaded_without_the_audit_folder(at: TlsSidecar) -> None:
     folder = at.file.with_name("logs")
     folder.mkdir()
     at.write(logging={"audit_file": str(folder / "audit.log")})
@@ -278,7 +277,7 @@ async def test_certificates_are_reloaded_without_the_audit_folder(at: Scene) -> 
 
 
 @pytest.mark.parametrize("broken", ["configuration", "key", "audit", "entangled", "gone", "pipe", "pipe as key"])
-async def test_an_invalid_file_changes_nothing(at: Scene, caplog: pytest.LogCaptureFixture, broken: str) -> None:
+async def test_an_invalid_file_changes_nothing(at: TlsSidecar, caplog: pytest.LogCaptureFixture, broken: str) -> None:
     before = at.app.config
     contexts = [listener.acceptor and listener.acceptor.context for listener in at.app._listeners]
     at.tree["limits"]["connections"] = 5
@@ -319,15 +318,15 @@ async def test_a_password_file_that_is_a_pipe_does_not_hang_a_reload(tmp_path, c
     password, pipe = tmp_path / "password", tmp_path / "pipe"
     password.write_text("secret")
     os.mkfifo(pipe)
-    scene = Scene(tmp_path, "127.0.0.1:1")
+    at = TlsSidecar(tmp_path, "127.0.0.1:1")
 
     def log_in_with(file):
         sasl = {"mechanism": "PLAIN", "username": "sidecar", "password_file": str(file)}
-        scene.write(cluster={**scene.tree["cluster"], "security": {"protocol": "SASL_PLAINTEXT", "sasl": sasl}})
+        at.write(cluster={**at.tree["cluster"], "security": {"protocol": "SASL_PLAINTEXT", "sasl": sasl}})
 
     log_in_with(password)
     counters = Counters()
-    reloader = reloading.Reloader(SimpleNamespace(config=load_sidecar(scene.file)), scene.file, counters)
+    reloader = reloading.Reloader(SimpleNamespace(config=load_sidecar(at.file)), at.file, counters)
     log_in_with(pipe)
     await reloader.reload("a test")
     assert counters.reloads == {"refused": 1}
@@ -337,12 +336,12 @@ async def test_a_password_file_that_is_a_pipe_does_not_hang_a_reload(tmp_path, c
 async def test_sighup_reloads(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     async with FakeCluster(1) as cluster:
-        scene = Scene(tmp_path, str(cluster.brokers[1].address))
+        at = TlsSidecar(tmp_path, str(cluster.brokers[1].address))
         ready = asyncio.Event()
-        task = asyncio.create_task(serve(load_sidecar(scene.file), lambda line: ready.set(), scene.file))
+        task = asyncio.create_task(serve(load_sidecar(at.file), lambda line: ready.set(), at.file))
         async with asyncio.timeout(PATIENCE_S):
             await ready.wait()
-            scene.write(limits={"drain_timeout_ms": 0, "connections": 9})
+            at.write(limits={"drain_timeout_ms": 0, "connections": 9})
             os.kill(os.getpid(), signal.SIGHUP)
             await until(lambda: "applied: limits.connections" in said(caplog))
             os.kill(os.getpid(), signal.SIGTERM)
@@ -350,9 +349,9 @@ async def test_sighup_reloads(tmp_path: Path, caplog: pytest.LogCaptureFixture) 
 
 
 async def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> None:
-    scene = Scene(tmp_path, "h:1")
-    config = load_sidecar(scene.file)
-    assert list(reloading.watched_files(config, None)) == [scene.cert_file, scene.key_file]
+    at = TlsSidecar(tmp_path, "h:1")
+    config = load_sidecar(at.file)
+    assert list(reloading.watched_files(config, None)) == [at.cert_file, at.key_file]
     obeyed: list[Any] = []
 
     class App:
@@ -363,11 +362,11 @@ async def test_without_a_file_the_arguments_are_read_again(tmp_path: Path) -> No
             obeyed.append((config, secured))
 
     reloader = reloading.Reloader(App(), None, Counters())
-    scene.write(limits={"connections": 4})
+    at.write(limits={"connections": 4})
     await reloader.check_files()
     await reloader.check_files()
     assert obeyed == []
-    scene.use(scene.authority.sign("second"))
+    at.use(at.authority.sign("second"))
     await reloader.check_files()
     assert obeyed == [], "it may be written still"
     await reloader.check_files()
@@ -422,12 +421,12 @@ async def test_expired_certificate_is_reported(at, caplog):
 
 
 def test_check_reports_expired_certificate(tmp_path):
-    scene = Scene(tmp_path, "127.0.0.1:1")
-    scene.use(scene.authority.sign("old", age_days=1000))
+    at = TlsSidecar(tmp_path, "127.0.0.1:1")
+    at.use(at.authority.sign("old", age_days=1000))
     logging.getLogger().handlers.clear()
-    result = CliRunner().invoke(tidegate, ["check", "--files", str(scene.file)])
+    result = CliRunner().invoke(tidegate, ["check", "--files", str(at.file)])
     assert result.exit_code == 0
-    assert result.stderr.startswith(f"{scene.cert_file}: has a certificate that expired on")
+    assert result.stderr.startswith(f"{at.cert_file}: has a certificate that expired on")
 
 
 async def test_hung_reload_stops_no_client(at, caplog, monkeypatch):
