@@ -46,10 +46,9 @@ def ports_accept(monkeypatch):
 async def test_an_unreachable_broker_keeps_no_client_waiting(
     cluster: FakeCluster, node_id: int, host: str, port: int
 ) -> None:
-    response = cluster.metadata()
     async with before(cluster) as sidecar:
-        response["brokers"].append({"node_id": node_id, "host": host, "port": port, "rack": ""})
-        cluster.brokers[1].handlers[ApiKey.METADATA] = lambda request: response
+        # If only Metadata listed the broker, the next discovery would remove it, and its port would refuse the client.
+        cluster.listed = cluster.addresses() | {node_id: Address(host, port)}
         async with await RawConnection.open(sidecar.nodes[1]) as client:
             await client.send_bytes(metadata())
             assert await correlation_ids(client, 1) == [2]
