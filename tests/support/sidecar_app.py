@@ -26,7 +26,7 @@ NODE_PORTS = 4
 ALL_TOPICS = MetadataRequest(topics=None, allow_auto_topic_creation=False, include_topic_authorized_operations=False)
 START_TIMEOUT_S = 60.0
 END_TIMEOUT_S = 60.0
-SLOW: Final[Mapping[str, Any]] = {"timeout_ms": 10_000}
+SLOW: Final[Mapping[str, Any]] = {"timeout_ms": 20_000}
 """Timeouts for brokers, which are in the event loop of the test; that may pause."""
 FAST: Final[Mapping[str, Any]] = {**SLOW, "idle_interval_ms": 20, "min_interval_ms": 1}
 """The same with many probes, so that the sidecar soon notices what the test changes."""

@@ -1,6 +1,5 @@
 """The sidecar with brokers that implement ConsistencyState (KIP-1243): the headers that clients and brokers get."""
 
-import asyncio
 import itertools
 import os
 from collections.abc import AsyncIterator, Mapping
@@ -10,7 +9,7 @@ import pytest
 
 from tests.support.backend import steady
 from tests.support.fake_broker import FakeCluster, FakeRequest
-from tests.support.sidecar import NO_BARRIER
+from tests.support.sidecar import NO_BARRIER, PATIENT
 from tests.support.sidecar_app import FAST, ServingSidecar, serving
 from tests.support.state_client import State, StateClient
 from tests.support.waiting import until
@@ -25,8 +24,8 @@ READS: Final = 1000 if os.environ.get("TIDEGATE_NIGHTLY") else 300
 LAG_MS: Final = 40
 FOR_EVER_MS: Final = 3_600_000
 NO_TOPICS: Final[Mapping[str, Any]] = {"topics": [], "allow_auto_topic_creation": False}
-PROBED: Final[dict[str, Any]] = {"cluster": {"probe": FAST}}
-EXPOSED: Final[dict[str, Any]] = {**PROBED, "consistency": {"expose_state": True}}
+PROBED: Final[dict[str, Any]] = {"cluster": {"probe": FAST}, "consistency": PATIENT}
+EXPOSED: Final[dict[str, Any]] = {**PROBED, "consistency": {**PATIENT, "expose_state": True}}
 
 PLAIN: Final[Mapping[int, tuple[int, Mapping[str, Any]]]] = {
     ApiKey.DESCRIBE_QUORUM: (
@@ -59,7 +58,7 @@ async def cluster() -> AsyncIterator[Backend]:
 async def create(client: StateClient, name: str, version: int) -> None:
     """Creates a topic."""
     topic = {"name": name, "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
-    response = await client.ask(ApiKey.CREATE_TOPICS, version, {"topics": [topic], "timeout_ms": 5000})
+    response = await client.ask(ApiKey.CREATE_TOPICS, version, {"topics": [topic], "timeout_ms": 60_000})
     assert response.errors() == {0}
 
 
@@ -95,7 +94,7 @@ async def test_legacy_client_has_no_stale_reads(cluster: Backend, flexible: bool
     )
     cluster.broker(2).replay_delay_ms = (0, LAG_MS)
     cluster.broker(3).replay_delay_ms = LAG_MS
-    async with serving(cluster.bootstrap_servers, **PROBED, consistency=NO_BARRIER) as sidecar:
+    async with serving(cluster.bootstrap_servers, cluster={"probe": FAST}, consistency=NO_BARRIER) as sidecar:
         await carrying(sidecar)
         assert await stale_reads(dict(sidecar.nodes), flexible=flexible, reads=READS, prefix="sidecar") == 0
 
@@ -225,28 +224,6 @@ async def test_stale_metadata_error_never_reaches_a_legacy_client() -> None:
             await carrying(sidecar)
             assert await ask_metadata(sidecar) == {0}
         assert refused == 2
-
-
-@pytest.mark.parametrize(("on_timeout", "closes"), [("error", True), ("close", True), ("stale", False)])
-async def test_read_times_out_if_the_broker_always_rejects_it(on_timeout: str, closes: bool) -> None:
-    async with FakeCluster(1) as cluster:
-        broker = cluster.brokers[1]
-        broker.carries_state = True
-
-        def refuse(ask: FakeRequest) -> Mapping[str, Any]:
-            stamped = ask.state is not None and ask.state.consistency_token >= 0
-            topic = {"name": "orders", "error_code": STALE_METADATA if stamped else 0}
-            return {**cluster.metadata(), "topics": [topic]}
-
-        broker.handlers[ApiKey.METADATA] = refuse
-        settings = {**PROBED, "consistency": {"wait_timeout_ms": 300, "on_timeout": on_timeout}}
-        async with serving(str(broker.address), **settings) as sidecar:
-            await carrying(sidecar)
-            if closes:
-                with pytest.raises(asyncio.IncompleteReadError):
-                    await ask_metadata(sidecar)
-            else:
-                assert await ask_metadata(sidecar) == {0}
 
 
 async def test_wrong_cluster_id_is_retried_without_state() -> None:

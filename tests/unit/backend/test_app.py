@@ -14,6 +14,7 @@ from typing import Final
 import aiohttp
 import pytest
 
+from tests.support.backend import steady
 from tests.support.kafka.ports import free_ports
 from tests.support.waiting import PATIENCE_S, until
 from tidegate.backend import app
@@ -84,7 +85,7 @@ state_wait_ms: 0
 
 
 async def test_embedded_cluster_uses_free_ports_and_releases_them() -> None:
-    async with Backend(embedded()) as backend:
+    async with Backend(steady(embedded(noop_interval_ms=0))) as backend:
         assert backend.reasons() == []
         assert [backend.broker(node_id).publication.offset for node_id in (1, 2, 3)] == [backend.head_offset] * 3
         ports = [port for _, port in (broker.address for broker in backend.brokers.values())]
@@ -163,7 +164,9 @@ async def test_ipv6_addresses_are_shown_as_clients_take_them() -> None:
 
 async def test_admin_listener_serves_health_and_metrics() -> None:
     port, admin, controller = free_port(), free_port(), free_port()
-    async with Backend(settings_of(parse_backend(config_text(port, admin, controller), "f", {}))) as backend:
+    settings = settings_of(parse_backend(config_text(port, admin, controller), "f", {}))
+    # A NoOpRecord could move the offset after the metrics have shown it.
+    async with Backend(replace(settings, noop_interval_ms=0)) as backend:
         assert ready_line(backend) == (
             f"tidegate backend ready: bootstrap 127.0.0.1:{port}, brokers 1=127.0.0.1:{port}, "
             f"controllers 1=127.0.0.1:{controller}, admin 127.0.0.1:{admin}"

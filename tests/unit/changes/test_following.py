@@ -16,6 +16,8 @@ from tidegate.config.sidecar import ClusterSecurity
 from tidegate.config.values import HostPort
 from tidegate.sidecar.connections import Connector
 
+pytestmark = pytest.mark.usefixtures("patient")
+
 TIMEOUT_S = 60
 
 
@@ -29,7 +31,7 @@ class Reader:
     def __init__(self, controllers: FakeControllers, *node_ids: int, since: int | None = None) -> None:
         self.notes: list[str] = []
         addresses = [HostPort(*controllers.nodes[node_id].address) for node_id in node_ids or controllers.nodes]
-        self._observer = Observer(addresses, Connector(ClusterSecurity()), self.notes.append)
+        self._observer = Observer(addresses, Connector(ClusterSecurity(), 1000 * TIMEOUT_S), self.notes.append)
         self._changes = follow(self._observer, since, self.notes.append)
 
     async def next(self, count: int = 1) -> list[str]:

@@ -24,6 +24,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import server_context
 
+pytestmark = pytest.mark.usefixtures("patient")
+
 SECRET = "a secret nobody should see"
 
 

@@ -66,7 +66,7 @@ def test_usage_error():
     assert r"a\x1b]0;title\x07\x1b[2J" in output_of("check", "file", NAME)
 
 
-@pytest.mark.usefixtures("patient_surveys")
+@pytest.mark.usefixtures("patient")
 @pytest.mark.parametrize("command", ["lag", "wait --timeout 1s"])
 async def test_error_message_of_a_broker(command):
     async with FakeCluster(1) as cluster:

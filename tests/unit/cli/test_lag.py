@@ -21,7 +21,7 @@ from tidegate.codec.error_codes import ErrorCode
 SCRIPT = Path(sys.executable).with_name("tidegate")
 SECRET = "a secret nobody should see"
 
-pytestmark = pytest.mark.usefixtures("patient_surveys")
+pytestmark = pytest.mark.usefixtures("patient")
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import server_context
 
-pytestmark = pytest.mark.usefixtures("patient_surveys")
+pytestmark = pytest.mark.usefixtures("patient")
 
 
 @pytest.fixture(autouse=True)

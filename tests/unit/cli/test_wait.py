@@ -23,7 +23,7 @@ from tidegate.sidecar.core.cluster.ids import NodeId
 from tidegate.sidecar.net.brokers.commands import waiter
 from tidegate.sidecar.net.brokers.commands.waiter import _Waiter
 
-pytestmark = pytest.mark.usefixtures("patient_surveys")
+pytestmark = pytest.mark.usefixtures("patient")
 
 
 @pytest.fixture

@@ -6,11 +6,14 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from tests.support.waiting import PATIENCE_S
 from tidegate.codec import encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.frames import frame
 from tidegate.demo import client
 from tidegate.demo.client import Connection, RequestFailed
+
+pytestmark = pytest.mark.usefixtures("patient")
 
 REQUEST: dict[str, object] = {
     "include_cluster_authorized_operations": False,
@@ -107,5 +110,5 @@ async def test_response_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     async with server(lambda request, n: good(request)[:6] if n == 1 else good(request)) as connection:
         with pytest.raises(RequestFailed, match="TimeoutError"):
             await describe_cluster(connection)
-        monkeypatch.undo()
+        monkeypatch.setattr(client, "TIMEOUT_S", PATIENCE_S)
         assert (await describe_cluster(connection))["cluster_id"] == "c"

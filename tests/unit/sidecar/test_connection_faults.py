@@ -17,6 +17,8 @@ from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import server_context
 
+pytestmark = pytest.mark.usefixtures("patient")
+
 BOTH_IDS = "the address leads to cluster 'local', but the bootstrap servers led to cluster 'remote'"
 CREATE = (ApiKey.CREATE_TOPICS, 7, {"topics": [{"name": "orders"}]})
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import pytest
 
+from tests.support.backend import steady
 from tests.support.kafka.ports import free_ports
 from tests.support.state_client import StateClient
 from tidegate.backend.cluster import Backend
@@ -172,15 +173,14 @@ async def wait_caught_up(tcp_cluster: TcpCluster) -> None:
 # Network partitions
 
 
+LINEARIZABLE = replace(embedded(brokers=2, noop_interval_ms=0), linearizable=True)
+"""Three controllers and two brokers with linearizable reads, without NoOpRecords."""
+
+
 @pytest.fixture
 async def cluster() -> AsyncIterator[Backend]:
-    """Three controllers and two brokers with short timeouts and linearizable reads, without NoOpRecords."""
-    settings = replace(
-        embedded(brokers=2, noop_interval_ms=0),
-        fetch_timeout_ms=1000,
-        linearizable=True,
-    )
-    async with Backend(settings) as backend:
+    """Its controllers miss their leader soon."""
+    async with Backend(replace(LINEARIZABLE, fetch_timeout_ms=1000)) as backend:
         yield backend
 
 
@@ -215,22 +215,23 @@ async def test_isolated_leader_confirms_and_commits_nothing(cluster: Backend, mo
     assert cluster.head_offset > before
 
 
-async def test_linearizable_read_waits_for_lagging_broker(cluster: Backend) -> None:
+async def test_linearizable_read_waits_for_lagging_broker() -> None:
     loop = asyncio.get_running_loop()
-    cluster.broker(2).replay_delay_ms = 200
-    for name in ("a", "b"):
-        began = loop.time()
-        assert await create(cluster.broker(1).address, name) == 0
-        code, names = await topics(cluster.broker(2).address)
-        assert (code, name in names) == (0, True)
-        assert loop.time() - began >= 0.2
-    cluster.broker(2).paused = True
-    # A caught-up broker responds at once.
-    assert await topics(cluster.broker(1).address) == (0, ["a", "b"])
+    async with Backend(steady(LINEARIZABLE)) as cluster:
+        cluster.broker(2).replay_delay_ms = 200
+        for name in ("a", "b"):
+            began = loop.time()
+            assert await create(cluster.broker(1).address, name) == 0
+            code, names = await topics(cluster.broker(2).address)
+            assert (code, name in names) == (0, True)
+            assert loop.time() - began >= 0.2
+        cluster.broker(2).paused = True
+        # A caught-up broker responds at once.
+        assert await topics(cluster.broker(1).address) == (0, ["a", "b"])
 
 
-async def test_linearizable_read_times_out(cluster: Backend) -> None:
-    settings = replace(cluster.settings, state_wait_ms=50)
+async def test_linearizable_read_times_out() -> None:
+    settings = replace(steady(LINEARIZABLE), state_wait_ms=50)
     async with Backend(settings) as impatient:
         impatient.broker(2).paused = True
         assert await create(impatient.broker(1).address, "a") == 0

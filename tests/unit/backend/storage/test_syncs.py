@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.backend import steady
 from tidegate.backend.cluster import Backend
 from tidegate.backend.cluster_settings import embedded
 from tidegate.backend.metadata.image.records import TopicRecord
@@ -47,7 +48,8 @@ class Synced:
 @pytest.mark.parametrize("controllers", [1, 3])
 async def test_majority_syncs_before_ack(controllers, tmp_path, monkeypatch):
     synced = Synced(monkeypatch, tmp_path)
-    async with Backend(replace(embedded(controllers=controllers, brokers=1), data_dir=tmp_path / "data")) as backend:
+    settings = steady(embedded(controllers=controllers, brokers=1))
+    async with Backend(replace(settings, data_dir=tmp_path / "data")) as backend:
         segments = list(tmp_path.glob("data/node-300?/*/*.log"))
         await backend.controller.append([TopicRecord(name="orders", topic_id=bytes([1] * 16))])
         assert 2 * sum(b"orders" in synced.content(segment) for segment in segments) > controllers

@@ -30,7 +30,7 @@ METADATA = (ApiKey.METADATA, 12, {"topics": [], "allow_auto_topic_creation": Fal
 pytestmark = pytest.mark.row("5.4")
 
 
-class Scene:
+class SaslCluster:
     """Two brokers that require SASL, broker 1 one record behind, and a sidecar."""
 
     def __init__(self, cluster: FakeCluster, sidecar: ServingSidecar) -> None:
@@ -86,9 +86,9 @@ def reporting_principal(node_id: int) -> Callable[[FakeRequest], Mapping[str, An
 
 
 @contextlib.asynccontextmanager
-async def scene(
+async def sasl_cluster(
     folder: Path, *, behind: bool = True, level: str = "linearizable", **listener: Any
-) -> AsyncIterator[Scene]:
+) -> AsyncIterator[SaslCluster]:
     sasl = FakeSasl(passwords=dict(PASSWORDS), tokens=dict(TOKENS))
     password_file = folder / "password"
     password_file.write_text(PASSWORDS["tidegate"])
@@ -105,11 +105,11 @@ async def scene(
         async with serving(bootstrap, listener=listener, cluster=section, consistency=consistency) as sidecar:
             if behind:
                 cluster.commit(seen_by=(2,))
-            yield Scene(cluster, sidecar)
+            yield SaslCluster(cluster, sidecar)
 
 
 async def test_routed_reads_use_the_clients_identity(tmp_path: Path) -> None:
-    async with scene(tmp_path) as at, contextlib.AsyncExitStack() as stack:
+    async with sasl_cluster(tmp_path) as at, contextlib.AsyncExitStack() as stack:
         messages = [(plain("alice"), "PLAIN"), (plain("bob"), "PLAIN"), (bearer("token-of-carol"), "OAUTHBEARER")]
         clients = [await stack.enter_async_context(await at.login(*login)) for login in messages * 2]
         for _ in range(3):
@@ -127,7 +127,7 @@ async def test_logins_that_cannot_be_repeated_stay_with_their_broker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(identities, "REPLAYABLE_MECHANISMS", frozenset())
-    async with scene(tmp_path) as at, await StateClient.open(at.sidecar.nodes[1]) as client:
+    async with sasl_cluster(tmp_path) as at, await StateClient.open(at.sidecar.nodes[1]) as client:
         await at.log_in(client, plain("alice"))
         reading = asyncio.create_task(routed_principal(client))
         await until(lambda: bool(at.sidecar.app.driver.core.gate.held))
@@ -138,7 +138,7 @@ async def test_logins_that_cannot_be_repeated_stay_with_their_broker(
 
 async def test_a_login_refused_by_another_broker_is_harmless(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG)
-    async with scene(tmp_path) as at, await at.login(plain("alice")) as client:
+    async with sasl_cluster(tmp_path) as at, await at.login(plain("alice")) as client:
         at.cluster.brokers[2].handlers[ApiKey.SASL_AUTHENTICATE] = lambda request: {
             "error_code": ErrorCode.SASL_AUTHENTICATION_FAILED,
             "error_message": "expired",
@@ -156,15 +156,21 @@ async def test_a_login_refused_by_another_broker_is_harmless(tmp_path: Path, cap
 
 
 async def test_an_identity_ends_with_its_last_client(tmp_path: Path) -> None:
-    async with scene(tmp_path) as at:
+    async with sasl_cluster(tmp_path) as at:
         counters = at.sidecar.app.driver.counters
+        broker = at.cluster.brokers[2]
+
+        def channels_of_alice():
+            """The sidecar's own connections are left out, because it opens another if the head is late."""
+            return {ask.connection for ask in broker.asked if ask.principal == "alice"} & broker._writers.keys()
+
         async with await at.login(plain("alice")) as first:
             await routed_principal(first)
-            own = counters.broker_connections[2] - 1
+            (channel,) = channels_of_alice()
             async with await at.login(plain("alice")) as second:
                 await routed_principal(second)
-                assert counters.broker_connections[2] == own + 1
-        await until(lambda: counters.broker_connections[2] == own)
+                assert channels_of_alice() == {channel}
+        await until(lambda: not channels_of_alice() and counters.broker_connections[2] == len(broker._writers))
         assert len(at.identities) == 0
         assert at.identities._authentications == {}
         core = at.sidecar.app.driver.core
@@ -175,7 +181,7 @@ async def test_an_identity_ends_with_its_last_client(tmp_path: Path) -> None:
 async def test_an_unused_channel_is_closed_and_opened_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tidegate.sidecar.net.brokers.channels.CHANNEL_IDLE_S", 0.05)
     monkeypatch.setattr("tidegate.sidecar.net.brokers.channels._IDLE_CHECK_S_MIN", 0.05)
-    async with scene(tmp_path) as at, await at.login(plain("alice")) as client:
+    async with sasl_cluster(tmp_path) as at, await at.login(plain("alice")) as client:
         core = at.sidecar.app.driver.core
         assert await routed_principal(client) == "alice at 2"
         incarnation = core.cluster.view.brokers[NodeId(2)].incarnation
@@ -189,7 +195,7 @@ async def test_an_unused_channel_is_closed_and_opened_again(tmp_path: Path, monk
 
 @pytest.mark.row("5.3")
 async def test_reauthentication_changes_the_identity_of_routed_reads(tmp_path: Path) -> None:
-    async with scene(tmp_path) as at, await at.login(bearer("token-of-carol"), "OAUTHBEARER") as client:
+    async with sasl_cluster(tmp_path) as at, await at.login(bearer("token-of-carol"), "OAUTHBEARER") as client:
         assert await routed_principal(client) == "carol at 2"
         assert at.cluster.sasl is not None
         at.cluster.sasl.tokens["newer-token"] = at.cluster.sasl.tokens.pop("token-of-carol")
@@ -202,7 +208,7 @@ async def test_reauthentication_changes_the_identity_of_routed_reads(tmp_path: P
 
 @pytest.mark.row("5.3")
 async def test_an_identity_ends_with_the_session_of_its_client(tmp_path: Path) -> None:
-    async with scene(tmp_path) as at:
+    async with sasl_cluster(tmp_path) as at:
         assert at.cluster.sasl is not None
         async with await at.login(plain("alice")) as expiring, await at.login(plain("alice")) as renewing:
             assert await routed_principal(expiring) == "alice at 2"
@@ -220,7 +226,7 @@ async def test_an_identity_ends_with_the_session_of_its_client(tmp_path: Path) -
 
 
 async def test_a_failed_login_gives_no_identity(tmp_path: Path) -> None:
-    async with scene(tmp_path) as at, await StateClient.open(at.sidecar.nodes[1]) as client:
+    async with sasl_cluster(tmp_path) as at, await StateClient.open(at.sidecar.nodes[1]) as client:
         await client.ask(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"})
         response = await client.ask(ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0alice\0wrong"})
         assert response.body["error_code"] == ErrorCode.SASL_AUTHENTICATION_FAILED
@@ -232,7 +238,7 @@ async def test_a_failed_login_gives_no_identity(tmp_path: Path) -> None:
 
 
 async def test_the_sidecar_logs_in_for_clients_that_do_not(tmp_path: Path) -> None:
-    async with scene(tmp_path, identity="sidecar") as at, await StateClient.open(at.sidecar.nodes[1]) as client:
+    async with sasl_cluster(tmp_path, identity="sidecar") as at, await StateClient.open(at.sidecar.nodes[1]) as client:
         assert await routed_principal(client) == "tidegate at 2"
         groups = {"error_code": ErrorCode.NONE, "groups": []}
         at.cluster.brokers[1].handlers[ApiKey.LIST_GROUPS] = lambda request: groups
@@ -246,7 +252,7 @@ async def test_the_sidecar_logs_in_for_clients_that_do_not(tmp_path: Path) -> No
 async def test_a_login_on_a_lending_listener_is_refused(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, version: int
 ) -> None:
-    async with scene(tmp_path, identity="sidecar") as at, await StateClient.open(at.sidecar.nodes[1]) as client:
+    async with sasl_cluster(tmp_path, identity="sidecar") as at, await StateClient.open(at.sidecar.nodes[1]) as client:
         refused = (await client.ask(ApiKey.SASL_HANDSHAKE, version, {"mechanism": "PLAIN"})).body
         assert refused == {"error_code": ErrorCode.ILLEGAL_SASL_STATE, "mechanisms": []}
         late = (await client.ask(ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": plain("alice")})).body
@@ -268,7 +274,7 @@ async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monke
     users = {f"user-{number}": f"secret-{number}" for number in range(6)}
     routed_reads = 0
 
-    async def live(at: Scene) -> None:
+    async def live(at: SaslCluster) -> None:
         nonlocal routed_reads
         for _ in range(4):
             user = random.choice(sorted(users))
@@ -282,7 +288,7 @@ async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monke
                     assert who == user
                     routed_reads += where == "2"
 
-    async def spoil(at: Scene) -> None:
+    async def spoil(at: SaslCluster) -> None:
         while True:
             await asyncio.sleep(random.uniform(0.005, 0.03))
             known = at.identities
@@ -297,7 +303,7 @@ async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monke
                         for channel in list(link._channels.values())[:1]:
                             channel.connection.close("closed")
 
-    async with scene(tmp_path) as at:
+    async with sasl_cluster(tmp_path) as at:
         assert at.cluster.sasl is not None
         at.cluster.sasl.passwords |= users
         # In a task group, an error of the task that makes the faults fails the test.
@@ -313,7 +319,7 @@ async def test_many_logins_never_mix_identities(tmp_path: Path, seed: int, monke
 
 @pytest.mark.row("5.3")
 async def test_cached_responses_are_never_shared_between_identities(tmp_path: Path) -> None:
-    async with scene(tmp_path, behind=False, level="session") as at, contextlib.AsyncExitStack() as stack:
+    async with sasl_cluster(tmp_path, behind=False, level="session") as at, contextlib.AsyncExitStack() as stack:
         usual = at.cluster.metadata()
 
         def visible(request: FakeRequest) -> Mapping[str, Any]:

@@ -37,6 +37,8 @@ from tidegate.config.backend import BackendConfig, BackendSecurity
 from tidegate.config.sidecar import Ssl
 from tidegate.config.tls import client_context
 
+pytestmark = pytest.mark.usefixtures("patient")
+
 TIMEOUT_S: Final = 60
 USERS: Final = {"ann": "ann-secret", "bob": "bob-secret"}
 SASL: Final = Security(protocol="SASL_PLAINTEXT", passwords=USERS, session_lifetime_ms=0)

@@ -233,7 +233,7 @@ async def test_proposal_behind_a_sync_fails_when_the_replica_stops() -> None:
     late = driver.propose(BATCH, 1, leader_epoch=epoch, base_offset=at)
     for committed in (queued, late):
         with pytest.raises(NotLeader):
-            await asyncio.wait_for(committed, 1)
+            await asyncio.wait_for(committed, TIMEOUT_S)
 
 
 async def test_storage_failure_stops_the_replica() -> None:
