@@ -1,4 +1,4 @@
-"""What the tests of several commands share."""
+"""What the tests on real sockets share."""
 
 from functools import partial
 
@@ -10,6 +10,7 @@ from tidegate.changes import observer, watching
 from tidegate.cli import changes, lag
 from tidegate.demo import client
 from tidegate.sidecar import survey
+from tidegate.sidecar.net.brokers.addresses import resolver
 
 PATIENCE_MS = int(1000 * PATIENCE_S)
 
@@ -24,4 +25,5 @@ def patient(monkeypatch):
     monkeypatch.setattr(watching, "TIMEOUTS", timeouts)
     monkeypatch.setattr(observer, "RESPONSE_TIMEOUT_S", PATIENCE_S)
     monkeypatch.setattr(client, "TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(resolver, "SLOW_S", PATIENCE_S)
     monkeypatch.setattr(listener, "TLS_HANDSHAKE_TIMEOUT_S", PATIENCE_S)

@@ -154,8 +154,9 @@ async def test_restored_controller_is_refused(data):
         await run(cluster(data))
 
 
-@pytest.mark.parametrize("noops", [0, 20], ids=["shorter log", "longer log"])
+@pytest.mark.parametrize("noops", [1, 20], ids=["shorter log", "longer log"])
 async def test_broker_keeps_its_history(data, tmp_path, caplog, noops):
+    """Without any record, the broker gets its former epoch again, and may finish its start just before it fails."""
     await put_back_the_controller(data)
     settings = cluster(data)
     async with process(settings, 13) as controller:
@@ -165,7 +166,7 @@ async def test_broker_keeps_its_history(data, tmp_path, caplog, noops):
         with pytest.raises(StartError, match="The controllers were restored"):
             await process(settings, 1).start()
     assert "unexpected" not in caplog.text
-    if noops:
+    if noops > 1:
         with pytest.raises(StorageError, match="different histories"):
             restored(data, cluster(tmp_path / "new"))
     assert await run(restored(data / "node-1", cluster(tmp_path / "new"))) == ["new-0", "old"]

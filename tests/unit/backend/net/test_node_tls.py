@@ -8,11 +8,13 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Final
 
+import psutil
 import pytest
 
 from tests.support.certificates import Authority, Identity
 from tests.support.kafka.ports import free_ports
 from tests.support.state_client import StateClient
+from tests.support.waiting import until
 from tidegate.backend import app
 from tidegate.backend.cluster import Backend
 from tidegate.backend.metadata.access.client import Client
@@ -31,6 +33,8 @@ from tidegate.codec.error_codes import ErrorCode
 from tidegate.config.backend import BackendConfig, Quorum
 from tidegate.config.load import parse_backend
 from tidegate.config.sidecar import Ssl
+
+pytestmark = pytest.mark.usefixtures("patient")
 
 TIMEOUT_S: Final = 60
 BROKER, CONTROLLER, STRANGER = "broker", "controller", "stranger"
@@ -199,6 +203,11 @@ async def test_nodes_connect_with_mutual_tls(
         assert "t" in controllers.controller.image.topics.by_name
 
 
+def has_connection(port: int) -> bool:
+    connections = (each for each in psutil.Process().net_connections() if each.raddr)
+    return any(port in (each.laddr.port, each.raddr.port) for each in connections)
+
+
 @pytest.mark.parametrize(
     ("server", "reason"),
     [
@@ -230,5 +239,7 @@ async def test_node_sends_nothing_to_a_hostile_controller(
         for _ in range(2):
             with pytest.raises(NoResponse):
                 await pool.send(ApiKey.API_VERSIONS, 0, {}, TIMEOUT_S)
+        # TLS takes a round trip to close. The warning about a socket that outlives this loop would fail a later test.
+        await until(lambda: not has_connection(port))
     assert b"".join(received) == b""
     assert caplog.text.count(reason) == 1

@@ -59,6 +59,7 @@ async def test_the_text_of_the_token_file_is_a_token(tmp_path: Path) -> None:
 
 
 @pytest.mark.logs("is reachable without a token")
+@pytest.mark.usefixtures("patient")
 async def test_an_open_admin_listener_without_a_token_warns(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     section = admin_section(tmp_path, "0.0.0.0")
     async with FakeCluster(1) as cluster:

@@ -29,13 +29,15 @@ from tidegate.sidecar.net.brokers.addresses.broker_address import is_own
 from tidegate.sidecar.net.brokers.addresses.resolver import Resolver
 from tidegate.sidecar.net.brokers.broker_connection import connect
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
-from tidegate.sidecar.net.brokers.probes.reachability import PortState, Reachability
+from tidegate.sidecar.net.brokers.probes.reachability import PortState
+from tidegate.sidecar.net.clients.port import Port
 
 
 @pytest.fixture
 def ports_accept(monkeypatch):
     """The client comes before the broker's port refuses connections, however slow the machine is."""
-    monkeypatch.setattr(Reachability, "state", lambda self, node_id: PortState.ACCEPTS)
+    enter = Port.enter
+    monkeypatch.setattr(Port, "enter", lambda port, _state: enter(port, PortState.ACCEPTS))
 
 
 @pytest.mark.usefixtures("ports_accept")
