@@ -12,12 +12,10 @@
 from typing import Final
 
 from tidegate.sidecar.core.cluster import head as heads
-from tidegate.sidecar.core.cluster.followers import WAKING_MS, Followers, HeadProbe
+from tidegate.sidecar.core.cluster.followers import Followers, HeadProbe
 from tidegate.sidecar.core.cluster.head import HEDGE_MS, LEASE_MS, QuorumDescription, Verdict
 from tidegate.sidecar.core.cluster.ids import NEVER, UNKNOWN_OFFSET, Offset, Seq
 from tidegate.sidecar.core.cluster.view import Head
-
-__all__ = ["SILENCE_MS", "WAKING_MS", "Leadership"]
 
 SILENCE_MS: Final = 1400.0
 """After a longer pause between two probes, the fetches that the first probe found may be too old to rule out an

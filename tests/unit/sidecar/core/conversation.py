@@ -38,9 +38,9 @@ from tidegate.sidecar.core.cluster.events import (
     ProbeClosed,
     ProbeOpened,
 )
+from tidegate.sidecar.core.cluster.followers import WAKING_MS
 from tidegate.sidecar.core.cluster.head import QuorumDescription, Voter
 from tidegate.sidecar.core.cluster.ids import OWN, Identity, NodeId, Offset, Seq
-from tidegate.sidecar.core.cluster.leadership import WAKING_MS
 from tidegate.sidecar.core.cluster.probes.settings import ProbeSettings
 from tidegate.sidecar.core.exchanges.actions import (
     Action,
