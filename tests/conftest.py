@@ -10,6 +10,7 @@ New ones are the nightly run's business. No property fails because the machine w
 """
 
 import gc
+import importlib
 import logging
 import os
 import sys
@@ -34,6 +35,8 @@ NAMED_BY_MAX = 500
 watchdog.end_with_me()
 descriptors.raise_limit()
 if os.environ.get(SLOW):
+    # Simulated time must not inherit the slow selector, so its module is loaded first.
+    importlib.import_module("tests.support.simulated_time")
     slow_machine.install()
 
 by_day = not os.environ.get(NIGHTLY)

@@ -26,7 +26,6 @@ from tests.benchmarks import (
     short_connections,
     slow_broker,
     tls_memory,
-    turns,
     wide,
     write_barrier,
 )
@@ -55,9 +54,6 @@ BENCHMARKS: Final[dict[str, Benchmark]] = {
     "tls": Benchmark(
         title="the memory of idle TLS connections",
         run=lambda quick: tls_memory.main(["--connections", "20"] if quick else []),
-    ),
-    "turns": Benchmark(
-        title="how long one client blocks the others", run=lambda quick: turns.main(["--quick"] if quick else [])
     ),
     "held": Benchmark(
         title="what held reads cost a producer", run=lambda quick: held_reads.main(["--reads", "100"] if quick else [])

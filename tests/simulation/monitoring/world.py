@@ -17,6 +17,7 @@ from tests.simulation.whole.clients import DIRECT, THROUGH, Client, Register
 from tests.simulation.whole.cluster import Cluster
 from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.network import LateClock, Network
+from tests.simulation.whole.run import running_sidecar
 from tests.support.monitoring import STARTED
 from tests.support.simulated_time import STARTS_S, elapsed_s, sleep_until
 from tidegate.backend.net.broker.replay import ReplayQueue
@@ -24,7 +25,6 @@ from tidegate.backend.net.listener.supported_apis import SUPPORTED_APIS, Support
 from tidegate.backend.storage import segments
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar.app import App
 
 SCRAPE_S = 30
 FIRST_SCRAPE_S = 15
@@ -159,16 +159,9 @@ class World(logging.Handler):
         listener = config.listeners[0]
         first_port = listener.node_ports.first
         self.addresses[THROUGH] = {node_id: (listener.bind.host, first_port + node_id - 1) for node_id in brokers}
-        ready = asyncio.Event()
         self._started_s = elapsed_s()
-        self.app = App(config, lambda _line: ready.set())
-        running = asyncio.create_task(self.app.run())
-        try:
-            await ready.wait()
+        async with running_sidecar(config) as self.app:
             yield
-        finally:
-            self.app.stop()
-            await running
 
     def _noting_commits(self):
         """Returns a patch that notes the head whenever a broker has fetched records, before any delay."""

@@ -50,15 +50,16 @@ class Run(logging.Handler):
     def _dice(self, purpose):
         return random.Random(f"{self.seed} {purpose}")
 
-    @contextlib.asynccontextmanager
-    async def _running_sidecar(self, config, context=None):
-        """Enters once the sidecar is ready. Its tasks and callbacks inherit ``context``."""
-        ready = asyncio.Event()
-        self.app = App(config, lambda _line: ready.set())
-        running = asyncio.create_task(self.app.run(), context=context)
-        try:
-            await ready.wait()
-            yield
-        finally:
-            self.app.stop()
-            await running
+
+@contextlib.asynccontextmanager
+async def running_sidecar(config, context=None):
+    """Yields the `App` once it is ready. Its tasks and callbacks inherit ``context``."""
+    ready = asyncio.Event()
+    app = App(config, lambda _line: ready.set())
+    running = asyncio.create_task(app.run(), context=context)
+    try:
+        await ready.wait()
+        yield app
+    finally:
+        app.stop()
+        await running

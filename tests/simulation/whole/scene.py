@@ -12,8 +12,8 @@ from tests.simulation.whole.cluster import BROKERS, Cluster
 from tests.simulation.whole.environment import simulated
 from tests.simulation.whole.logins import PLAIN, SCRAM, create_scram_user, keys_without_threads, log_in, scram_security
 from tests.simulation.whole.network import LateClock, Network
+from tests.simulation.whole.run import running_sidecar
 from tidegate.config.sidecar import SidecarConfig
-from tidegate.sidecar.app import App
 from tidegate.sidecar.reloading import SecurityFiles
 
 LATE = 3
@@ -21,7 +21,7 @@ READ = Register("topic", "orders").read()
 _RUN_S_MAX = 600
 
 
-class Scene(logging.Handler):
+class ScriptedCluster(logging.Handler):
     """A test starts the cluster, and then the sidecar.
 
     Attributes:
@@ -49,11 +49,8 @@ class Scene(logging.Handler):
         """Starts the sidecar, by default as alice, and a client that keeps reading at a prompt broker."""
         await asyncio.sleep(1)
         self.cluster.backend.broker(LATE).replay_delay_ms = round(1000 * late_s)
-        ready = asyncio.Event()
-        self.app = App(_config(security or scram_security("alice"), consistency), lambda _line: ready.set())
-        self.stack.push_async_callback(asyncio.wait, [asyncio.create_task(self.app.run())])
-        self.stack.callback(self.app.stop)
-        await ready.wait()
+        config = _config(security or scram_security("alice"), consistency)
+        self.app = await self.stack.enter_async_context(running_sidecar(config))
         bind = self.app.config.listeners[0].bind
         with contextlib.closing(Client(self, THROUGH, "bootstrap", None)) as client:
             await client.open((bind.host, bind.port))
@@ -99,7 +96,7 @@ def _config(security, consistency):
 
 
 def scripted(test):
-    """Runs an async test in simulated time, with a `Scene` as its first argument."""
+    """Runs an async test in simulated time, with a `ScriptedCluster` as its first argument."""
 
     async def play(scene, named):
         async with scene.stack, asyncio.timeout(_RUN_S_MAX):
@@ -107,7 +104,7 @@ def scripted(test):
 
     @functools.wraps(test)
     def run(**named):
-        scene = Scene()
+        scene = ScriptedCluster()
         loop = Network(LateClock(random.Random(0), 0.0002), 0.0002)
         with simulated(loop, 0, scene), keys_without_threads(), asyncio.Runner(loop_factory=lambda: loop) as runner:
             runner.run(play(scene, named))

@@ -13,7 +13,7 @@ from tests.simulation.whole.hosts import NAMED_BROKERS, Hosts
 from tests.simulation.whole.logins import SCRAM, create_scram_user, keys_without_threads, scram_security
 from tests.simulation.whole.network import LateClock, Network
 from tests.simulation.whole.oracles import ORACLES
-from tests.simulation.whole.run import Run
+from tests.simulation.whole.run import Run, running_sidecar
 from tests.unit.sidecar.net.brokers.network import plain_login
 from tidegate.codec.api_keys import ApiKey
 from tidegate.config.sidecar import SidecarConfig
@@ -159,7 +159,7 @@ class World(Run):
             cluster["security"] = plain_login("sidecar")
         config = SidecarConfig.model_validate({"cluster": cluster, **self._sections})
         self.bootstrap_servers[THROUGH] = [(config.listeners[0].bind.host, config.listeners[0].bind.port)]
-        async with self._running_sidecar(config):
+        async with running_sidecar(config) as self.app:
             with contextlib.closing(Client(self, THROUGH, "bootstrap", None)) as client:
                 await client.open(self.bootstrap_servers[THROUGH][0])
                 if self.has_names:

@@ -16,7 +16,7 @@ from tests.simulation.whole.producers.brokers import LISTING_BYTES, RecordingClu
 from tests.simulation.whole.producers.oracle import like_its_twin
 from tests.simulation.whole.producers.plans import OLD_TOPICS, TOPIC, Refresh, draw_plan
 from tests.simulation.whole.producers.producer import Producer, message_of, partitions_in
-from tests.simulation.whole.run import Run
+from tests.simulation.whole.run import Run, running_sidecar
 from tests.simulation.whole.tcp import TcpNetwork
 from tests.support.simulated_time import elapsed_s, sleep_until
 from tests.unit.sidecar.net.brokers.network import plain_login
@@ -123,7 +123,7 @@ class ProducerWorld(Run):
         if self.weather.has_logins:
             cluster["security"] = plain_login("sidecar")
         config = SidecarConfig.model_validate({"cluster": cluster})
-        async with self._running_sidecar(config, self._loop.sidecar_context):
+        async with running_sidecar(config, self._loop.sidecar_context):
             with contextlib.closing(Client(self, THROUGH, "bootstrap", None)) as client:
                 await client.open((config.listeners[0].bind.host, config.listeners[0].bind.port))
                 brokers = (await client.ask(message_of(Refresh())))["brokers"]
