@@ -208,8 +208,8 @@ class ChildSidecar:
         awake.acquire()
 
         def keep() -> None:
-            if must_sleep:
-                self._reports.sleep_until_input(awake.release)
+            if must_sleep and not self._reports.sleep_until_input(awake.release):
+                return
             self._keep_running()
 
         keeper = threading.Thread(target=keep, name="tidegate sidecar", daemon=True)

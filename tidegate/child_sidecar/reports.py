@@ -48,15 +48,24 @@ class Reports:
         # A library in the process may print too.
         return report if isinstance(report, dict) else self.next(timeout_s)
 
-    def sleep_until_input(self, release_lock: Callable[[], None]) -> None:
+    def sleep_until_input(self, release_lock: Callable[[], None]) -> bool:
         """Releases a lock, and blocks in a read. A thread that acquires the lock knows that this thread is asleep.
 
         No bytecode runs between the two calls, so this thread gives up the GIL only within the read.
+
+        Returns:
+            False if the program has closed the pipe meanwhile, as uWSGI does just before it reloads itself.
         """
-        read = partial(os.read, self._stdout.fileno(), _READ_BYTES)
+        descriptor = self._stdout.fileno()
+        identity = os.fstat(descriptor)
+        read = partial(os.read, descriptor, _READ_BYTES)
         call: Callable[[Any], Any] = operator.call
-        _, piece = map(call, (release_lock, read))
-        self._unread += piece
+        try:
+            _, piece = map(call, (release_lock, read))
+            self._unread += piece
+            return os.path.samestat(identity, os.fstat(descriptor))
+        except OSError:
+            return False
 
     def _wait_for_input(self, timeout_s: float | None) -> bool:
         with selectors.DefaultSelector() as selector:

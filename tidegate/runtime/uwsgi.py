@@ -9,5 +9,8 @@ import sys
 
 def is_uwsgi_master() -> bool:
     """Returns whether this is that process. Without `--master`, the process becomes a worker after the forks."""
-    worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
-    return worker_id is not None and worker_id() == 0
+    uwsgi = sys.modules.get("uwsgi")
+    worker_id = getattr(uwsgi, "worker_id", None)
+    # Mules and spoolers have no worker id either, but they fork no worker.
+    has_other_job = any(getattr(uwsgi, name, bool)() for name in ("mule_id", "i_am_the_spooler"))
+    return worker_id is not None and worker_id() == 0 and not has_other_job
