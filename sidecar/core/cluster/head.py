@@ -98,7 +98,7 @@ class Verdict(Enum):
     CONFIRMED = "confirmed"
     TENTATIVE = "the leader may have been deposed while the sidecar was idle"
     UNKNOWN = "the leader has not committed a record in its epoch yet"
-    NO_LEASE = "no majority of the voters has fetched from the responding leader recently"
+    NO_LEASE = "no majority of the voters has fetched from the responding leader recently, or not often enough"
     DEPOSED = "a leader of a later epoch is known"
     REGRESSED = "the metadata log was recreated: its head or its leader epoch is lower than before"
 
