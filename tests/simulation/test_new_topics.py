@@ -34,11 +34,11 @@ class DriverWithTopics(Driver):
             event = replace(event, new_topics=NewTopics(offset, topics, dict.fromkeys(self.world.members, led)))
         super().handle(event)
 
-    def _carry_out(self, action, seq):
+    def carry_out(self, action, seq):
         match action:
             case Released(exchange, "new topic", "proven") if exchange.response is not None:
                 self._leaders_serve_the_topic(exchange)
-        super()._carry_out(action, seq)
+        super().carry_out(action, seq)
 
     def _leaders_serve_the_topic(self, exchange):
         offset = exchange.new_topics.checksum
