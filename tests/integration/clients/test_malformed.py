@@ -87,7 +87,8 @@ CUT = {
     "size": struct.pack(">i", 100)[:2],
     "header": framed(header(3, 12) + bytes(40))[:9],
     "body": framed(header(3, 12) + bytes(40))[:-1],
-    "stream": struct.pack(">ihhih", 500_000, 19999, 0, 7, -1) + bytes(1000),
+    # The relay forwards a ListOffsets request as it arrives. An unknown API would also cause a warning.
+    "stream": struct.pack(">ihhih", 500_000, 2, 1, 7, -1) + bytes(1000),
 }
 """Incomplete requests, by the place where they end."""
 
