@@ -66,6 +66,12 @@ def test_templates_of_0_11_render_the_same_text(values, tmp_path):
     assert now == before
 
 
+def test_a_parent_chart_may_wrap_the_container(tmp_path):
+    wrapper = '{{- define "tidegate.sidecar" }}{{ include "tidegate.container" .Subcharts.tidegate }}{{ end }}'
+    template = wrapper + JOB_EXAMPLE.replace('"tidegate.container" .Subcharts.tidegate', '"tidegate.sidecar" .')
+    assert in_own_chart(tmp_path, {}, template) == in_own_chart(tmp_path, {}, JOB_EXAMPLE)
+
+
 @pytest.mark.parametrize(
     "config",
     [

@@ -1,4 +1,4 @@
-{{- /* The sidecar's configuration, with an admin address that probes can reach; see also `tidegate.sidecar`. */ -}}
+{{- /* The sidecar's configuration, with an admin address that probes can reach; see also `tidegate.containerOfAnyPod`. */ -}}
 {{- define "tidegate.config" -}}
 {{- $config := deepCopy .Values.config }}
 {{- $_ := set $config "admin" (merge ($config.admin | default dict) (dict "bind" "0.0.0.0:9464")) }}

@@ -10,7 +10,7 @@ deletes the former ConfigMap during the upgrade, or keeps all of them for ever.
 {{- end }}
 
 {{- define "tidegate.longRunningContainer" -}}
-{{ include "tidegate.sidecar" (dict "chart" . "isLongRunning" true) }}
+{{ include "tidegate.containerOfAnyPod" (dict "chart" . "isLongRunning" true) }}
 {{- end }}
 
 {{- /* A list, for `volumes`. */ -}}

@@ -5,11 +5,14 @@ anything new. Additions belong in _longrunning.tpl.
 
 {{- /* The sidecar, for `initContainers` of a Job; its volume is `tidegate.volume`, or in a hook `tidegate.hookVolume`. */ -}}
 {{- define "tidegate.container" -}}
-{{ include "tidegate.sidecar" (dict "chart" . "isLongRunning" false) }}
+{{ include "tidegate.containerOfAnyPod" (dict "chart" . "isLongRunning" false) }}
 {{- end }}
 
-{{- /* The container of both kinds of pod. Takes the chart's context as `chart`, and `isLongRunning`. */ -}}
-{{- define "tidegate.sidecar" -}}
+{{- /*
+Takes the chart's context as `chart`, and `isLongRunning`. Helm's template names are global, so this name must not be one
+that a parent chart would give to its own wrapper of `tidegate.container`.
+*/ -}}
+{{- define "tidegate.containerOfAnyPod" -}}
 {{- $isLongRunning := .isLongRunning }}
 {{- with .chart -}}
 name: tidegate
