@@ -69,6 +69,21 @@ def configuration_in(pod, config_maps=()):
     return files[file.name]
 
 
+def writable_volume(spec, folder):
+    """Returns the volume that has this folder of the sidecar, by the kubelet's rules; None if it is not writable."""
+    volumes = {each["name"]: each for each in spec["volumes"]}
+    mounts = spec["initContainers"][0]["volumeMounts"]
+    paths = {Path(each["mountPath"]): each for each in mounts}
+    assert (len(volumes), len(paths)) == (len(spec["volumes"]), len(mounts)), "Kubernetes refuses duplicates"
+    deepest = next((path for path in (Path(folder), *Path(folder).parents) if path in paths), None)
+    if deepest is None or paths[deepest].get("readOnly"):
+        return None
+    name = paths[deepest]["name"]
+    # A new volume has no folders but those that the kubelet creates for a `subPath`.
+    created = {deepest / each.get("subPath", "") for each in mounts if each["name"] == name}
+    return volumes[name] if Path(folder) in created else None
+
+
 def names_everywhere(name):
     """Returns values that have this name wherever the chart takes one."""
     variables = [{"name": "NAME", "value": name}]

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.charts import CHART, CHART_0_11, configuration_in, names_everywhere, parent_chart
+from tests.support.charts import CHART, CHART_0_11, configuration_in, names_everywhere, parent_chart, writable_volume
 from tests.unit.deploy.manifests import (
     DEPENDENCIES_EXAMPLE,
     DEPLOYMENT_EXAMPLE,
@@ -171,11 +171,18 @@ def test_a_hung_sidecar_gets_only_the_drain_timeout(deployed):
 )
 def test_a_writable_folder_only_if_it_is_used(config, is_writable, deployed):
     spec = pod(deployed({"config": config}))
-    folders = [each["name"] for each in spec["volumes"] if "emptyDir" in each]
-    mounts = spec["initContainers"][0]["volumeMounts"]
-    writable = [each for each in mounts if not each.get("readOnly")]
-    assert writable == [{"name": name, "mountPath": "/var/lib/tidegate"} for name in folders]
+    folders = [each for each in spec["volumes"] if "emptyDir" in each]
     assert len(folders) == is_writable
+    assert writable_volume(spec, "/var/lib/tidegate") == (folders[0] if is_writable else None)
+
+
+@pytest.mark.parametrize("index", [0, 9], ids=["first", "last"])
+def test_a_patched_in_volume_keeps_the_audit_file(index, deployed):
+    spec = pod(deployed({"config": AUDIT}))
+    own = {"name": "tidegate-data", "persistentVolumeClaim": {"claimName": "audit"}}
+    spec["volumes"].insert(index, own)
+    spec["initContainers"][0]["volumeMounts"].insert(index, {"name": own["name"], "mountPath": "/var/lib/tidegate"})
+    assert writable_volume(spec, "/var/lib/tidegate") == own
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ deletes the former ConfigMap during the upgrade, or keeps all of them for ever.
 {{- if include "tidegate.isConfigInSecret" . }}{{ $volume = "tidegate.volume" }}{{ end -}}
 - {{ include $volume . | indent 2 | trim }}
 {{- if include "tidegate.needsDataVolume" . }}
-- {name: tidegate-data, emptyDir: {}}
+- {name: tidegate-var-lib, emptyDir: {}}
 {{- end }}
 {{- end }}
 

@@ -66,7 +66,10 @@ resources:
 volumeMounts:
   - {name: tidegate, mountPath: /etc/tidegate, readOnly: true}
   {{- if and $isLongRunning (include "tidegate.needsDataVolume" .) }}
-  - {name: tidegate-data, mountPath: /var/lib/tidegate}
+  # Mounted one level above /var/lib/tidegate, so that a volume which a patch mounts there takes precedence.
+  # The second mount only makes the kubelet create that folder.
+  - {name: tidegate-var-lib, mountPath: /var/lib}
+  - {name: tidegate-var-lib, mountPath: /mnt/tidegate-var-lib, subPath: tidegate}
   {{- end }}
 {{- end }}
 {{- end }}
