@@ -14,6 +14,7 @@ from tidegate.client_libraries.client_options.reading import ClientOptions
 log = logging.getLogger("tidegate.factory")
 
 _PASSWORD: Final = "sasl.password"  # noqa: S105 - the name of a property
+_OTHER_USER: Final = "it is of another user, and the sidecar's user changes only with a new factory"
 
 
 def follow_credentials(
@@ -27,21 +28,26 @@ def follow_credentials(
     is_borrowed = lender is not None and lender.secret_property == _PASSWORD
     # Kafka keeps a user's password for each mechanism apart.
     has_other_mechanism = lender is not None and not lends_identity and client.mechanism != lender.mechanism
-    shares_login = lends_identity or client.login.properties.get("sasl.username") == child.user
+    own_user = client.login.properties.get("sasl.username")
+    shares_login = lends_identity or own_user == child.user
+    credentials = (own_user, client.secret)
+
+    def offer(user: str, password: str) -> str | None:
+        """Returns why the password is not offered; None if it is offered, or does not concern the sidecar."""
+        if child.user is None or has_other_mechanism:
+            return None
+        if user != child.user:
+            return _OTHER_USER if shares_login else None
+        if not is_borrowed:
+            return "the sidecar's login is from security or command_config, so change its password there too"
+        return None if password and child.send(password) else "it cannot be sent to the sidecar"
 
     def follow(user: str, password: str) -> None:
-        if child.user is None or has_other_mechanism:
-            return
-        if user != child.user:
-            if shares_login:
-                _warn("it is of another user, and the sidecar's user changes only with a new factory")
-        elif not is_borrowed:
-            _warn("the sidecar's login is from security or command_config, so change its password there too")
-        elif not password or not child.send(password):
-            _warn("it cannot be sent to the sidecar")
+        nonlocal credentials
+        reason = offer(user, password)
+        # A program may pass what its vault has at every refresh, changed or not.
+        if reason is not None and (user, password) != credentials:
+            log.warning("the sidecar has not taken a client's new secret: %s", reason)
+        credentials = (user, password)
 
     return follow
-
-
-def _warn(reason: str) -> None:
-    log.warning("the sidecar has not taken a client's new secret: %s", reason)

@@ -121,8 +121,12 @@ def test_wrong_password_is_logged_once(cluster, store, identity, logged):
 def test_secret_that_is_not_offered_is_logged(cluster, store, logged, has_own_login, user, password, reason):
     login = security(cluster.authority.ca_file, "alice") if has_own_login else None
     with Factory(store, security=login) as factory:
-        factory.admin(cluster.config()).set_sasl_credentials(user, password)
-        assert NOT_TAKEN in logged()
+        admin = factory.admin(cluster.config())
+        admin.set_sasl_credentials("alice", "alice-secret")
+        assert NOT_TAKEN not in logged()
+        for _ in range(3):
+            admin.set_sasl_credentials(user, password)
+        assert logged().count(NOT_TAKEN) == 1
         assert reason in logged()
     assert password not in logged()
 
