@@ -204,7 +204,10 @@ class Listener:
             self._log.warning("client %s closed: %s", client, explain_handshake(error))
             return
         except asyncio.CancelledError:
-            accepted.close()
+            # The socket's transport may still wait for the client's TLS close. The transport must close the socket
+            # itself, or the loop would keep the descriptor's number as in use, and refuse the next socket that gets it.
+            with contextlib.suppress(OSError):
+                accepted.shutdown(socket.SHUT_RDWR)
             raise
         try:
             client = replace(client, subject=peer_subject(writer))

@@ -1,6 +1,7 @@
 """The listener on loopback sockets: request order, malformed data, limits and graceful close."""
 
 import asyncio
+import contextlib
 import gc
 import resource
 import socket
@@ -8,9 +9,11 @@ import ssl
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable
 
+import psutil
 import pytest
 import uvloop
 
+from tests.support.certificates import Authority
 from tests.support.waiting import until
 from tidegate.backend.net.listener import listener as listener_module
 from tidegate.backend.net.listener.listener import (
@@ -143,6 +146,36 @@ async def test_connection_accepted_during_close_does_not_leak(iterations: int) -
             await asyncio.sleep(0)
         await listener.close()
     gc.collect()
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+def test_close_during_a_tls_handshake_frees_the_descriptor(run, tmp_path):
+    authority = Authority(tmp_path)
+    server_tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    server_tls.load_cert_chain(authority.sign("broker").both_file)
+    client_tls = ssl.create_default_context(cafile=authority.ca_file)
+
+    async def close_after(iterations):
+        listener = Listener("127.0.0.1", 0)
+        await listener.serve(lambda _: FunctionHandler(echo), server_tls)
+        plain = socket.create_connection((listener.host, listener.port), TIMEOUT_S)
+        plain.setblocking(False)
+        with client_tls.wrap_socket(plain, server_hostname=listener.host, do_handshake_on_connect=False) as client:
+            for _ in range(iterations):
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    client.do_handshake()
+                await asyncio.sleep(0)
+            # The client never answers the TLS close, so a listener would wait for its whole drain timeout.
+            await listener.close(drain_timeout_s=0)
+            # These sockets get the numbers of the listener's descriptors.
+            for reused in socket.socketpair():
+                with reused:
+                    asyncio.get_running_loop().add_reader(reused, print)
+                    asyncio.get_running_loop().remove_reader(reused)
+        await until(lambda: all(each.laddr.port != listener.port for each in psutil.Process().net_connections("tcp")))
+
+    for iterations in range(12):
+        run(close_after(iterations))
 
 
 async def test_accept_resumes_after_running_out_of_file_descriptors(
