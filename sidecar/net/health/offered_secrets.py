@@ -40,8 +40,8 @@ _WAITING_MAX: Final = 100
 _POLL_S: Final = 0.01
 _SPARE: Final = "it is kept as a spare, until a broker rejects the former secret and accepts the new one"
 _LENT: Final = (
-    'with identity="sidecar", it is not tried later; pass it again when the brokers reject the former secret, '
-    "and accept the new one"
+    'with identity="sidecar", it is tried only until a broker gives a verdict; if the former secret still works or '
+    "the new one is rejected, pass it again when that has changed"
 )
 
 
@@ -54,7 +54,8 @@ class OfferedSecrets:
         on_change: gets the secret in use, and the spare ones from the oldest to the newest.
         spares: as a predecessor has passed them to `on_change`.
         is_lent: clients act with this login. A secret is then tried only when it is offered, and never later, because
-            the client of a secret that is not in use has been refused.
+            the client of a secret that is not in use has been refused. A running client cannot be refused, so the
+            latest offer that nobody waits for lasts until a broker accepts the secret in use, or judges the new one.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class OfferedSecrets:
         self._spares = dict.fromkeys(spares, -math.inf)
         self._unreviewed: set[str] = set()
         self._unawaited: set[str] = set()
+        self._without_verdict: str | None = None
         self._replaced: str | None = None
         self._waiting: list[tuple[str, Callable[[bool], None]]] = []
         self._offered = asyncio.Event()
@@ -88,6 +90,9 @@ class OfferedSecrets:
                 self._unawaited = {secret, *self._unawaited.intersection(self._spares)}
             self._keep(secret)
             self._unreviewed = {secret, *self._unreviewed.intersection(self._spares)}
+        if on_result is None and self._is_lent:
+            may_be_tried = is_spare and self._spares[secret] <= asyncio.get_running_loop().time()
+            self._without_verdict = secret if may_be_tried else None
         if on_result is not None and is_spare and len(self._waiting) < _WAITING_MAX:
             self._waiting.append((secret, on_result))
         elif on_result is not None:
@@ -128,17 +133,28 @@ class OfferedSecrets:
 
     async def _review(self, offered: Collection[str]) -> None:
         now_s = asyncio.get_running_loop().time
+        open_offers = offered if self._without_verdict is None else {*offered, self._without_verdict}
         usable = [
             secret
             for secret, paused_until_s in reversed(self._spares.items())
-            if paused_until_s <= now_s() and (secret in offered or not self._is_lent)
+            if paused_until_s <= now_s() and (secret in open_offers or not self._is_lent)
         ]
-        if not usable or not (self._is_rejected or (offered and await self._is_rejected_in_trial())):
+        if not usable or not (self._is_rejected or (open_offers and await self._is_rejected_in_trial())):
             return
         for secret in usable:
+            # A closed connection passes for a rejection above. An offer that is repeated until it gets through needs
+            # a real rejection, or it could replace a valid secret.
+            is_repeated = self._is_lent and secret not in offered
+            if is_repeated and not (secret == self._without_verdict and self._access.is_rejected):
+                continue
             try:
                 accepted = await self._try(secret)
             except (NotLoggedIn, ConfigError) as error:
+                if secret == self._without_verdict:
+                    # A broker that limits failed logins closes the connection without a look at the secret.
+                    if isinstance(error, NotLoggedIn) and error.cause == "closed":
+                        continue
+                    self._without_verdict = None
                 log.warning("a login with a spare secret fails too, so the sidecar keeps its own: %s", error)
                 if secret in self._spares:
                     self._spares[secret] = now_s() + PAUSE_S
@@ -155,6 +171,7 @@ class OfferedSecrets:
             return True
         if accepted is not None:
             accepted.close()
+            self._without_verdict = None
         return False
 
     @property
@@ -194,6 +211,7 @@ class OfferedSecrets:
 
     async def _adopt(self, secret: str, access: Access) -> None:
         await self._use(access)
+        self._without_verdict = None
         if secret in self._spares:
             offered = list(self._spares)
             self._spares = {each: self._spares[each] for each in offered[offered.index(secret) + 1 :]}

@@ -5,7 +5,7 @@ import signal
 from unittest import mock
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 
 from tests.support.factory_clients import sidecars
@@ -13,11 +13,14 @@ from tests.support.factory_options import security
 from tests.support.service_cluster import FOR_EVER_MS, has_guarantee, kill_sidecar, until
 from tests.support.waiting import PATIENCE_S
 from tidegate import ConsistencyContextStore, Factory
+from tidegate.backend.net.listener import sasl_server
+from tidegate.backend.net.listener.login_limits import TooManyFailures
 
 pytestmark = pytest.mark.slow
 
 NEW = "new-secret"
 NOT_TAKEN = "the sidecar has not taken a client's new secret"
+SEVERAL_REVIEWS_S = 5
 
 
 @pytest.fixture
@@ -77,6 +80,84 @@ def test_call_may_come_before_the_change_in_kafka(cluster, store, logged):
         kill_sidecar()
         until(lambda: has_guarantee(store))
         assert cluster.shows_own_topic(admin)
+
+
+def test_lent_password_waits_for_the_brokers(cluster, store, logged):
+    with Factory(store, identity="sidecar") as factory:
+        admin = factory.admin(cluster.config())
+        cluster.stop_brokers()
+        cluster.passwords["alice"] = NEW
+        admin.set_sasl_credentials("alice", NEW)
+        until(lambda: NOT_TAKEN in logged())
+        cluster.start_brokers()
+        until(lambda: cluster.shows_own_topic(admin))
+
+
+def test_lent_password_outlasts_a_limit_on_logins(cluster, store, logged):
+    with Factory(store, identity="sidecar") as factory:
+        admin = factory.admin(cluster.config())
+        cluster.passwords["alice"] = NEW
+        with mock.patch.object(cluster.passwords, "get", side_effect=TooManyFailures("the broker checks no password")):
+            cluster.restart_brokers()
+            admin.set_sasl_credentials("alice", NEW)
+            until(lambda: NOT_TAKEN in logged())
+        until(lambda: cluster.shows_own_topic(admin))
+
+
+def test_closed_logins_do_not_replace_a_lent_password(cluster, store, logged, monkeypatch):
+    """The former password may be valid, and the new one may stand for another principal."""
+    tried = []
+    evaluate = sasl_server._PlainSaslServer.evaluate
+
+    def close_former(server, token):
+        tried.append(token.decode().rpartition("\0")[2])
+        if tried[-1] != NEW:
+            raise TooManyFailures("too many failed logins")
+        return evaluate(server, token)
+
+    with Factory(store, identity="sidecar") as factory:
+        admin = factory.admin(cluster.config())
+        cluster.stop_brokers()
+        admin.set_sasl_credentials("alice", NEW)
+        until(lambda: NOT_TAKEN in logged())
+        with monkeypatch.context() as patch:
+            patch.setattr(sasl_server._PlainSaslServer, "evaluate", close_former)
+            cluster.start_brokers()
+            with pytest.raises(KafkaException):
+                admin.list_topics(timeout=SEVERAL_REVIEWS_S)
+        assert set(tried) == {"alice-secret"}
+        until(lambda: cluster.shows_own_topic(admin))
+        # The factory's exit needs the sidecar's own logins, which may still be backing off.
+        until(lambda: has_guarantee(store))
+
+
+def test_withdrawn_lent_password_is_not_tried(cluster, store, logged):
+    with Factory(store, identity="sidecar") as factory:
+        admin = factory.admin(cluster.config())
+        cluster.stop_brokers()
+        admin.set_sasl_credentials("alice", NEW)
+        until(lambda: NOT_TAKEN in logged())
+        admin.set_sasl_credentials("alice", "alice-secret")
+        cluster.passwords["alice"] = NEW
+        cluster.start_brokers()
+        with pytest.raises(KafkaException):
+            admin.list_topics(timeout=SEVERAL_REVIEWS_S)
+        admin.set_sasl_credentials("alice", NEW)
+        until(lambda: cluster.shows_own_topic(admin))
+
+
+def test_lent_password_is_dropped_while_the_former_works(cluster, store, logged):
+    """A password may stand for another principal, so the sidecar must not change to it at some later time."""
+    with Factory(store, identity="sidecar") as factory:
+        admin = factory.admin(cluster.config())
+        admin.set_sasl_credentials("alice", NEW)
+        until(lambda: NOT_TAKEN in logged())
+        cluster.passwords["alice"] = NEW
+        cluster.restart_brokers()
+        with pytest.raises(KafkaException):
+            admin.list_topics(timeout=SEVERAL_REVIEWS_S)
+        admin.set_sasl_credentials("alice", NEW)
+        until(lambda: cluster.shows_own_topic(admin))
 
 
 def test_call_does_not_wait_for_the_sidecar(cluster, store, monkeypatch):
