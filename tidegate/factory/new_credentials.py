@@ -33,7 +33,10 @@ def follow_credentials(
     credentials = (own_user, client.secret)
 
     def offer(user: str, password: str) -> str | None:
-        """Returns why the password is not offered; None if it is offered, or does not concern the sidecar."""
+        """Sends the password to the sidecar, or returns the reason why the sidecar cannot take the password.
+
+        Returns None also if the password belongs to a login that the sidecar does not use.
+        """
         if child.user is None or has_other_mechanism:
             return None
         if user != child.user:
@@ -45,7 +48,7 @@ def follow_credentials(
     def follow(user: str, password: str) -> None:
         nonlocal credentials
         reason = offer(user, password)
-        # A program may pass what its vault has at every refresh, changed or not.
+        # Some programs call this periodically with unchanged credentials, so warn only when the credentials change.
         if reason is not None and (user, password) != credentials:
             log.warning("the sidecar has not taken a client's new secret: %s", reason)
         credentials = (user, password)

@@ -204,8 +204,9 @@ class Listener:
             self._log.warning("client %s closed: %s", client, explain_handshake(error))
             return
         except asyncio.CancelledError:
-            # The socket's transport may still wait for the client's TLS close. The transport must close the socket
-            # itself, or the loop would keep the descriptor's number as in use, and refuse the next socket that gets it.
+            # The socket's transport may still wait for the client's TLS close, so only end the connection here.
+            # If this code closed the socket, the event loop would keep the transport under that file descriptor,
+            # and would refuse the next socket that gets the same descriptor.
             with contextlib.suppress(OSError):
                 accepted.shutdown(socket.SHUT_RDWR)
             raise

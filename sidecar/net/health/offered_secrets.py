@@ -77,6 +77,7 @@ class OfferedSecrets:
         self._spares = dict.fromkeys(spares, -math.inf)
         self._unreviewed: set[str] = set()
         self._unawaited: set[str] = set()
+        # With a lent login, the secret that a running client has offered last, until a broker gives a verdict.
         self._without_verdict: str | None = None
         self._replaced: str | None = None
         self._waiting: list[tuple[str, Callable[[bool], None]]] = []
@@ -142,8 +143,9 @@ class OfferedSecrets:
         if not usable or not (self._is_rejected or (open_offers and await self._is_rejected_in_trial())):
             return
         for secret in usable:
-            # A closed connection passes for a rejection above. An offer that is repeated until it gets through needs
-            # a real rejection, or it could replace a valid secret.
+            # The check above also counts a connection that was closed during the login as a rejection.
+            # A lent secret is tried repeatedly only after a broker has answered that the secret in use is wrong.
+            # Otherwise the first trial that is not closed could replace a secret that is still valid.
             is_repeated = self._is_lent and secret not in offered
             if is_repeated and not (secret == self._without_verdict and self._access.is_rejected):
                 continue
