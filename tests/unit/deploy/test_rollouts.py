@@ -173,6 +173,8 @@ def test_a_writable_folder_only_if_it_is_used(config, is_writable, deployed):
     spec = pod(deployed({"config": config}))
     folders = [each for each in spec["volumes"] if "emptyDir" in each]
     assert len(folders) == is_writable
+    writable = {each["name"] for each in spec["initContainers"][0]["volumeMounts"] if not each.get("readOnly")}
+    assert writable == {each["name"] for each in folders}
     assert writable_volume(spec, "/var/lib/tidegate") == (folders[0] if is_writable else None)
 
 
