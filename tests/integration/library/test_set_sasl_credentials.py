@@ -131,6 +131,14 @@ def test_closed_logins_do_not_replace_a_lent_password(cluster, store, logged, mo
         until(lambda: has_guarantee(store))
 
 
+def assert_needs_another_call(cluster, admin):
+    """The client has no Kafka until it passes the new password again."""
+    with pytest.raises(KafkaException):
+        admin.list_topics(timeout=SEVERAL_REVIEWS_S)
+    admin.set_sasl_credentials("alice", NEW)
+    until(lambda: cluster.shows_own_topic(admin))
+
+
 def test_withdrawn_lent_password_is_not_tried(cluster, store, logged):
     with Factory(store, identity="sidecar") as factory:
         admin = factory.admin(cluster.config())
@@ -140,10 +148,7 @@ def test_withdrawn_lent_password_is_not_tried(cluster, store, logged):
         admin.set_sasl_credentials("alice", "alice-secret")
         cluster.passwords["alice"] = NEW
         cluster.start_brokers()
-        with pytest.raises(KafkaException):
-            admin.list_topics(timeout=SEVERAL_REVIEWS_S)
-        admin.set_sasl_credentials("alice", NEW)
-        until(lambda: cluster.shows_own_topic(admin))
+        assert_needs_another_call(cluster, admin)
 
 
 def test_lent_password_is_dropped_while_the_former_works(cluster, store, logged):
@@ -154,10 +159,7 @@ def test_lent_password_is_dropped_while_the_former_works(cluster, store, logged)
         until(lambda: NOT_TAKEN in logged())
         cluster.passwords["alice"] = NEW
         cluster.restart_brokers()
-        with pytest.raises(KafkaException):
-            admin.list_topics(timeout=SEVERAL_REVIEWS_S)
-        admin.set_sasl_credentials("alice", NEW)
-        until(lambda: cluster.shows_own_topic(admin))
+        assert_needs_another_call(cluster, admin)
 
 
 def test_call_does_not_wait_for_the_sidecar(cluster, store, monkeypatch):
