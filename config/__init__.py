@@ -17,4 +17,5 @@ The other modules:
     reloads                 changes, weakening
     lists of the keys       keys, schema
     commands and library    cluster_arguments
+    failed TLS and logins   origin, advice
 """

@@ -6,7 +6,7 @@ Keys that are not in `_RELOADABLE` need a restart.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from tidegate.config.faults import KeyPath, dotted
@@ -88,12 +88,13 @@ def changes(old: SidecarConfig, new: SidecarConfig) -> Changes:
     if ("cluster", "security", "protocol") in restart and config.cluster.security.model_dump() != before_security:
         # Otherwise a file that was emptied would leave TLS without its authority and certificate.
         raise RestartRequired("cluster.security.protocol: has changed, and the other keys of its section belong to it")
+    # The dump has lost what is no key. A reload may find another form of settings, but never another interface.
+    origin = replace(new.cluster.security.origin, interface=old.cluster.security.origin.interface)
+    security = config.cluster.security.with_origin(origin)
     if new.cluster.security.uses_canonical_names:
-        # This setting is no key, so the dump has lost it.
-        cluster = config.cluster.model_copy(update={"security": config.cluster.security.with_canonical_names()})
-        config = config.model_copy(update={"cluster": cluster})
+        security = security.with_canonical_names()
     return Changes(
-        config=config,
+        config=config.model_copy(update={"cluster": config.cluster.model_copy(update={"security": security})}),
         live=tuple(map(dotted, live)),
         restart=tuple(map(dotted, restart)),
         weakened=tuple(weakenings(old, new)),

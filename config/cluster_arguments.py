@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from tidegate.config.faults import ConfigError, Fault, KeyPath, dotted
 from tidegate.config.files import Inline, file_error
+from tidegate.config.origin import Form, Interface, Origin
 from tidegate.config.redaction import shown_key
 from tidegate.config.sidecar import Cluster
 from tidegate.config.validation import SECRETS, validate
@@ -26,6 +27,8 @@ def load_cluster(
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
     address_map: Iterable[str | AddressMapping] = (),
+    *,
+    interface: Interface = "python",
 ) -> Cluster:
     """Return servers, allowed hosts, address map and login.
 
@@ -34,6 +37,7 @@ def load_cluster(
         command_config: a file as `load.read_command_config` reads it.
         security: instead, a client's properties, or the section `cluster.security` with secrets in the place of files.
         address_map: `ADVERTISED=DIALLED` each; comes before that of `command_config`.
+        interface: how the user has passed the arguments; a command says `options`.
 
     Raises:
         ValueError: `bootstrap` is invalid or missing, or both others are given.
@@ -47,7 +51,7 @@ def load_cluster(
         # Imported here, like the properties below: the sidecar of a factory starts sooner without them.
         from tidegate.config.load import read_command_config
 
-        keys = read_command_config(command_config, needs_servers=bootstrap is None)
+        keys = read_command_config(command_config, needs_servers=bootstrap is None, interface=interface)
     if bootstrap is not None:
         try:
             keys["bootstrap_servers"] = parse_servers(bootstrap)
@@ -62,15 +66,32 @@ def load_cluster(
     cluster, violations = validate(Cluster, keys)
     if cluster is None:
         raise ConfigError(Fault(name=_name(at), reason=reason) for at, reason in violations)
-    return cluster
+    if command_config is not None:
+        return cluster
+    form: Form = "nothing" if not security else "keys" if _is_section(security) else "properties"
+    return _with_origin(cluster, Origin(interface=interface, form=form, key_prefix=""))
+
+
+def of_first_client(cluster: Cluster, option_names: Mapping[str, str] | None) -> Cluster:
+    """Return a copy whose advice names the options of a factory's first client; see `Origin.option_names`."""
+    return _with_origin(cluster, Origin(interface="python", form="client_options", option_names=option_names))
+
+
+def _with_origin(cluster: Cluster, origin: Origin) -> Cluster:
+    return cluster.model_copy(update={"security": cluster.security.with_origin(origin)})
 
 
 def _name(path: KeyPath) -> str:
     return dotted(("cluster", *(shown_key(part, has_value=True) if isinstance(part, str) else part for part in path)))
 
 
+def _is_section(security: Mapping[str, Any]) -> bool:
+    """Whether the argument has the keys of `cluster.security`, and not a client's properties."""
+    return not any("." in key for key in security) or not {"protocol", "ssl", "sasl"}.isdisjoint(security)
+
+
 def _keys_of(security: Mapping[str, Any]) -> dict[str, Any]:
-    if not any("." in key for key in security) or not {"protocol", "ssl", "sasl"}.isdisjoint(security):
+    if _is_section(security):
         if security.get("security_protocol") is not None:
             # The options of kafka-python or aiokafka. Validation would list each of them as an unknown key.
             raise ConfigError([Fault(name="security", reason=_NOT_PYTHON_NAMES)])

@@ -21,6 +21,7 @@ from tidegate.config.faults import ConfigError, Fault, KeyPath
 from tidegate.config.files import Source, file_error, read_bytes, read_text, text_of
 from tidegate.config.home import expand_home, starts_at_home
 from tidegate.config.keys import key_at
+from tidegate.config.origin import Form, Interface, Origin
 from tidegate.config.rules import Violation, leads_to
 from tidegate.config.sidecar import AllowedHosts, Cluster, ClusterSecurity, Listener, Section, SidecarConfig
 from tidegate.config.validation import validate
@@ -136,7 +137,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
 
 
 def read_command_config(
-    path: str | Path, *, needs_servers: bool = False, command: Sequence[str] = ()
+    path: str | Path, *, needs_servers: bool = False, command: Sequence[str] = (), interface: Interface = "options"
 ) -> dict[str, Any]:
     """Return the keys of the section `cluster` that a `--command-config` file sets.
 
@@ -146,19 +147,28 @@ def read_command_config(
     Args:
         needs_servers: no brokers are named elsewhere, so an application's file is refused if its own are in doubt.
         command: the program that is run, whose options may override such a file, or select a profile.
+        interface: how the user has named the file.
 
     Raises:
         ConfigError: with all faults of the file, sorted by line.
     """
     content = read_bytes(path)
-    if (keys := _from_properties(path, content, needs_servers, command)) is None:
-        cluster = _command_cluster(_document(text_of(path, content), str(path)))
+    if (keys := _from_properties(path, content, needs_servers, command, interface)) is None:
+        cluster, key_prefix = _command_cluster(_document(text_of(path, content), str(path)))
         keys = {key: value for key, value in cluster if key in ("bootstrap_servers", *_CommandCluster.model_fields)}
+        origin = Origin(interface=interface, is_command_config=True, key_prefix=key_prefix)
+        # A sidecar's whole configuration may leave the settings to a further file, which is then their origin.
+        if not keys["security"].origin.is_command_config:
+            keys["security"] = keys["security"].with_origin(origin)
     return {**keys, "command_config": Path(path)}
 
 
 def _from_properties(
-    path: str | Path, content: bytes, needs_servers: bool = False, command: Sequence[str] = ()
+    path: str | Path,
+    content: bytes,
+    needs_servers: bool = False,
+    command: Sequence[str] = (),
+    interface: Interface = "config",
 ) -> dict[str, Any] | None:
     """Return the keys of `cluster` for a client's properties; None if the file has something else."""
     # Imported here: a sidecar without such a file starts sooner.
@@ -169,7 +179,10 @@ def _from_properties(
     if not are_properties(content, Path(path).name):
         return None
     file = read_properties(content, str(path))
-    return cluster_keys(client_properties(file, needs_servers=needs_servers, command=command), system_properties())
+    keys = cluster_keys(client_properties(file, needs_servers=needs_servers, command=command), system_properties())
+    form: Form = "application" if file.may_be_of_application else "properties"
+    origin = Origin(interface=interface, form=form, is_command_config=True)
+    return {**keys, "security": keys["security"].with_origin(origin)}
 
 
 def _with_placeholder(command: Sequence[str], listen: str | None) -> Sequence[str]:
@@ -224,11 +237,12 @@ def _listener_addresses(sections: object) -> list[Listener]:
     return listeners
 
 
-def _command_cluster(document: Document) -> Section:
+def _command_cluster(document: Document) -> tuple[Section, str]:
+    """Return the section `cluster`, and the sections that the document has around `protocol`, each with a dot."""
     tree: Plain = document.value
     match tree:
         case {"cluster": {"bootstrap_servers": _} | {"command_config": _}}:
-            return _parse(SidecarConfig, document).cluster
+            return _parse(SidecarConfig, document).cluster, "cluster.security."
     around: KeyPath = ("cluster", "security")
     if isinstance(tree, dict) and "cluster" in tree:
         around = ()
@@ -237,7 +251,8 @@ def _command_cluster(document: Document) -> Section:
     for key in reversed(around):
         tree = {str(key): tree}
     warnings = _expand_homes(_CommandConfig, tree)
-    return _from_document(_CommandConfig, document, tree, warnings, depth=len(around)).cluster
+    cluster = _from_document(_CommandConfig, document, tree, warnings, depth=len(around)).cluster
+    return cluster, "".join(f"{key}." for key in ("cluster", "security")[len(around) :])
 
 
 def from_arguments(
@@ -281,7 +296,9 @@ def from_arguments(
     if address_map:
         cluster["address_map"] = list(address_map)
     faults: list[Fault] = []
-    if command_config is not None:
+    if command_config is None:
+        cluster["security"] = ClusterSecurity().with_origin(Origin(interface="options", form="nothing"))
+    else:
         command = _with_placeholder(command, listen)
         try:
             cluster = read_command_config(command_config, needs_servers=bootstrap is None, command=command) | cluster

@@ -20,8 +20,10 @@ from pydantic import (
 )
 
 from tidegate.config import rules
+from tidegate.config.advice import Advice
 from tidegate.config.cipher_suites import CipherSuite
 from tidegate.config.files import DefaultTrustStore
+from tidegate.config.origin import Origin
 from tidegate.config.values import (
     ANY_CASE,
     SERVERS_MAX,
@@ -205,6 +207,23 @@ class ClusterSecurity(Section):
 
     _keys_agree = rules.validator(rules.security_faults)
     _uses_canonical_names: bool = False
+    _origin: Origin = Origin()
+
+    @property
+    def origin(self) -> Origin:
+        """Where the user has written these settings."""
+        return self._origin
+
+    @property
+    def advice(self) -> Advice:
+        """What that user can change if a connection fails."""
+        return Advice(self.protocol, self._origin)
+
+    def with_origin(self, origin: Origin) -> ClusterSecurity:
+        """Return a copy with this `origin`."""
+        copy = self.model_copy()
+        copy._origin = origin
+        return copy
 
     @property
     def uses_canonical_names(self) -> bool:

@@ -81,7 +81,7 @@ def changes(
     Example:
       tidegate changes --controllers 127.0.0.1:9093 --since 0
     """
-    cluster = load_cluster(controllers, command_config, address_map=address_map)
+    cluster = load_cluster(controllers, command_config, address_map=address_map, interface="options")
     try:
         with until_ctrl_c():
             asyncio.run(_run(controllers, brokers, cluster, since, as_json))

@@ -63,7 +63,7 @@ def lag(
     Example:
       tidegate lag --bootstrap 127.0.0.1:9092 --watch
     """
-    cluster = load_cluster(servers, command_config, address_map=address_map)
+    cluster = load_cluster(servers, command_config, address_map=address_map, interface="options")
     with until_ctrl_c() if watch else contextlib.nullcontext():
         ctx.exit(asyncio.run(_run(cluster, watch, as_json)))
 

@@ -38,6 +38,7 @@ from tidegate.codec.headers import (
 from tidegate.codec.pausing import PAUSE_BYTES
 from tidegate.codec.piecewise import read_piecewise
 from tidegate.codec.registry import known_versions, response_table
+from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.values import HostPort
 from tidegate.runtime.unpatched import random, time
 from tidegate.sidecar.core.cluster.error_names import error_name
@@ -48,10 +49,10 @@ from tidegate.sidecar.core.messages.versions import ApiVersions, read_api_versio
 from tidegate.sidecar.core.sessions.apis import api_name
 from tidegate.sidecar.net.brokers.broker_unavailable import (
     CLOSED,
-    CLOSED_IN_LOGIN,
     BrokerUnavailable,
     Cause,
     closed_error,
+    closed_in_login,
     connect_error,
     in_time,
 )
@@ -126,7 +127,9 @@ class BrokerConnection(asyncio.Protocol):
             network's share of a response time, because the broker responds without queueing the request.
     """
 
-    def __init__(self, address: HostPort, frame_bytes_max: int, client_id: str = CLIENT_ID) -> None:
+    def __init__(
+        self, address: HostPort, frame_bytes_max: int, client_id: str = CLIENT_ID, advice: Advice = OF_CONFIG_FILE
+    ) -> None:
         self.address = address
         self.on_lost: Callable[[Cause], None] | None = None
         self.on_response_begun: Callable[[int], None] | None = None
@@ -138,6 +141,7 @@ class BrokerConnection(asyncio.Protocol):
         self._frame_bytes_max = frame_bytes_max
         self._frames = FrameReader(frame_bytes_max)
         self._client_id = client_id
+        self._advice = advice
         self._api_versions_version = API_VERSIONS_VERSION
         self._on_delay: Callable[[float, bool], None] | None = None
         self._muted_until_s = self._received_s = self.round_trip_s = self._login_s = 0.0
@@ -193,7 +197,7 @@ class BrokerConnection(asyncio.Protocol):
         """Fails the requests in flight and notifies the owner."""
         if isinstance(exc, ssl.SSLError):
             # With TLS 1.3 a broker rejects our certificate after the handshake has succeeded on our side.
-            self._fault = BrokerUnavailable("tls", explain_tls(exc, "the broker"))
+            self._fault = BrokerUnavailable("tls", explain_tls(exc, "the broker", self._advice))
             self._cause = self._cause or "tls"
         has_expired = time.monotonic() >= self._session_ends_s
         self._cause = self._cause or self._explain_first_bytes() or ("login" if has_expired else "closed")
@@ -474,7 +478,7 @@ class BrokerConnection(asyncio.Protocol):
         except BrokerUnavailable as error:
             if error.cause != "closed":
                 raise
-            raise BrokerUnavailable("closed", CLOSED_IN_LOGIN) from error
+            raise closed_in_login(current.advice if isinstance(current, Credentials) else None) from error
         self.session, self._login_s = Session(source, current, timeout_ms, tls), time.monotonic() - began_s
         self._session_ends_s = began_s + lifetime_ms / 1000 if lifetime_ms > 0 else math.inf
         self.reauthenticate_after_s = None
@@ -640,7 +644,9 @@ class BrokerConnection(asyncio.Protocol):
             return BrokerUnavailable(cause, str(self._fault))
         if cause == "closed" and not self._negotiates:
             return BrokerUnavailable(cause, CLOSED)
-        return closed_error(cause, self._responses, is_tls=self._is_tls, unauthenticated=self._unauthenticated)
+        return closed_error(
+            cause, self._responses, is_tls=self._is_tls, unauthenticated=self._unauthenticated, advice=self._advice
+        )
 
 
 def _time_out(callback: Callable[[], None], late_s: float) -> None:
@@ -697,6 +703,7 @@ async def connect(
     frame_bytes_max: int,
     tls: ClientTls | None = None,
     connected: socket.socket | None = None,
+    advice: Advice = OF_CONFIG_FILE,
 ) -> BrokerConnection:
     """Opens a connection to one address and authenticates; `connector` is for names.
 
@@ -704,7 +711,7 @@ async def connect(
         BrokerUnavailable: with the cause, within ``timeout_ms``.
     """
     ready = False
-    connection = BrokerConnection(HostPort(host, port), frame_bytes_max)
+    connection = BrokerConnection(HostPort(host, port), frame_bytes_max, advice=advice)
     try:
         async with asyncio.timeout(timeout_ms / 1000):
             await connection.open(tls, connected)
@@ -715,7 +722,7 @@ async def connect(
             await connection.log_in(credentials, timeout_ms)
         ready = True
     except (OSError, UnicodeError) as error:
-        raise connect_error(error, host, tls, timeout_ms) from error
+        raise connect_error(error, host, tls, timeout_ms, advice) from error
     finally:
         if not ready:
             connection.close("negotiation")

@@ -13,8 +13,9 @@ from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
 from typing import Final, Literal, Self
 
+from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.runtime.printable import one_line
-from tidegate.sidecar.net.credentials.access import CHECK_CERTIFICATE, ClientTls, explain_tls
+from tidegate.sidecar.net.credentials.access import ClientTls, explain_tls
 
 Cause = Literal[
     "ours", "closed", "connect", "login", "negotiation", "protocol", "resolve", "timeout", "tls", "versions",
@@ -25,7 +26,6 @@ OTHER_CLUSTER: Final = "other_cluster"
 """The cause if an advertised address leads to another cluster than the bootstrap servers."""
 _REASONS: Final[Mapping[Cause, str]] = MappingProxyType(
     {
-        "tls_alert": "this port requires TLS; set cluster.security.protocol to SSL or SASL_SSL, or use another port",
         "tls_hello": "the peer sent a TLS client hello; use the port of a Kafka broker",
         "http": "this is the port of an HTTP server; use the port of a Kafka broker",
         "protocol": "the response is not in Kafka's protocol; use the port of a Kafka broker",
@@ -38,24 +38,7 @@ _OR_LIMIT: Final = (
     " (or a connection limit is reached, such as the broker's max.connections.per.ip; "
     "behind a load balancer, the broker may only be down)"
 )
-_CLOSED_EARLY: Final = (
-    "the connection was closed before the ApiVersions response: the port probably requires TLS, or is "
-    "not a Kafka broker's; set cluster.security.protocol to SSL or SASL_SSL, or use another port" + _OR_LIMIT
-)
-_CLOSED_ANONYMOUS: Final = (
-    "the connection was closed at the first request after ApiVersions: the listener probably requires SASL; "
-    "set credentials in cluster.security or --command-config, or use a PLAINTEXT listener"
-)
 CLOSED: Final = "the connection was closed before the response"
-CLOSED_IN_LOGIN: Final = "the connection was closed during the login; check user name and password"
-_CLOSED_EARLY_TLS: Final = (
-    "the connection was closed after the TLS handshake: the broker probably requires a client certificate; "
-    + CHECK_CERTIFICATE
-)
-_CLOSED_IN_TLS: Final = (
-    "the connection was closed during the TLS handshake: the port probably does not use TLS; "
-    "set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port" + _OR_LIMIT
-)
 CLOSED_AFTER_WORKING: Final = (
     "the connection was closed before the first response, although this address has worked before: behind a relay or "
     "a load balancer, the broker is probably down (or a connection limit is reached, such as the broker's "
@@ -104,7 +87,7 @@ async def in_time(timeout_ms: int, message: str = _REASONS["timeout"]) -> AsyncI
 
 
 def connect_error(
-    error: OSError | UnicodeError, host: str, tls: ClientTls | None, timeout_ms: int
+    error: OSError | UnicodeError, host: str, tls: ClientTls | None, timeout_ms: int, advice: Advice = OF_CONFIG_FILE
 ) -> BrokerUnavailable:
     """Returns the reason why the connection could not be opened."""
     match error:
@@ -115,11 +98,15 @@ def connect_error(
         case UnicodeError():
             return BrokerUnavailable("resolve", "the host name has a label that is empty or longer than 63 bytes")
         case ssl.SSLError():
-            return BrokerUnavailable("tls", explain_tls(error, tls.server_hostname if tls else host))
+            return BrokerUnavailable("tls", explain_tls(error, tls.server_hostname if tls else host, advice))
         case ConnectionRefusedError():
             return BrokerUnavailable("connect", "cannot connect: Connection refused")
         case ConnectionError() if tls is not None:
-            return BrokerUnavailable("tls", _CLOSED_IN_TLS, is_early_close=True)
+            message = (
+                "the connection was closed during the TLS handshake: the port probably does not use TLS; "
+                f"{advice.use_no_tls()}, or use the TLS port{_OR_LIMIT}"
+            )
+            return BrokerUnavailable("tls", message, is_early_close=True)
         case ConnectionResetError() | BrokenPipeError():
             reason = os.strerror(errno.ECONNRESET) + _OR_LIMIT
             return BrokerUnavailable("connect", f"cannot connect: {reason}", is_early_close=True)
@@ -129,13 +116,40 @@ def connect_error(
 
 
 def closed_error(
-    cause: Cause, responses: int, *, is_tls: bool = False, unauthenticated: bool = False
+    cause: Cause,
+    responses: int,
+    *,
+    is_tls: bool = False,
+    unauthenticated: bool = False,
+    advice: Advice = OF_CONFIG_FILE,
 ) -> BrokerUnavailable:
     """Returns the reason why the connection was closed after so many responses."""
     if cause in _REASONS:
         return BrokerUnavailable(cause, _REASONS[cause])
+    if cause == "tls_alert":
+        return BrokerUnavailable(cause, f"this port requires TLS; {advice.use_tls()}, or use another port")
+    if responses == 0 and is_tls:
+        message = (
+            "the connection was closed after the TLS handshake: the broker probably requires a client certificate; "
+            f"{advice.check_certificate()}"
+        )
+        return BrokerUnavailable(cause, message)
     if responses == 0:
-        return BrokerUnavailable(cause, _CLOSED_EARLY_TLS if is_tls else _CLOSED_EARLY, is_early_close=not is_tls)
+        message = (
+            "the connection was closed before the ApiVersions response: the port probably requires TLS; "
+            f"{advice.use_tls()}. Otherwise the port is not a Kafka broker's{_OR_LIMIT}"
+        )
+        return BrokerUnavailable(cause, message, is_early_close=True)
     if unauthenticated and responses == 1:
-        return BrokerUnavailable(cause, _CLOSED_ANONYMOUS)
+        message = (
+            "the connection was closed at the first request after ApiVersions: the listener probably requires SASL; "
+            f"{advice.use_sasl()}, or use a listener without SASL"
+        )
+        return BrokerUnavailable(cause, message)
     return BrokerUnavailable(cause, CLOSED)
+
+
+def closed_in_login(advice: Advice | None) -> BrokerUnavailable:
+    """Returns the error for a close during a login; without `advice`, the login is a client's."""
+    remedy = "check user name and password" if advice is None else advice.check_login()
+    return BrokerUnavailable("closed", f"the connection was closed during the login; {remedy}")

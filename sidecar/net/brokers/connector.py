@@ -204,6 +204,7 @@ class Connector:
                 credentials=None,
                 timeout_ms=self.timeout_ms,
                 frame_bytes_max=self.frame_bytes_max,
+                advice=self.access.advice,
             )
 
         connection, failures = await first_success(addresses, attempt, delay_s=NEXT_ADDRESS_S, further=further)

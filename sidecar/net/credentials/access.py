@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from tidegate.config.advice import Advice
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import Inline, read_secret
 from tidegate.config.rules import is_tls
@@ -32,22 +33,21 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("tidegate.access")
 
-CHECK_CERTIFICATE: Final = "check ssl.keystore.location, or in YAML cluster.security.ssl.cert_file"
 _STRONGER: Final = "give the broker a certificate with a longer key and SHA-256, from such an authority"
 _WRONG_NAME: Final = (62, 64)  # HOSTNAME_MISMATCH, IP_ADDRESS_MISMATCH
+_NO_REVOCATION_LIST: Final = 3  # UNABLE_TO_GET_CRL
+_OLD_REVOCATION_LIST: Final = 12  # CRL_HAS_EXPIRED
 _REMEDIES: Final = {
-    3: "add the list of the broker's authority to cluster.security.ssl.crl_file",  # UNABLE_TO_GET_CRL
     9: "check the clock of this machine",  # CERT_NOT_YET_VALID
     10: "renew the certificate of the broker or of its authority, or correct this machine's clock",  # CERT_HAS_EXPIRED
     11: "check the clock of this machine",  # CRL_NOT_YET_VALID
-    12: "renew cluster.security.ssl.crl_file",  # CRL_HAS_EXPIRED
     23: "give the broker a new certificate",  # CERT_REVOKED
     26: "give the broker a certificate with the extended key usage serverAuth",  # INVALID_PURPOSE
     66: _STRONGER,  # EE_KEY_TOO_SMALL
     67: _STRONGER,  # CA_KEY_TOO_SMALL
     68: _STRONGER,  # CA_MD_TOO_WEAK
 }
-"""By OpenSSL's `X509_V_ERR_` code, the faults of a certificate that trusting its authority does not mend."""
+"""By OpenSSL's `X509_V_ERR_` code, the faults of a certificate that no setting mends."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,14 +125,15 @@ def _kerberos(sasl: Sasl) -> "Kerberos | None":
     return Kerberos(sasl, _retries(sasl))
 
 
-def _token_renewal(sasl: Sasl) -> "TokenRenewal | None":
+def _token_renewal(security: ClusterSecurity) -> "TokenRenewal | None":
+    sasl = security.sasl
     if not (sasl.token_endpoint or sasl.token_command or sasl.mechanism == "AWS_MSK_IAM"):
         return None
     # Imported here: other sidecars do without a client of HTTP.
     from tidegate.sidecar.net.credentials.token_renewal import TokenRenewal
     from tidegate.sidecar.net.credentials.token_sources import token_source
 
-    return TokenRenewal(token_source(sasl), retries=_retries(sasl))
+    return TokenRenewal(token_source(sasl, security.advice), retries=_retries(sasl))
 
 
 def _warn_of_blanks(sasl: Sasl, password: str) -> None:
@@ -193,7 +194,7 @@ class Access:
         context = client_context(security.ssl) if is_tls(security.protocol) else None
         if keeps_login:
             return LoadedSecurity(security=security, context=context, credentials=None, tokens=None, tickets=None)
-        tokens, tickets = _token_renewal(security.sasl), _kerberos(security.sasl)
+        tokens, tickets = _token_renewal(security), _kerberos(security.sasl)
         credentials = Credentials.of(security, tokens, tickets)
         _warn_of_blanks(security.sasl, credentials.password if credentials else "")
         return LoadedSecurity(
@@ -224,7 +225,7 @@ class Access:
             config.faults.ConfigError: the secret cannot be used.
         """
         security = with_secret(self._prepared.security, secret)
-        tokens = _token_renewal(security.sasl)
+        tokens = _token_renewal(security)
         credentials = Credentials.of(security, tokens)
         prepared = replace(self._prepared, security=security, credentials=credentials, tokens=tokens)
         other = copy.copy(self)
@@ -256,6 +257,11 @@ class Access:
     def context(self) -> TlsContext | None:
         """The TLS context of new connections; None without TLS."""
         return self._prepared.context
+
+    @property
+    def advice(self) -> Advice:
+        """What the user can change if a connection fails."""
+        return self._prepared.security.advice
 
     @property
     def verifies_brokers(self) -> bool:
@@ -297,32 +303,38 @@ class Access:
         credentials = self._in_use.secret.credentials
         assert credentials is not None, "called only if `login` is not None"
         return replace(
-            credentials, tokens=prepared.tokens, tickets=prepared.tickets, host=self._host, attempts=self._attempts
+            credentials,
+            tokens=prepared.tokens,
+            tickets=prepared.tickets,
+            host=self._host,
+            attempts=self._attempts,
+            advice=self.advice,
         )
 
 
-def explain_tls(error: ssl.SSLError, host: str) -> str:
+def explain_tls(error: ssl.SSLError, host: str, advice: Advice) -> str:
     """Returns why TLS with a broker failed, and what to do about it."""
     if isinstance(error, ssl.SSLCertVerificationError):
         what = error.verify_message or "not valid"
         if error.verify_code in _WRONG_NAME:
-            keys = (
-                "ssl.endpoint.identification.algorithm=none (for Java, an empty value), "
-                "in kafka-python ssl_check_hostname=False, or in YAML verify_hostname: false"
+            return (
+                f"the certificate is not for {host}: {what}; connect to a name in it, or {advice.skip_hostname_check()}"
             )
-            return f"the certificate is not for {host}: {what}; connect to a name in it, or set {keys}"
-        if remedy := _REMEDIES.get(error.verify_code):
+        remedies = {
+            **_REMEDIES,
+            _NO_REVOCATION_LIST: advice.add_revocation_list(),
+            _OLD_REVOCATION_LIST: advice.renew_revocation_list(),
+        }
+        if remedy := remedies.get(error.verify_code):
             return f"the certificate is not accepted: {what}; {remedy}"
-        keys = "ssl.truststore.location or ssl.ca.location, or in YAML to cluster.security.ssl.ca_file"
-        return f"the certificate is not trusted: {what}; add its authority to {keys}"
+        return f"the certificate is not trusted: {what}; {advice.trust_authority()}"
     reason = (error.reason or "").upper()
     if "CERTIFICATE_EXPIRED" in reason:
-        return f"the client certificate has expired ({reason}); renew it, and {CHECK_CERTIFICATE}"
+        return f"the client certificate has expired ({reason}); renew it, and {advice.check_certificate()}"
     if "PROTOCOL_VERSION" in reason or "UNSUPPORTED_PROTOCOL" in reason:
-        keys = "ssl.enabled.protocols, or in YAML cluster.security.ssl.min_version"
-        return f"the broker has no version of TLS in common with Tidegate ({reason}); check {keys}"
+        return f"the broker has no version of TLS in common with Tidegate ({reason}); {advice.check_tls_version()}"
     if "CERTIFICATE" in reason or "UNKNOWN_CA" in reason:
-        return f"the broker rejected the client certificate ({reason}); {CHECK_CERTIFICATE}"
+        return f"the broker rejected the client certificate ({reason}); {advice.check_certificate()}"
     if reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):
-        return "this port has no TLS; set cluster.security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the TLS port"
+        return f"this port has no TLS; {advice.use_no_tls()}, or use the TLS port"
     return f"TLS failed: {reason or type(error).__name__}"

@@ -26,6 +26,7 @@ from tidegate.codec import CodecError, decode_request, decode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import request_body_offset, response_body_offset
+from tidegate.config.advice import Advice
 from tidegate.sidecar.core.cluster.ids import OWN, Identity
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event, IdentityChanged, IdentityGone
@@ -65,6 +66,7 @@ _BOUND_TO_HOST: Final = {
 class IdentityDriver(Protocol):
     """The driver, as `Identities` sees it."""
 
+    advice: Advice
     log_throttle: LogThrottle
 
     def handle(self, event: Event) -> None:
@@ -203,7 +205,7 @@ class Identities:
             if remedy := _BOUND_TO_HOST.get(body["mechanism"]):
                 text = (
                     f"a client logs in with {body['mechanism']}, which names the sidecar's host where brokers "
-                    f"expect their own; {remedy}, or let the sidecar log in for it (--identity sidecar)"
+                    f"expect their own; {remedy}, or {self._driver.advice.lend_identity()}"
                 )
                 self._driver.log_throttle.log(log, logging.WARNING, text)
             return str(body["mechanism"])

@@ -22,6 +22,7 @@ from typing import Any, Final, Protocol, Self
 
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
+from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.clients.kcat_lines import backslash_advice
 from tidegate.config.files import read_secret, read_token
 from tidegate.config.sidecar import ClusterSecurity
@@ -103,6 +104,7 @@ class Credentials:
         tickets, host: where `with_token` gets `context` and `username` for GSSAPI, and for which broker.
         is_trial: the login only shows whether new connections work, and no client depends on the result.
         attempts: takes part in each login with these credentials.
+        advice: what the user can change if the login fails.
     """
 
     mechanism: str
@@ -116,6 +118,7 @@ class Credentials:
     context: KerberosContext | None = None
     is_trial: bool = False
     attempts: Attempts | None = field(default=None, compare=False, repr=False)
+    advice: Advice = field(default=OF_CONFIG_FILE, compare=False, repr=False)
 
     @classmethod
     def of(cls, security: ClusterSecurity, tokens: Tokens | None = None, tickets: Tickets | None = None) -> Self | None:
@@ -137,6 +140,7 @@ class Credentials:
             extensions=sasl.extensions,
             tokens=tokens,
             tickets=tickets,
+            advice=security.advice,
         )
 
     async def refresh(self) -> None:
@@ -252,7 +256,7 @@ async def login(connection: SaslConnection, credentials: Credentials | Replayabl
 
 async def _authenticate(connection: SaslConnection, credentials: Credentials | ReplayableLogin) -> int:
     mechanism = credentials.mechanism
-    await _handshake(connection, mechanism)
+    await _handshake(connection, mechanism, credentials.advice if isinstance(credentials, Credentials) else None)
     version = connection.version(ApiKey.SASL_AUTHENTICATE) or 0
     lifetime_ms = 0
 
@@ -307,18 +311,19 @@ async def known_credential(connection: SaslConnection, mechanism: str, username:
     return base64.b64decode(found["salt"]), int(found["iterations"])
 
 
-async def _handshake(connection: SaslConnection, mechanism: str) -> None:
+async def _handshake(connection: SaslConnection, mechanism: str, advice: Advice | None = None) -> None:
+    """Without `advice`, the mechanism is not that of the sidecar's own login, so no setting of the sidecar helps."""
     response = await connection.call(ApiKey.SASL_HANDSHAKE, _HANDSHAKE_VERSION, {"mechanism": mechanism})
     match response["error_code"]:
         case ErrorCode.NONE:
             return
         case ErrorCode.UNSUPPORTED_SASL_MECHANISM:
             offered = _printable(", ".join(response["mechanisms"])) or "none"
-            raise LoginFailed(f"the broker does not offer SASL {mechanism}; it offers: {offered}")
+            remedy = f"; {advice.choose_mechanism()}" if advice and response["mechanisms"] else ""
+            raise LoginFailed(f"the broker does not offer SASL {mechanism}; it offers: {offered}{remedy}")
         case ErrorCode.ILLEGAL_SASL_STATE:
-            raise LoginFailed(
-                "this listener does not support SASL: set protocol PLAINTEXT, or use a SASL_PLAINTEXT port"
-            )
+            remedy = f"; {advice.use_no_sasl()}, or use a port with SASL" if advice else ""
+            raise LoginFailed(f"this listener does not support SASL{remedy}")
         case other:
             raise LoginFailed(f"SaslHandshake failed with {error_name(other)}")
 

@@ -11,6 +11,7 @@ import urllib.request
 from typing import Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
+from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.clients.kcat_lines import backslash_advice
 from tidegate.config.files import SECRET_BYTES_MAX, read_secret
 from tidegate.config.sidecar import Sasl, Ssl
@@ -71,7 +72,7 @@ def prepare_request(sasl: Sasl) -> tuple[urllib.request.OpenerDirector, urllib.r
     return opener, urllib.request.Request(sasl.token_endpoint, body, headers)  # noqa: S310 - HTTP only
 
 
-def request_token(sasl: Sasl) -> bytes:
+def request_token(sasl: Sasl, advice: Advice = OF_CONFIG_FILE) -> bytes:
     """Returns the endpoint's JSON, which has `access_token`.
 
     Raises:
@@ -87,7 +88,7 @@ def request_token(sasl: Sasl) -> bytes:
     except OSError as error:
         cause = error.reason if isinstance(error, urllib.error.URLError) else error
         if isinstance(cause, ssl.SSLCertVerificationError):
-            raise NoToken(f"{endpoint} is not trusted ({cause.verify_message}); {_remedy(cause)}") from None
+            raise NoToken(f"{endpoint} is not trusted ({cause.verify_message}); {_remedy(cause, advice)}") from None
         raise NoToken(f"{endpoint} does not respond: {cause}", is_retriable=True) from None
     except (http.client.HTTPException, ValueError) as error:
         is_retriable = isinstance(error, http.client.HTTPException)
@@ -104,11 +105,5 @@ def request_token(sasl: Sasl) -> bytes:
     raise NoToken(reason, is_retriable=is_retriable)
 
 
-def _remedy(error: ssl.SSLCertVerificationError) -> str:
-    if "mismatch" in (error.verify_message or ""):
-        return (
-            "use a name that its certificate has, or set sasl.token_endpoint_verify_hostname: false, "
-            'or Strimzi\'s oauth.ssl.endpoint.identification.algorithm=""'
-        )
-    keys = "sasl.token_endpoint_ca_file, https.ca.location, or ssl.truststore.location within sasl.jaas.config"
-    return f"name its CA in {keys}"
+def _remedy(error: ssl.SSLCertVerificationError, advice: Advice) -> str:
+    return advice.use_name_of_issuer() if "mismatch" in (error.verify_message or "") else advice.trust_issuer()

@@ -17,6 +17,7 @@ from functools import partial
 from importlib.util import find_spec
 from typing import Any, Final
 
+from tidegate.config.advice import OF_CONFIG_FILE, Advice
 from tidegate.config.faults import ConfigError, Fault
 from tidegate.config.files import SECRET_BYTES_MAX, decode
 from tidegate.config.sidecar import Sasl
@@ -30,7 +31,7 @@ COMMAND_TIMEOUT_S: Final = 25.0
 _CLOCK_SKEW_S: Final = 30.0
 
 
-def token_source(sasl: Sasl) -> Callable[[], Token]:
+def token_source(sasl: Sasl, advice: Advice = OF_CONFIG_FILE) -> Callable[[], Token]:
     """Returns the function that fetches a token for these settings; nothing is fetched yet.
 
     Raises:
@@ -38,7 +39,7 @@ def token_source(sasl: Sasl) -> Callable[[], Token]:
     """
     if sasl.token_endpoint is not None:
         prepare_request(sasl)
-        return partial(_from_endpoint, sasl)
+        return partial(_from_endpoint, sasl, advice)
     if sasl.token_command:
         if shutil.which(sasl.token_command[0]) is None:
             raise ConfigError(
@@ -51,7 +52,7 @@ def token_source(sasl: Sasl) -> Callable[[], Token]:
         raise ConfigError([Fault(name="AWS_MSK_IAM", reason=reason)])
     region = sasl.aws_region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     if not region:
-        reason = "the names of the brokers have no region; set the environment variable AWS_REGION, or sasl.aws_region"
+        reason = f"the names of the brokers have no region; {advice.name_aws_region()}"
         raise ConfigError([Fault(name="AWS_MSK_IAM", reason=reason)])
     return partial(_from_aws, sasl, region)
 
@@ -91,9 +92,9 @@ def _seconds(read: Callable[[], Any]) -> float | None:
     return None
 
 
-def _from_endpoint(sasl: Sasl) -> Token:
+def _from_endpoint(sasl: Sasl, advice: Advice) -> Token:
     asked_s = time.time()
-    return read_token_response(request_token(sasl), asked_s)
+    return read_token_response(request_token(sasl, advice), asked_s)
 
 
 def _from_command(command: tuple[str, ...]) -> Token:

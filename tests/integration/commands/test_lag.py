@@ -205,13 +205,15 @@ def test_wrong_password(kafka: KafkaCluster, login: Callable[[str, str, str], Pa
 def test_sasl_listener_without_credentials(kafka: KafkaCluster) -> None:
     result = run(kafka.sasl_brokers[1])
     assert (result.returncode, result.stdout) == (3, "")
-    assert "probably requires SASL; set credentials in cluster.security" in result.stderr
+    assert "probably requires SASL; set security.protocol to SASL_PLAINTEXT in a file that you pass" in result.stderr
 
 
 def test_credentials_on_a_listener_without_sasl(kafka: KafkaCluster, login: Callable[[str, str, str], Path]) -> None:
     result = run(kafka.brokers[1], "--command-config", login("PLAIN", "alice", "alice-secret"))
     assert result.returncode == 3
-    assert "this listener does not support SASL: set protocol PLAINTEXT, or use a SASL_PLAINTEXT port" in result.stderr
+    assert (
+        "this listener does not support SASL; set cluster.security.protocol to PLAINTEXT in the file" in result.stderr
+    )
 
 
 def test_port_of_a_controller(kafka: KafkaCluster) -> None:

@@ -139,9 +139,9 @@ async def test_client_without_login(tmp_path, caplog, sidecar_logs_in):
                 await client.ask(ApiKey.SASL_HANDSHAKE, 1, {"mechanism": "PLAIN"})
                 await client.ask(ApiKey.SASL_AUTHENTICATE, 2, {"auth_bytes": b"\0a\0b"})
                 await client.ask(ApiKey.DESCRIBE_GROUPS, 5, {"groups": []})
-            assert "--identity sidecar" not in caplog.text
+            assert "with identity: sidecar" not in caplog.text
             await assert_closed(sidecar.bootstrap)
-            assert "--identity sidecar" in caplog.text
+            assert "with identity: sidecar" in caplog.text
 
 
 @pytest.mark.parametrize(

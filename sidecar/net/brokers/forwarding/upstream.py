@@ -53,7 +53,6 @@ UNANSWERED_S: Final = 3.0
 """When a first response is overdue. At ``max.connections``, Kafka neither reads a new connection nor closes it."""
 
 _REMEDIES: Final = {
-    "tls_alert": "this port requires TLS: set cluster.security.protocol to SSL or SASL_SSL",
     "tls_hello": "the peer sent a TLS client hello: use the port of a Kafka broker",
     "http": "this is the port of an HTTP server: use the port of a Kafka broker",
 }
@@ -388,7 +387,7 @@ class Upstream(asyncio.Protocol):
     def _report_unreachable(self, error: Exception) -> None:
         self._driver.health.connection_failed(self.node_id)
         if isinstance(error, ssl.SSLError):
-            reason = explain_tls(error, "the broker")
+            reason = explain_tls(error, "the broker", self._driver.advice)
         elif isinstance(error, TimeoutError) and self._setup_limit is not None:
             reason = "it accepts connections, but does not respond"
         elif isinstance(error, TimeoutError):
@@ -414,6 +413,7 @@ class Upstream(asyncio.Protocol):
             timeout_ms=SETUP_TIMEOUT_MS,
             connected=connected,
             frame_bytes_max=self._driver.limits.frame_bytes,
+            advice=self._driver.advice,
         )
         connection.hand_over(self)
         if connection.reauthenticate_after_s is not None and not self._side.ended:
@@ -571,6 +571,8 @@ class Upstream(asyncio.Protocol):
         """Closes both connections because ``data`` from the broker is malformed."""
         cause = explain_prefix(data[:16])
         self._cause = cause or "protocol"
+        if cause == "tls_alert":
+            reason = f"this port requires TLS: {self._driver.advice.use_tls()}"
         why = f"malformed response from {broker_name(self.node_id)}: {_REMEDIES.get(cause or '', reason)}"
         self._driver.log_throttle.log(log, logging.WARNING, f"client {self._client.peer}: {why}", why)
         self._driver.health.connection_failed(self.node_id)

@@ -270,19 +270,15 @@ async def test_tls_errors_of_a_broker_are_explained(authority: Authority, own: I
     async with brokers(server_context(_files(stranger.sign("broker")), "none")) as (cluster, _):
         message = await refusal(cluster.brokers[1].address.port, tls)
         assert message.startswith("the certificate is not trusted: ")
-        assert message.endswith(
-            "ssl.truststore.location or ssl.ca.location, or in YAML to cluster.security.ssl.ca_file"
-        )
+        assert message.endswith("add its authority to cluster.security.ssl.ca_file")
     files = Ssl(ca_file=authority.ca_file, cert_file=own.cert_file, key_file=own.key_file)
     with demanding(server_context(files, "required")) as port:
         assert await refusal(port, tls) == (
             "the broker rejected the client certificate (TLSV13_ALERT_CERTIFICATE_REQUIRED); "
-            "check ssl.keystore.location, or in YAML cluster.security.ssl.cert_file"
+            "check cluster.security.ssl.cert_file"
         )
     async with brokers(server_context(files, "required")) as (cluster, _):
-        assert (await refusal(cluster.brokers[1].address.port, tls)).endswith(
-            "check ssl.keystore.location, or in YAML cluster.security.ssl.cert_file"
-        )
+        assert (await refusal(cluster.brokers[1].address.port, tls)).endswith("check cluster.security.ssl.cert_file")
 
 
 @contextlib.contextmanager

@@ -224,7 +224,7 @@ async def test_a_listener_that_wants_a_login_is_recognised(broker: FakeBroker) -
 
     broker.handlers[ApiKey.METADATA] = hang_up
     connection = await open_to(broker.address)
-    with pytest.raises(BrokerUnavailable, match=r"probably requires SASL; set credentials in cluster\.security"):
+    with pytest.raises(BrokerUnavailable, match=r"probably requires SASL; set cluster\.security\.protocol to SASL_"):
         await connection.call(ApiKey.METADATA, METADATA_VERSION, NO_TOPICS)
 
 
@@ -596,7 +596,7 @@ async def test_a_close_after_the_login_has_begun_does_not_suggest_to_set_credent
     _, connection = await opened(network)
     assert await failure(connection.log_in(ALICE, 1000)) == (
         "closed",
-        "the connection was closed during the login; check user name and password",
+        "the connection was closed during the login; check cluster.security.sasl.mechanism and its credentials",
     )
     assert await failure(describe(connection)) == CLOSED
 

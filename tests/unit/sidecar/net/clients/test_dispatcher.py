@@ -34,7 +34,7 @@ from tidegate.sidecar.net.admin.reports import held_rows
 
 NO_LOGIN = (
     f"connection from {PEER} has not logged in, so broker 1 will close it; set up SASL in the client, "
-    "or let the sidecar log in for it with --identity sidecar (in YAML, listeners[*].identity)"
+    "or let the sidecar log in for it, with identity: sidecar in its entry of listeners"
 )
 MEBIBYTE = 1_048_576
 

@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.certificates import Authority
 from tests.support.waiting import PATIENCE_S
+from tidegate.config.advice import OF_CONFIG_FILE
 from tidegate.config.faults import ConfigError
 from tidegate.config.sidecar import ClusterSecurity
 from tidegate.sidecar.net.credentials import token_renewal
@@ -188,7 +189,7 @@ def test_a_failure_of_tls_is_explained(kind, said, explanation):
     error = kind()
     error.verify_code = 18
     error.reason = error.verify_message = said
-    assert explain_tls(error, "host").startswith(explanation)
+    assert explain_tls(error, "host", OF_CONFIG_FILE).startswith(explanation)
 
 
 @pytest.mark.parametrize(
@@ -203,7 +204,7 @@ def test_wrong_name_is_told_by_its_code(code, said, verdict):
     error = ssl.SSLCertVerificationError()
     error.verify_code = code
     error.verify_message = said
-    assert explain_tls(error, "host").startswith(f"the certificate is {verdict}: {said}; ")
+    assert explain_tls(error, "host", OF_CONFIG_FILE).startswith(f"the certificate is {verdict}: {said}; ")
 
 
 def test_gssapi_without_its_extra_says_what_to_install(monkeypatch):

@@ -10,6 +10,8 @@ from tidegate.codec import encode_request, encode_response
 from tidegate.codec.api_keys import ApiKey
 from tidegate.codec.error_codes import ErrorCode
 from tidegate.codec.headers import RequestHeader, ResponseHeader, encode_request_header, encode_response_header
+from tidegate.config.advice import Advice
+from tidegate.config.origin import Origin
 from tidegate.sidecar.core.cluster.ids import Identity, NodeId
 from tidegate.sidecar.core.exchanges.connection import ClientConnection
 from tidegate.sidecar.core.exchanges.events import Event, IdentityChanged, IdentityGone
@@ -33,6 +35,7 @@ class FakeDriver:
         self.events: list[Event] = []
         self.closed: list[Identity] = []
         self.clock_ms = 0.0
+        self.advice = Advice(origin=Origin(interface="options"))
         self.log_throttle = LogThrottle(FakeTimer)
         self.identities = Identities(self, FakeTimer)
         self._last = 0

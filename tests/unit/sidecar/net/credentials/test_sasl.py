@@ -208,7 +208,8 @@ async def test_scram_sends_no_proof_for_another_nonce_or_few_iterations(honest: 
     [
         (
             {"error_code": ErrorCode.UNSUPPORTED_SASL_MECHANISM, "mechanisms": ["GSSAPI", "OAUTHBEARER"]},
-            "the broker does not offer SASL PLAIN; it offers: GSSAPI, OAUTHBEARER",
+            "the broker does not offer SASL PLAIN; it offers: GSSAPI, OAUTHBEARER; "
+            "set cluster.security.sasl.mechanism to one of them",
         ),
         (
             {"error_code": ErrorCode.UNSUPPORTED_SASL_MECHANISM, "mechanisms": []},
@@ -216,7 +217,7 @@ async def test_scram_sends_no_proof_for_another_nonce_or_few_iterations(honest: 
         ),
         (
             {"error_code": ErrorCode.ILLEGAL_SASL_STATE, "mechanisms": []},
-            "this listener does not support SASL: set protocol PLAINTEXT, or use a SASL_PLAINTEXT port",
+            "this listener does not support SASL; set cluster.security.protocol to PLAINTEXT, or use a port with SASL",
         ),
         ({"error_code": 999, "mechanisms": []}, "SaslHandshake failed with error 999"),
     ],
