@@ -22,6 +22,7 @@ from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.net import splicing
 from tidegate.sidecar.net.admin.reports import cluster_line
 from tidegate.sidecar.net.clients.sockets import Sockets
+from tidegate.sidecar.service_status import ServiceStatus
 
 log = logging.getLogger("tidegate.app")
 
@@ -46,15 +47,14 @@ async def serve(
     """
 
     def ready(line: str) -> None:
-        without_kafka.cancel()
         on_ready(with_cluster_line(app, line))
-        systemd.notify_started(line)
+        status.ready(line)
 
     app = App(config, ready, source, sockets=sockets)
     app.discovery.also_ask(upgrade.inherited_brokers(config), upgrade.inherited_cluster_id())
     upgrader = upgrade.Upgrader(app)
     loop = asyncio.get_running_loop()
-    without_kafka = loop.call_later(systemd.START_TIMEOUT_S, systemd.notify_started, "waiting for Kafka")
+    status = ServiceStatus(app)
     signals: dict[int, Callable[[], object]] = {
         # A supervisor sends SIGTERM to the application at the same time.
         signal.SIGTERM: partial(app.stop, stay=True),
@@ -71,7 +71,7 @@ async def serve(
         await upgrader.complete()
     finally:
         await upgrader.close()
-        without_kafka.cancel()
+        status.close()
         for signum in signals:
             loop.remove_signal_handler(signum)
 

@@ -27,6 +27,16 @@ def notify_started(status: str) -> None:
     _notify(f"READY=1\nSTATUS={status}")
 
 
+def notify_status(status: str) -> None:
+    """Replaces the line for `systemctl status`."""
+    _notify(f"STATUS={status}")
+
+
+def is_listening() -> bool:
+    """Returns whether a service manager has asked for messages."""
+    return bool(os.environ.get("NOTIFY_SOCKET"))
+
+
 def store(each: NamedSocket) -> None:
     """Lets systemd keep a copy of a socket for the next process, if the unit has a `FileDescriptorStoreMax`."""
     # Otherwise systemd would close a socket as soon as it refuses connections.

@@ -16,11 +16,13 @@ import pytest
 
 from tests.support.address import Address
 from tests.support.fake_broker import FakeCluster
+from tests.support.fake_login import FakeSasl
 from tests.support.kafka.ports import HOST, free_ports
 from tests.support.programs import program
-from tests.support.raw_client import RawClientError, RawConnection
+from tests.support.raw_client import PlainLogin, RawClientError, RawConnection
 from tests.support.sidecar import SidecarProcess
 from tests.support.waiting import PATIENCE_S
+from tests.support.workload.spread import login_settings
 from tidegate.config.load import from_arguments
 from tidegate.config.sidecar import Limits
 from tidegate.sidecar import process, systemd
@@ -149,3 +151,30 @@ async def test_later_units_start_while_kafka_is_down(notifications, stored, monk
     finally:
         serving.cancel()
         await asyncio.wait([serving])
+
+
+def until_status(notifications, stored, pattern):
+    while not re.fullmatch(pattern, until_ready(notifications, stored)):
+        pass
+
+
+@pytest.mark.slow
+@pytest.mark.ci
+async def test_the_status_follows_login_reloads_and_brokers(notifications, stored, tmp_path):
+    async def shows(pattern):
+        await asyncio.to_thread(until_status, notifications, stored, b"STATUS=" + pattern)
+
+    async with FakeCluster(1, sasl=FakeSasl(passwords={"bob": "another"})) as cluster:
+        login = PlainLogin.of("bob")
+        bootstrap = str(cluster.brokers[1].address)
+        with SidecarProcess(bootstrap, settings=login_settings(login, tmp_path), wait=False) as sidecar:
+            await shows(b"ready, guarantee none: the sidecar cannot log in: .*")
+            cluster.sasl.passwords["bob"] = login.password
+            await shows(b"tidegate ready: bootstrap .*")
+            valid = sidecar.file.read_text()
+            sidecar.file.write_text(f"{valid}\nmistake: 1\n")
+            await shows(b"ready, guarantee full; the last reload was refused, see the log")
+            sidecar.file.write_text(valid)
+            await shows(b"tidegate ready: bootstrap .*")
+            await cluster.brokers[1].stop()
+            await shows(b"not ready: no broker is reachable")
