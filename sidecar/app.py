@@ -38,6 +38,7 @@ from tidegate.sidecar.net.clients import drain
 from tidegate.sidecar.net.clients.extra_ports import extra_ports
 from tidegate.sidecar.net.clients.hand_over import Check, HandOver
 from tidegate.sidecar.net.clients.listener import BindError, Listener
+from tidegate.sidecar.net.clients.port import is_taken
 from tidegate.sidecar.net.clients.sockets import ADMIN, ADMIN_IPV4, NamedSocket, Sockets, named
 from tidegate.sidecar.net.clients.state_file import StateFile
 from tidegate.sidecar.net.credentials.access import Access
@@ -69,6 +70,9 @@ FAULTS_MAX: Final = 5
 """How many reasons `/readyz` adds for the faults of brokers."""
 EXCEPTIONS_MAX: Final = 1000
 """The maximum number of distinct unexpected exceptions that are logged."""
+NODE_PORTS_TRIED_MAX: Final = 1000
+NODE_PORTS_NAMED_MAX: Final = 5
+"""How many of a listener's node ports a failed start tries, and how many taken ones it names."""
 
 
 class StartError(Exception):
@@ -266,8 +270,7 @@ class App:
         loop.set_exception_handler(self._unexpected)
         tasks: list[asyncio.Task[Any]] = []
         try:
-            self._open_listeners()
-            await self._open_admin()
+            await self._open_ports()
             self._sockets.drop_own()
             self.listening.set()
             self._file_budget.log_low_limit(self._listeners)
@@ -357,17 +360,46 @@ class App:
             health=self._health.report(),
         )
 
-    def _open_listeners(self) -> None:
+    async def _open_ports(self) -> None:
+        """Raises one `StartError` with a line for each taken port, so that the next start can succeed."""
+        faults = self._open_listeners()
+        try:
+            await self._open_admin()
+        except AdminBindError as error:
+            faults.append(f"{error}; change admin.bind (--admin)")
+        if faults:
+            raise StartError("\n".join([*faults, *self._taken_node_ports()]))
+        if self._admin.token is None and not self.config.admin.bind.is_loopback:
+            log.warning(
+                "admin.bind (%s) is reachable without a token; set admin.token_file, or bind a loopback address",
+                self.config.admin.bind,
+            )
+
+    def _taken_node_ports(self) -> Iterator[str]:
+        """Yields a line for each listener with taken node ports. It is not known yet which ports the brokers need."""
+        own = {address.port for address in self.addresses()}
+        for index, listener in enumerate(self.config.listeners):
+            ports = range(listener.node_ports.first, listener.node_ports.last + 1)[:NODE_PORTS_TRIED_MAX]
+            taken = [port for port in ports if port not in own and is_taken(HostPort(listener.bind.host, port))]
+            if taken:
+                more = len(taken) - NODE_PORTS_NAMED_MAX
+                names = ", ".join(map(str, taken[:NODE_PORTS_NAMED_MAX])) + (f" and {more} more" if more > 0 else "")
+                yield f"ports for brokers are in use too: {names}; change listeners[{index}].node_ports (--node-ports)"
+
+    def _open_listeners(self) -> list[str]:
+        """Returns a line for each listener that cannot be opened."""
+        faults = []
         extra = [(listener.host, listener.ports.extra.ports) for listener in self._listeners]
         self._sockets.keep_only([*configured_ports(self.config), *extra])
         for index, listener in enumerate(self._listeners):
             try:
                 listener.open()
             except BindError as error:
-                raise StartError(f"{error}; change listeners[{index}].bind (--listen)") from error
+                faults.append(f"{error}; change listeners[{index}].bind (--listen)")
             for node_id in listener.refusing:
                 self._reachability.refused_before(node_id)
         self._follow_brokers()
+        return faults
 
     async def _open_admin(self) -> None:
         purposes = _admin_purposes(self.config.admin.bind)
@@ -376,10 +408,7 @@ class App:
             while each := self._sockets.take(address, purpose):
                 inherited.append(each)
         names = {each.socket.getsockname()[0]: each.name for each in inherited}
-        try:
-            await self._admin.start([each.socket for each in inherited])
-        except AdminBindError as error:
-            raise StartError(f"{error}; change admin.bind (--admin)") from error
+        await self._admin.start([each.socket for each in inherited])
         for copy in self._admin.copy_sockets():
             with copy:
                 address = HostPort(*copy.getsockname()[:2])
@@ -388,19 +417,16 @@ class App:
                     names[address.host] = new.name
                     self._sockets.store(new)
         self._admin_socket_names = names
-        if self._admin.token is None and not self.config.admin.bind.is_loopback:
-            log.warning(
-                "admin.bind (%s) is reachable without a token; set admin.token_file, or bind a loopback address",
-                self.config.admin.bind,
-            )
 
     def _check_node_ports(self) -> None:
-        for index, listener in enumerate(self._listeners):
-            for node_id, reason in sorted(listener.unbound.items()):
-                raise StartError(
-                    f"{reason}, which is the port of broker {node_id}; "
-                    f"free it or change listeners[{index}].node_ports (--node-ports)"
-                )
+        faults = [
+            f"{reason}, which is the port of broker {node_id}; "
+            f"free it or change listeners[{index}].node_ports (--node-ports)"
+            for index, listener in enumerate(self._listeners)
+            for node_id, reason in sorted(listener.unbound.items())[:NODE_PORTS_NAMED_MAX]
+        ]
+        if faults:
+            raise StartError("\n".join(faults))
 
     # While it runs
 

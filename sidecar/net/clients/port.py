@@ -5,6 +5,7 @@ no other process can take that. Elsewhere the socket is closed, and the port is 
 attempts to connect to a port whose queue is full; elsewhere a port that should drop them accepts.
 """
 
+import errno
 import socket
 import sys
 from collections.abc import Callable
@@ -102,7 +103,7 @@ class Port:
             self.socket = None
 
     def _listen(self) -> None:
-        bound = self.socket or socket.socket(socket.AF_INET6 if ":" in self._address.host else socket.AF_INET)
+        bound = self.socket or socket.socket(_family(self._address))
         try:
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if self.socket is None:
@@ -123,6 +124,21 @@ def _fill_queue(bound: socket.socket) -> None:
     with suppress(OSError), socket.socket(bound.family) as filler:
         filler.setblocking(False)
         filler.connect_ex(bound.getsockname())
+
+
+def is_taken(address: HostPort) -> bool:
+    """Returns whether a socket has this address. The trial does not listen, so on Linux it hinders nobody."""
+    try:
+        with socket.socket(_family(address)) as trial:
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            trial.bind((address.host, address.port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
+def _family(address: HostPort) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in address.host else socket.AF_INET
 
 
 def release(bound: socket.socket) -> None:

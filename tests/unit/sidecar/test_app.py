@@ -102,6 +102,30 @@ async def test_a_taken_admin_port_is_a_start_error() -> None:
                 await sidecar.task
 
 
+async def test_a_second_sidecar_names_all_taken_ports_at_once() -> None:
+    async with FakeCluster(2) as cluster, running(settings(cluster.brokers[1].address)) as first:
+        await first.ready()
+        async with running(first.config) as second:
+            with pytest.raises(StartError) as raised:
+                await second.task
+    assert str(raised.value).splitlines() == [
+        f"cannot listen on {first.bootstrap}: Address already in use; change listeners[0].bind (--listen)",
+        f"cannot listen on {first.admin}: Address already in use; change admin.bind (--admin)",
+        f"ports for brokers are in use too: {first.first_port}, {first.first_port + 1}; "
+        "change listeners[0].node_ports (--node-ports)",
+    ]
+
+
+async def test_the_taken_ports_of_all_brokers_are_named() -> None:
+    async with FakeCluster(3) as cluster:
+        config = settings(cluster.brokers[1].address)
+        first = config.listeners[0].node_ports.first
+        with occupied(first), occupied(first + 2):
+            async with running(config) as sidecar:
+                with pytest.raises(StartError, match=r"port of broker 1; .*\n.*port of broker 3; "):
+                    await sidecar.ready()
+
+
 async def test_a_taken_node_port_is_a_start_error() -> None:
     async with FakeCluster(2) as cluster:
         config = settings(cluster.brokers[1].address)
