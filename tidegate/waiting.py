@@ -30,6 +30,7 @@ def wait(
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
     address_map: Iterable[str] = (),
+    require_guarantee: str | None = None,
 ) -> CaughtUp:
     """Return when every live broker shows all metadata that was committed before the call.
 
@@ -49,6 +50,7 @@ def wait(
             section `cluster.security`.
         security: instead of a file, as for `Factory`.
         address_map: as for `Factory`.
+        require_guarantee: `full` or `degraded`; fail unless this login gets at least that guarantee on this cluster.
 
     Returns:
         The offset that all brokers have reached, their node ids, and in `unproven` what the principal's privileges did
@@ -57,13 +59,17 @@ def wait(
     Raises:
         TimeoutError: something was still missing; the message says what.
         ConnectionError: no broker responded; the message has the reason for each server.
-        ValueError: an address in `bootstrap` is invalid, `brokers` is below 1, or no topic can have one of the names.
+        RuntimeError: the cluster offers this login less than `require_guarantee`; the message has the reasons.
+        ValueError: an address in `bootstrap` or `require_guarantee` is invalid, `brokers` is below 1, or no topic can
+            have one of the names.
         tidegate.config.faults.ConfigError: `command_config`, `security` or `address_map` is invalid.
     """
     from tidegate.runtime.private_loop import run_blocking
 
     return run_blocking(
-        _prepare(bootstrap, brokers, topics, effective, timeout_s, command_config, security, address_map)
+        _prepare(
+            bootstrap, brokers, topics, effective, timeout_s, command_config, security, address_map, require_guarantee
+        )
     )
 
 
@@ -77,9 +83,12 @@ async def wait_async(
     command_config: str | Path | None = None,
     security: Mapping[str, Any] | None = None,
     address_map: Iterable[str] = (),
+    require_guarantee: str | None = None,
 ) -> CaughtUp:
     """The same as `wait`, for programs with an event loop."""
-    return await _prepare(bootstrap, brokers, topics, effective, timeout_s, command_config, security, address_map)()
+    return await _prepare(
+        bootstrap, brokers, topics, effective, timeout_s, command_config, security, address_map, require_guarantee
+    )()
 
 
 def _prepare(
@@ -91,9 +100,11 @@ def _prepare(
     command_config: str | Path | None,
     security: Mapping[str, Any] | None,
     address_map: Iterable[str],
+    require_guarantee: str | None,
 ) -> Callable[[], Coroutine[Any, Any, CaughtUp]]:
     """Read the arguments in the caller's thread, which an iterator may need; return the wait itself."""
     from tidegate.config.cluster_arguments import load_cluster
+    from tidegate.runtime.required_guarantee import parse_required
     from tidegate.sidecar.survey import surveying, wait_caught_up
 
     if not isinstance(brokers, int):
@@ -106,6 +117,7 @@ def _prepare(
     for name in names:
         if not TOPIC_NAME.fullmatch(name):
             raise ValueError(f"{name!r} cannot be the name of a topic")
+    required = None if require_guarantee is None else parse_required(require_guarantee)
     check_security(security)
     cluster = load_cluster(bootstrap, command_config, security, address_mappings(address_map))
 
@@ -116,6 +128,13 @@ def _prepare(
             allowed_hosts=cluster.allowed_hosts,
             address_map=cluster.address_map,
         ) as client:
-            return await wait_caught_up(client, brokers=brokers, topics=names, effective=effective, timeout_s=timeout_s)
+            return await wait_caught_up(
+                client,
+                brokers=brokers,
+                topics=names,
+                effective=effective,
+                timeout_s=timeout_s,
+                require_guarantee=required,
+            )
 
     return survey

@@ -8,7 +8,7 @@ from typing import Final, final
 
 from tidegate.backend.net.address_text import address_text
 from tidegate.backend.net.listener.listener import BindError
-from tidegate.runtime.http_server import HttpServer, Request, Response
+from tidegate.runtime.http_server import HttpServer, Request, Response, compressed
 
 _METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -52,7 +52,8 @@ class Admin:
             return _refusal(HTTPStatus.NOT_FOUND, {})
         if request.method not in ("GET", "HEAD"):
             return _refusal(HTTPStatus.METHOD_NOT_ALLOWED, {"Allow": "GET,HEAD"})
-        return self._routes[request.path]()
+        response = self._routes[request.path]()
+        return compressed(response, request) if request.path == "/metrics" else response
 
     def _get_metrics(self) -> Response:
         return Response(status=HTTPStatus.OK, content_type=_METRICS_TYPE, body=self._metrics())

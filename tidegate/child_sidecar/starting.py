@@ -9,6 +9,7 @@ from tidegate.child_sidecar import NotReady
 from tidegate.config.sidecar import Section, SidecarConfig
 from tidegate.config.values import HostPort, PortRange
 from tidegate.runtime.free_ports import LOOPBACK, free_ports
+from tidegate.runtime.required_guarantee import GuaranteeTooLow, shortfall
 from tidegate.sidecar.app import App, StartError
 from tidegate.sidecar.core.cluster.guarantee import no_head
 from tidegate.sidecar.core.cluster.support import ClusterSupport
@@ -38,7 +39,12 @@ Configure: TypeAlias = Callable[[Addresses], SidecarConfig]
 
 
 async def start(
-    configure: Configure, timeout_s: float | None, first_port: int | None = None, attempts: LoginAttempts | None = None
+    configure: Configure,
+    timeout_s: float | None,
+    first_port: int | None = None,
+    attempts: LoginAttempts | None = None,
+    *,
+    require_guarantee: str | None = None,
 ) -> tuple[App, asyncio.Task[None]]:
     """Returns a sidecar that is ready, and the task that runs it.
 
@@ -46,11 +52,13 @@ async def start(
         timeout_s: None returns the sidecar as soon as it listens, whether it is ready or not.
         attempts: see `App`.
         first_port: that of a sidecar which this one replaces. Its clients are served even if the login is rejected.
+        require_guarantee: with a timeout, the sidecar must also reach this guarantee within that time.
 
     Raises:
         ConfigError: the configuration or one of its files is invalid.
         StartError: a port cannot be bound.
         ConnectionError: the brokers reject its login; `NotReady` if the time has passed.
+        GuaranteeTooLow: the time has passed, and the sidecar is ready with less than the required guarantee.
     """
     free = _addresses(first_port)
     config = configure(free)  # Only once: its file may be a pipe.
@@ -65,7 +73,7 @@ async def start(
             if timeout_s is None:
                 await _until_listening(app, running)
             else:
-                await _until_ready(app, running, timeout_s + extra_s, needs_login=first_port is None)
+                await _until_ready(app, running, timeout_s + extra_s, require_guarantee, needs_login=first_port is None)
         except StartError as error:
             # Another process took a port between the check and its use.
             fault, taken, free = error, free, _addresses(first_port)
@@ -132,7 +140,9 @@ async def _until_listening(app: App, running: asyncio.Task[None]) -> None:
         running.result()
 
 
-async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float, *, needs_login: bool) -> None:
+async def _until_ready(
+    app: App, running: asyncio.Task[None], timeout_s: float, required: str | None, *, needs_login: bool
+) -> None:
     deadline_s = time.monotonic() + timeout_s
     while True:
         await asyncio.sleep(READY_INTERVAL_S)
@@ -141,9 +151,11 @@ async def _until_ready(app: App, running: asyncio.Task[None], timeout_s: float, 
         if needs_login and (rejected := app.rejected_login()):
             raise ConnectionError(rejected)
         found = app.readiness()
-        if found.ready:
+        if (found if required is None else found.requiring(required)).ready:
             return
         if time.monotonic() > deadline_s:
+            if found.ready and required is not None:
+                raise GuaranteeTooLow(shortfall(found.guarantee, required, found.reasons))
             raise NotReady("; ".join(found.reasons))
 
 

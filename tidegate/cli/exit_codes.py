@@ -6,7 +6,7 @@ from typing import Final
 
 DONE: Final = 0
 NO: Final = 1
-"""The command ran, and the result is negative: `inspect` found malformed data."""
+"""The command ran, and the result is negative: `inspect` found malformed data, or the guarantee is too low."""
 USAGE: Final = 2
 """Invalid usage or configuration."""
 UNREACHABLE: Final = 3

@@ -9,6 +9,7 @@ import click
 
 from tidegate.cli.cluster_options import BOOTSTRAP_NAMES, command_config_option, map_address_option
 from tidegate.cli.config_file import load_for_server
+from tidegate.cli.guarantee_option import require_guarantee_option
 from tidegate.cli.paths import PATH
 from tidegate.config.load import from_arguments, load_sidecar
 from tidegate.config.sidecar import SidecarConfig
@@ -36,6 +37,7 @@ from tidegate.runtime.stderr_queue import queued_stderr
     metavar="client|sidecar",
     help="Who logs in: each client, or the sidecar for all, who then have its permissions.  [default: client]",
 )
+@require_guarantee_option
 @map_address_option
 @command_config_option
 @click.argument("command", nargs=-1, metavar="[-- COMMAND...]")
@@ -50,6 +52,7 @@ def run(
     level: str | None,
     write_barrier: str | None,
     identity: str | None,
+    require_guarantee: str | None,
     address_map: tuple[str, ...],
     command_config: str | None,
     command: tuple[str, ...],
@@ -65,7 +68,8 @@ def run(
 
     With a COMMAND, the sidecar takes free ports and lives as long as the command, whose exit code
     is returned. Its address is in KAFKA_BOOTSTRAP_SERVERS, and replaces {bootstrap} in arguments.
-    `run` ends when the command's changes are in effect on every live broker.
+    `run` ends when the command's changes are in effect on every live broker. With
+    --require-guarantee, the command runs only if the sidecar reaches that guarantee within 30 s.
 
     \b
     Example:
@@ -88,6 +92,11 @@ def run(
             raise click.UsageError(f"{given[0]} cannot be combined with --config: set it in the file")
     elif bootstrap is None and command_config is None:
         raise click.UsageError("specify the cluster: --config FILE, --command-config FILE or --bootstrap HOST:PORT")
+    if require_guarantee is not None and not command:
+        raise click.UsageError(
+            "--require-guarantee needs a COMMAND. To check a sidecar that keeps running, "
+            f"ask /readyz?require_guarantee={require_guarantee} at its admin address"
+        )
     from_options = partial(
         from_arguments,
         bootstrap=bootstrap,
@@ -112,7 +121,7 @@ def run(
                 admin=admin or str(free.admin),
             )
 
-        ctx.exit(run_command(command, configure))
+        ctx.exit(run_command(command, configure, require_guarantee))
 
     # After an upgrade, clients already wait at the ports while the configuration's warnings are written.
     with queued_stderr():

@@ -21,10 +21,11 @@ import uvloop
 
 from tidegate import child_sidecar
 from tidegate.child_sidecar.starting import Configure, serve_until, start
-from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, DONE, UNREACHABLE, USAGE
+from tidegate.cli.exit_codes import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND, DONE, NO, UNREACHABLE, USAGE
 from tidegate.cli.run_signals import end_like, release_input_and_output, run_child
 from tidegate.config.rules import is_tls
 from tidegate.config.sidecar import SidecarConfig
+from tidegate.runtime.required_guarantee import GuaranteeTooLow
 from tidegate.runtime.stderr_queue import drain_stderr, queued_stderr
 from tidegate.sidecar import descriptors, logs, memory
 from tidegate.sidecar.app import StartError
@@ -39,7 +40,7 @@ _HAS_RUN: Final = b"."
 """Tells the sidecar that the command has run and ended; a mere close, that it could not run or we were killed."""
 
 
-def run_command(command: Sequence[str], configure: Configure) -> int:
+def run_command(command: Sequence[str], configure: Configure, require_guarantee: str | None = None) -> int:
     """Returns an exit code: in the sidecar's process its own, in this one the command's."""
     if shutil.which(command[0]) is None and not (os.sep in command[0] and os.path.exists(command[0])):
         click.echo(f"tidegate: {command[0]}: command not found", err=True)
@@ -49,7 +50,7 @@ def run_command(command: Sequence[str], configure: Configure) -> int:
     if (pid := os.fork()) == 0:
         ours.close()
         with theirs:
-            return _run_sidecar(configure, theirs)
+            return _run_sidecar(configure, require_guarantee, theirs)
     theirs.close()
     with ours, ours.makefile() as reports:
         bootstrap = reports.readline().strip()
@@ -113,7 +114,7 @@ class _SidecarProcess:
         self.note_end(self._pid, os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1]))
 
 
-def _run_sidecar(configure: Configure, parent: socket.socket) -> int:
+def _run_sidecar(configure: Configure, require_guarantee: str | None, parent: socket.socket) -> int:
     # A command that is told to stop may still need Kafka, so the sidecar takes none of its signals.
     os.setsid()
     for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2):
@@ -123,17 +124,19 @@ def _run_sidecar(configure: Configure, parent: socket.socket) -> int:
     try:
         with queued_stderr():
             logs.configure("warning", "text", sys.stderr)
-            uvloop.run(_serve(configure, parent))
-    except (StartError, ConnectionError) as error:
+            uvloop.run(_serve(configure, require_guarantee, parent))
+    except (StartError, GuaranteeTooLow, ConnectionError) as error:
         _say(f"the command was not started: {error}")
+        if isinstance(error, GuaranteeTooLow):
+            return NO
         return USAGE if isinstance(error, StartError) else UNREACHABLE
     return DONE
 
 
-async def _serve(configure: Configure, parent: socket.socket) -> None:
+async def _serve(configure: Configure, require_guarantee: str | None, parent: socket.socket) -> None:
     parent.setblocking(False)
     ended = asyncio.create_task(_until_ended(parent))
-    starting = asyncio.create_task(start(configure, child_sidecar.START_TIMEOUT_S))
+    starting = asyncio.create_task(start(configure, child_sidecar.START_TIMEOUT_S, require_guarantee=require_guarantee))
     await asyncio.wait((starting, ended), return_when=asyncio.FIRST_COMPLETED)
     if not starting.done():
         return

@@ -14,10 +14,12 @@ from rich.table import Table
 from rich.text import Text
 
 from tidegate.cli.admin_options import admin_options, sidecar_admin
-from tidegate.cli.exit_codes import UNREACHABLE
+from tidegate.cli.exit_codes import NO, UNREACHABLE
+from tidegate.cli.guarantee_option import require_guarantee_option
 from tidegate.cli.interrupts import until_ctrl_c
 from tidegate.cli.pages import create_console, refreshing
 from tidegate.runtime.printable import one_line
+from tidegate.runtime.required_guarantee import is_enough, shortfall
 from tidegate.sidecar_admin import SidecarAdmin, SidecarUnreachable
 
 PARTS: Final = ("brokers", "head", "sessions", "held", "recent")
@@ -39,6 +41,8 @@ LAG_VERDICT_S: Final = 2.5
 """How long the output waits to see whether a broker that lacks records is late: `LATE_MS`, and a further probe."""
 TRAILING_RECORDS_MAX: Final = 2
 """So many records an idle log gains within `LATE_MS`."""
+GUARANTEE_VERDICT_S: Final = 3.0
+"""How long a required guarantee is awaited: a sidecar that has just started needs up to a second to prove `full`."""
 
 Row: TypeAlias = Mapping[str, Any]
 
@@ -46,35 +50,68 @@ Row: TypeAlias = Mapping[str, Any]
 @click.command()
 @click.option("--watch", is_flag=True, help="Refresh every second until Ctrl-C.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object, with --watch one a line.")
+@require_guarantee_option
 @admin_options
 @click.pass_context
-def status(ctx: click.Context, admin: str, token_file: str | None, watch: bool, as_json: bool) -> None:
+def status(
+    ctx: click.Context, admin: str, token_file: str | None, watch: bool, as_json: bool, require_guarantee: str | None
+) -> None:
     """Show the state of a running sidecar.
 
     Shows the end of the metadata log, how far each broker has read it, how late it shows changes and how
     quickly it responds, which requests are held, and what became of recent ones.
-    The exit code is 3 if no sidecar responds.
+    The exit code is 3 if no sidecar responds. With --require-guarantee, it is 1 if the sidecar has a
+    lower guarantee or is not ready.
 
     \b
     Example:
       tidegate status --admin 127.0.0.1:9464 --watch
     """
+    if watch and require_guarantee is not None:
+        raise click.UsageError("--require-guarantee cannot be combined with --watch")
     target = sidecar_admin(ctx, admin, token_file)
     try:
         if watch:
             with until_ctrl_c():
                 _await_verdict(target)
                 _print_lines(target) if as_json else _refresh(target)
-        elif as_json:
-            _await_verdict(target)
-            _print_line(target)
-        else:
-            _await_verdict(target)
-            _await_lags(target)
-            create_console().print(_page(target))
+        elif fault := _print_once(target, require_guarantee, as_json=as_json):
+            click.echo(f"tidegate status: {fault}", err=True)
+            ctx.exit(NO)
     except SidecarUnreachable as error:
         click.echo(f"tidegate status: {error}", err=True)
         ctx.exit(UNREACHABLE)
+
+
+def _print_once(admin: SidecarAdmin, required: str | None, *, as_json: bool) -> str | None:
+    """Prints the status; returns why the sidecar lacks the required guarantee, if it does."""
+    _await_verdict(admin)
+    if not as_json:
+        _await_lags(admin)
+    readiness = None if required is None else _await_guarantee(admin, required)
+    if as_json:
+        _print_line(admin)
+    else:
+        create_console().print(_page(admin, readiness=readiness))
+    if required is None or readiness is None or _meets(readiness, required):
+        return None
+    return shortfall(readiness.get("guarantee"), required, readiness.get("reasons", []))
+
+
+def _await_guarantee(admin: SidecarAdmin, required: str) -> Row:
+    """Returns the report to judge. It is asked for without the requirement, which older sidecars would ignore."""
+    deadline_s = time.monotonic() + GUARANTEE_VERDICT_S
+    while True:
+        is_head_refused = _get(admin, "head").get("source") == "broker_max"
+        readiness: Row = _shown(admin, "readyz")
+        may_rise = readiness.get("ready") and readiness.get("guarantee") == "degraded" and not is_head_refused
+        if _meets(readiness, required) or not may_rise or time.monotonic() >= deadline_s:
+            return readiness
+        time.sleep(POLL_S)
+
+
+def _meets(readiness: Row, required: str) -> bool:
+    return bool(readiness.get("ready")) and is_enough(readiness.get("guarantee"), required)
 
 
 def _await_verdict(admin: SidecarAdmin) -> None:
@@ -160,12 +197,16 @@ def _escaped(value: Any) -> Any:
             return value
 
 
-def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX) -> Group:
-    """Returns all that is shown, the most urgent first: a small terminal cuts off the end."""
+def _page(admin: SidecarAdmin, rows_max: int = ROWS_MAX, readiness: Row | None = None) -> Group:
+    """Returns all that is shown, the most urgent first: a small terminal cuts off the end.
+
+    Args:
+        readiness: the report that decides the exit code, if one does.
+    """
     head = _shown(admin, "head")
     brokers = _shown(admin, "brokers")
     # Those two requests make the sidecar probe, so the guarantee is read after them.
-    readiness = _shown(admin, "readyz")
+    readiness = readiness or _shown(admin, "readyz")
     sessions = _shown(admin, "sessions")
     if len(brokers) > rows_max:
         brokers.sort(key=_urgency, reverse=True)

@@ -10,6 +10,8 @@ import click
 
 from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
 from tidegate.cli.exit_codes import DONE, NO, UNREACHABLE
+from tidegate.cli.guarantee_option import require_guarantee_option
+from tidegate.runtime.required_guarantee import GuaranteeTooLow
 from tidegate.sidecar.survey import CaughtUp, ClusterUnreachable, NotCaughtUp
 from tidegate.waiting import TOPIC_NAME
 from tidegate.waiting import wait as wait_caught_up
@@ -52,6 +54,7 @@ def _check_topics(ctx: click.Context, param: click.Parameter, names: tuple[str, 
     help="Also wait until this topic can be written and read; may be repeated.",
 )
 @click.option("--effective", is_flag=True, help="Also wait until ACLs, credentials and quotas are in effect.")
+@require_guarantee_option
 @click.option(
     "--timeout", "timeout_s", type=_Duration(), default="30s", show_default=True, help="How long to wait at most."
 )
@@ -65,6 +68,7 @@ def wait(
     brokers: int,
     topics: tuple[str, ...],
     effective: bool,
+    require_guarantee: str | None,
     timeout_s: float,
     as_json: bool,
     address_map: tuple[str, ...],
@@ -76,7 +80,8 @@ def wait(
     that was committed before the call. It needs no sidecar. It also waits for a cluster that is still
     starting; only --brokers can tell it of brokers that have not registered yet.
 
-    The exit code is 1 if something is still missing after the timeout, and 3 if no broker responds.
+    The exit code is 1 if something is still missing after the timeout, or if the login gets less
+    than --require-guarantee. It is 3 if no broker responds.
 
     \b
     Example:
@@ -91,15 +96,16 @@ def wait(
             timeout_s=timeout_s,
             command_config=command_config,
             address_map=address_map,
+            require_guarantee=require_guarantee,
         )
-    except (NotCaughtUp, ClusterUnreachable) as error:
+    except (NotCaughtUp, GuaranteeTooLow, ClusterUnreachable) as error:
         lines = str(error).splitlines()
         for line in lines:
             click.echo(f"tidegate wait: {line}", err=True)
         if as_json:
             missing = error.missing if isinstance(error, NotCaughtUp) else lines
             click.echo(json.dumps({"caught_up": False, "missing": missing}))
-        ctx.exit(NO if isinstance(error, NotCaughtUp) else UNREACHABLE)
+        ctx.exit(UNREACHABLE if isinstance(error, ClusterUnreachable) else NO)
     click.echo(json.dumps(_as_object(caught_up)) if as_json else _as_line(caught_up, topics))
     for clause in caught_up.unproven:
         click.echo(f"tidegate wait: not proven: {clause}", err=True)

@@ -6,9 +6,11 @@ h11 does the parsing; `sidecar.net.admin.server` and `backend.net.admin` handle 
 import asyncio
 import logging
 import os
+import re
 import socket
+import zlib
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from email.utils import formatdate
 from http import HTTPStatus
 from ipaddress import IPv6Address
@@ -30,6 +32,10 @@ EXCHANGE_TIMEOUT_S: Final = 30.0
 """The maximum lifetime of a connection."""
 CLOSE_TIMEOUT_S: Final = 1.0
 """How long `HttpServer.close` waits for responses to be sent."""
+GZIP_LEVEL: Final = 3
+"""The event loop compresses; the default level would take three times as long to save another tenth."""
+_GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
+_ZERO_WEIGHT: Final = re.compile(rb"q=0(\.0*)?")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,7 +44,7 @@ class Request:
 
     Attributes:
         path: without scheme, host and query.
-        query: the last value of each parameter.
+        query: the last value of each parameter, which may be empty.
         headers: by lower-case name; the last value of a repeated header.
         body: the beginning, if it is longer than `BODY_BYTES_MAX`.
     """
@@ -58,6 +64,24 @@ class Response:
     content_type: str
     body: bytes
     headers: Mapping[str, str] = field(default_factory=dict)
+
+
+def compressed(response: Response, request: Request) -> Response:
+    """Returns the response with its body in gzip, if the request accepts that."""
+    headers = {**response.headers, "Vary": "Accept-Encoding"}
+    if not _accepts_gzip(request.headers.get(b"accept-encoding", b"")):
+        return replace(response, headers=headers)
+    body = zlib.compress(response.body, GZIP_LEVEL, _GZIP_WBITS)
+    return replace(response, body=body, headers={**headers, "Content-Encoding": "gzip"})
+
+
+def _accepts_gzip(accept_encoding: bytes) -> bool:
+    """A weight of 0 refuses a coding (RFC 9110, 12.4.2)."""
+    for entry in accept_encoding.lower().split(b","):
+        coding, _, weight = entry.partition(b";")
+        if coding.strip() == b"gzip":
+            return not _ZERO_WEIGHT.fullmatch(weight.strip())
+    return False
 
 
 class HttpServer:
@@ -241,7 +265,7 @@ def _request(head: h11.Request, body: bytes) -> Request:
     target = head.target.decode("ascii")
     try:
         parts = urlsplit(target)
-        path, query = parts.path, dict(parse_qsl(parts.query))
+        path, query = parts.path, dict(parse_qsl(parts.query, keep_blank_values=True))
     except ValueError:
         path, query = target, {}
     return Request(method=head.method.decode("ascii"), path=path, query=query, headers=dict(head.headers), body=body)

@@ -20,6 +20,9 @@ envFrom: []
 # Whether the application starts, and the pod gets traffic, only while the sidecar reaches Kafka. Without it, a wrong
 # address of the brokers does not stop a rollout.
 requireKafka: false
+# full or degraded: a new or restarted sidecar has not started until it has at least this guarantee, so a rejected login
+# stalls the rollout. While the controllers are down, `full` keeps the pod of such a sidecar out of service.
+requireGuarantee: ""
 resources:
   requests: {cpu: 100m, memory: 96Mi}
   limits: {memory: 512Mi}       # no CPU limit: throttling would delay produce and fetch

@@ -20,7 +20,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from tidegate.config.values import HostPort
-from tidegate.runtime.http_server import HttpServer, Request, Response, reason_of
+from tidegate.runtime.http_server import HttpServer, Request, Response, compressed, reason_of
+from tidegate.runtime.required_guarantee import parse_required
 from tidegate.sidecar.net.admin import page
 from tidegate.sidecar.net.admin.reports import Readiness
 
@@ -107,13 +108,12 @@ class Admin:
                 headers = self._page.headers
                 return Response(status=HTTPStatus.OK, content_type=_HTML_TYPE, body=self._page.body, headers=headers)
             case "/metrics":
-                return Response(status=HTTPStatus.OK, content_type=_METRICS_TYPE, body=sources.metrics())
+                metrics = Response(status=HTTPStatus.OK, content_type=_METRICS_TYPE, body=sources.metrics())
+                return compressed(metrics, request)
             case "/livez":
                 return _json({"status": "live"})
             case "/readyz":
-                readiness = sources.readiness()
-                row = readiness.row() if is_authorized else {"ready": readiness.ready}
-                return _json(row, HTTPStatus.OK if readiness.ready else HTTPStatus.SERVICE_UNAVAILABLE)
+                return self._readiness(request.query.get("require_guarantee"), is_authorized=is_authorized)
             case _ if self.token is None and not self._is_known(request.headers.get(b"host", b"").decode("latin-1")):
                 error = "unknown host name: use an IP address or localhost, or configure admin.token_file"
                 return _json({"error": error}, HTTPStatus.MISDIRECTED_REQUEST)
@@ -124,13 +124,23 @@ class Admin:
             case _:
                 return _json(sources.documents[path]())
 
+    def _readiness(self, required: str | None, *, is_authorized: bool) -> Response:
+        readiness = self._sources.readiness()
+        if required is not None:
+            try:
+                readiness = readiness.requiring(parse_required(required))
+            except ValueError as error:
+                return _json({"error": str(error)}, HTTPStatus.BAD_REQUEST)
+        row = readiness.row() if is_authorized else {"ready": readiness.ready}
+        return _json(row, HTTPStatus.OK if readiness.ready else HTTPStatus.SERVICE_UNAVAILABLE)
+
     async def _after(self, look: Callable[[], Awaitable[None]], path: str) -> Response:
         await look()
         return _json(self._sources.documents[path]())
 
     async def _token(self, request: Request) -> Response:
         text = request.body.decode("latin-1") if request.method == "POST" else None
-        status, document = await self._sources.token(request.query.get("session", "service"), text)
+        status, document = await self._sources.token(request.query.get("session") or "service", text)
         return _json(document, status)
 
     def _is_known(self, host_header: str) -> bool:

@@ -82,3 +82,11 @@ async def test_not_ready_without_majority(tmp_path):
         async with process(settings, 11, 12):
             await until(lambda: not any(backend.reasons() for backend in survivors.values()))
             await survivors[1].stop()
+
+
+async def test_metrics_are_compressed_on_request():
+    async with process(embedded(controllers=1, brokers=1), 3001, 1) as backend, aiohttp.ClientSession() as session:
+        host, port = backend.settings.admin
+        async with session.get(f"http://{host}:{port}/metrics", headers={"Accept-Encoding": "gzip"}) as response:
+            assert response.headers["Content-Encoding"] == "gzip"
+            assert "tidegate_backend_has_leader" in await response.text()

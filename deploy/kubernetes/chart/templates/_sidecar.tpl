@@ -39,11 +39,20 @@ envFrom:
 ports:
   - {name: tidegate-admin, containerPort: {{ include "tidegate.adminPort" . }}}
 # With Kubernetes' default of one second, a busy node would restart the sidecar.
+{{- $required := .Values.requireGuarantee | default "" | toString | lower }}
+{{- if not (has $required (list "" "full" "degraded")) }}
+{{- fail (printf "requireGuarantee must be full or degraded, not %s" $required) }}
+{{- end }}
 startupProbe:
+  {{- if $required }}
+  httpGet: {path: "/readyz?require_guarantee={{ $required }}", port: tidegate-admin}
+  {{- else }}
   httpGet: {path: {{ ternary "/readyz" "/livez" .Values.requireKafka }}, port: tidegate-admin}
+  {{- end }}
   timeoutSeconds: 5
   periodSeconds: 1
-  failureThreshold: 120
+  {{- /* A restarted sidecar meets this probe while it forwards records, so it must not be killed every two minutes. */}}
+  failureThreshold: {{ if $required }}3600{{ else }}120{{ end }}
 readinessProbe:
   httpGet: {path: {{ ternary "/readyz" "/livez" .Values.requireKafka }}, port: tidegate-admin}
   timeoutSeconds: 5

@@ -105,6 +105,11 @@ class ClusterClient:
         """What a login waits for before it can turn to a broker, as a clause; None if nothing."""
         return self._monitor.connector.access.awaited
 
+    @property
+    def guarantee(self) -> str:
+        """What a sidecar with this login would report at `/readyz`, by what is known now; see `conclude`."""
+        return guarantee_of(self._cluster)[0].name.lower()
+
     def unreached(self) -> list[str]:
         """Returns a clause for each server that a survey is still waiting for, or has failed to connect to."""
         connector = self._monitor.connector

@@ -10,11 +10,14 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from tidegate.codec.api_keys import ApiKey
+from tidegate.runtime.required_guarantee import GuaranteeTooLow, is_enough, shortfall
 from tidegate.runtime.unpatched import time
 from tidegate.sidecar.core.cluster.catching_up import CatchingUp
 from tidegate.sidecar.core.cluster.checks import topic_checks
 from tidegate.sidecar.core.cluster.ids import NodeId, Offset
 from tidegate.sidecar.core.cluster.probes.head_tracker import SUSPECTS
+from tidegate.sidecar.core.cluster.support import ClusterSupport
+from tidegate.sidecar.core.cluster.survey import NoHead, Survey
 from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable
 from tidegate.sidecar.net.brokers.commands.cluster_client import ClusterClient
 from tidegate.sidecar.net.brokers.discovery.discovery import ClusterUnreachable
@@ -68,7 +71,13 @@ class NotCaughtUp(TimeoutError):
 
 
 async def wait_caught_up(
-    client: ClusterClient, *, topics: Sequence[str], effective: bool, timeout_s: float, brokers: int = 1
+    client: ClusterClient,
+    *,
+    topics: Sequence[str],
+    effective: bool,
+    timeout_s: float,
+    brokers: int = 1,
+    require_guarantee: str | None = None,
 ) -> CaughtUp:
     """Returns when all live brokers show all that was committed before the call.
 
@@ -77,12 +86,16 @@ async def wait_caught_up(
             too, but a follower that is not ready is only listed in `CaughtUp.unproven`.
         effective: brokers must also act upon what they show.
         brokers: at least so many must be live.
+        require_guarantee: the login must get at least this guarantee.
 
     Raises:
         ClusterUnreachable: no broker described the cluster until the end, or none ever will.
+        GuaranteeTooLow: the cluster refuses this login what the required guarantee needs.
         NotCaughtUp: something else was missing at the end.
     """
-    waiter = _Waiter(client, list(dict.fromkeys(topics)), effective=effective, brokers=brokers)
+    waiter = _Waiter(
+        client, list(dict.fromkeys(topics)), effective=effective, brokers=brokers, required=require_guarantee
+    )
     started_s = time.monotonic()
     try:
         async with asyncio.timeout(timeout_s):
@@ -108,6 +121,12 @@ def no_response(client: ClusterClient) -> str:
     return unreached or f"the brokers respond, but the head was not found in time: {SUSPECTS}"
 
 
+def _is_final(survey: Survey) -> bool:
+    """Returns whether the cluster has no more to offer this login, in contrast to a fault that may pass."""
+    is_head_denied = isinstance(survey.head, NoHead) and survey.head.refused and not survey.head.is_fault
+    return survey.offer is ClusterSupport.NOTHING or (survey.offer is ClusterSupport.POSITIONS and is_head_denied)
+
+
 class _Waiter:
     """Takes snapshots, and remembers what was missing in the last one.
 
@@ -118,7 +137,15 @@ class _Waiter:
         unproven: what could not be proven about the topics.
     """
 
-    def __init__(self, client: ClusterClient, topics: list[str], *, effective: bool, brokers: int = 1) -> None:
+    def __init__(
+        self,
+        client: ClusterClient,
+        topics: list[str],
+        *,
+        effective: bool,
+        brokers: int = 1,
+        required: str | None = None,
+    ) -> None:
         self.rules = CatchingUp(effective=effective)
         self.fault: ClusterUnreachable | None = None
         self.missing = [f"no broker has said yet whether topic {topic} is served" for topic in topics]
@@ -127,6 +154,7 @@ class _Waiter:
         self._client = client
         self._topics = topics
         self._brokers = brokers
+        self._unmet_guarantee = required
         self._with_position: set[NodeId] = set()
         self._partitions: list[topic_checks.Partition] = []
 
@@ -154,11 +182,38 @@ class _Waiter:
                     self.missing = [f"only {len(self.node_ids)} of {self._brokers} brokers live (node ids: {live})"]
                     await asyncio.sleep(STARTING_PAUSE_S)
                     continue
+                if not await self._has_guarantee(survey):
+                    # The rules see no snapshot yet, or they might settle for a proof without the head.
+                    await asyncio.sleep(STARTING_PAUSE_S)
+                    continue
                 self.missing = self.rules.missing(survey) or await self._missing_topics()
                 if not self.missing:
                     self._with_position = {broker.node_id for broker in survey.brokers if broker.offset is not None}
                     return
             await asyncio.sleep(PAUSE_S)
+
+    async def _has_guarantee(self, survey: Survey) -> bool:
+        """Returns whether the login has reached the required guarantee; sets `missing` if it has not.
+
+        Raises:
+            GuaranteeTooLow: waiting would not help.
+        """
+        client = self._client
+        if (required := self._unmet_guarantee) is None:
+            return True
+        # In case the time runs out while the positions are on trial.
+        self.missing = [f"guarantee {required} is required, but not proven yet", *survey.weaknesses]
+        concluded = await client.conclude(survey)
+        if concluded.offer is not ClusterSupport.UNKNOWN and is_enough(client.guarantee, required):
+            self._unmet_guarantee = None
+            # A snapshot from before the head was allowed would prove less than the guarantee promises.
+            return not (concluded.offer is ClusterSupport.HEAD and isinstance(survey.head, NoHead))
+        if not is_enough(client.guarantee, required):
+            self.missing = [shortfall(client.guarantee, required, concluded.weaknesses)]
+            # A broker that is late may not have the login's credential yet.
+            if _is_final(concluded) and not client.is_login_refused:
+                raise GuaranteeTooLow(self.missing[0])
+        return False
 
     async def wait_for_followers(self, timeout_s: float) -> None:
         """After `run`, waits until each follower with a position has its logs, or shows a later position."""

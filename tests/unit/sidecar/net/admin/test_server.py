@@ -2,14 +2,18 @@
 
 import asyncio
 import errno
+import gzip
 import socket
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
+import aiohttp
 import pytest
 
 from tests.support.kafka.ports import free_ports
 from tidegate.config.values import HostPort
 from tidegate.runtime.http_server import HttpServer
+from tidegate.sidecar.net.admin.reports import Readiness
 from tidegate.sidecar.net.admin.server import Admin, AdminBindError, Sources
 
 
@@ -70,3 +74,54 @@ async def test_an_address_that_cannot_be_bound_is_named_once_with_the_reason(mon
     monkeypatch.setattr(HttpServer, "start", start)
     with pytest.raises(AdminBindError, match=f"^cannot listen on admin:9464: {reason}$"):
         await Admin(HostPort("admin", 9464), sources({})).start()
+
+
+@asynccontextmanager
+async def session_with(token=None, **given):
+    """Yields an HTTP client of an admin listener with these sources; the client decompresses nothing."""
+    bind = HostPort("127.0.0.1", *free_ports(1))
+    admin = Admin(bind, replace(sources({}), **given), token)
+    await admin.start()
+    try:
+        options = {"auto_decompress": False, "skip_auto_headers": ["Accept-Encoding"]}
+        async with aiohttp.ClientSession(f"http://{bind}", **options) as session:
+            yield session
+    finally:
+        await admin.close()
+
+
+@pytest.mark.parametrize(
+    ("query", "status", "body"),
+    [
+        ("", 200, {"ready": True}),
+        ("?require_guarantee=degraded", 200, {"ready": True}),
+        ("?require_guarantee=FULL", 503, {"ready": False}),
+        ("?require_guarantee=none", 400, {"error": "require_guarantee must be full or degraded"}),
+        ("?require_guarantee=", 400, {"error": "require_guarantee must be full or degraded"}),
+    ],
+)
+async def test_a_required_guarantee_needs_no_token_and_reveals_no_reason(query, status, body):
+    degraded = Readiness(ready=True, guarantee="degraded", reasons=("no head",))
+    async with session_with("token", readiness=lambda: degraded) as session, session.get(f"/readyz{query}") as response:
+        assert (response.status, await response.json()) == (status, body)
+
+
+@pytest.mark.parametrize(
+    ("accepted", "is_compressed"),
+    [
+        ("gzip", True),
+        ("zstd, GZip;q=0.5", True),
+        (None, False),
+        ("identity", False),
+        ("br, gzip; q=0", False),
+        ("gzip;q=0.000", False),
+    ],
+)
+async def test_metrics_are_compressed_on_request(accepted, is_compressed):
+    text = b"tidegate_guarantee 1.0\n" * 100
+    headers = {"Accept-Encoding": accepted} if accepted else {}
+    async with session_with(metrics=lambda: text) as session, session.get("/metrics", headers=headers) as response:
+        body = await response.read()
+    assert response.headers.get("Content-Encoding") == ("gzip" if is_compressed else None)
+    assert response.headers["Vary"] == "Accept-Encoding"
+    assert (gzip.decompress(body) if is_compressed else body) == text
