@@ -238,6 +238,7 @@ class App:
             self._access, config.cluster.bootstrap_servers, config.cluster.allowed_hosts, config.cluster.address_map
         )
         self._connector.security = config.cluster.security
+        self.driver.advice = config.cluster.security.advice
         self._connector.frame_bytes_max = limits.frame_bytes
         self._health.reloaded()
         for listener, context, section in zip(self._listeners, security.contexts, config.listeners, strict=True):

@@ -14,6 +14,7 @@ from tidegate.arguments import address_mappings, check_security
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from tidegate.config.origin import Interface
     from tidegate.sidecar.survey import CaughtUp
 
 
@@ -67,7 +68,7 @@ def wait(
     from tidegate.runtime.private_loop import run_blocking
 
     return run_blocking(
-        _prepare(
+        prepare(
             bootstrap, brokers, topics, effective, timeout_s, command_config, security, address_map, require_guarantee
         )
     )
@@ -86,12 +87,12 @@ async def wait_async(
     require_guarantee: str | None = None,
 ) -> CaughtUp:
     """The same as `wait`, for programs with an event loop."""
-    return await _prepare(
+    return await prepare(
         bootstrap, brokers, topics, effective, timeout_s, command_config, security, address_map, require_guarantee
     )()
 
 
-def _prepare(
+def prepare(
     bootstrap: str | Iterable[str] | None,
     brokers: int,
     topics: Iterable[str],
@@ -101,8 +102,13 @@ def _prepare(
     security: Mapping[str, Any] | None,
     address_map: Iterable[str],
     require_guarantee: str | None,
+    interface: Interface = "python",
 ) -> Callable[[], Coroutine[Any, Any, CaughtUp]]:
-    """Read the arguments in the caller's thread, which an iterator may need; return the wait itself."""
+    """Read the arguments in the caller's thread, which an iterator may need; return the wait itself.
+
+    Args:
+        interface: in whose terms advice about TLS and logins is worded. The other arguments are those of `wait`.
+    """
     from tidegate.config.cluster_arguments import load_cluster
     from tidegate.runtime.required_guarantee import parse_required
     from tidegate.sidecar.survey import surveying, wait_caught_up
@@ -119,7 +125,7 @@ def _prepare(
             raise ValueError(f"{name!r} cannot be the name of a topic")
     required = None if require_guarantee is None else parse_required(require_guarantee)
     check_security(security)
-    cluster = load_cluster(bootstrap, command_config, security, address_mappings(address_map))
+    cluster = load_cluster(bootstrap, command_config, security, address_mappings(address_map), interface=interface)
 
     async def survey() -> CaughtUp:
         async with surveying(

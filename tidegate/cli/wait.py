@@ -11,10 +11,10 @@ import click
 from tidegate.cli.cluster_options import Servers, bootstrap_option, command_config_option, map_address_option
 from tidegate.cli.exit_codes import DONE, NO, UNREACHABLE
 from tidegate.cli.guarantee_option import require_guarantee_option
+from tidegate.runtime.private_loop import run_blocking
 from tidegate.runtime.required_guarantee import GuaranteeTooLow
 from tidegate.sidecar.survey import CaughtUp, ClusterUnreachable, NotCaughtUp
-from tidegate.waiting import TOPIC_NAME
-from tidegate.waiting import wait as wait_caught_up
+from tidegate.waiting import TOPIC_NAME, prepare
 
 _UNIT_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "": 1.0}
 
@@ -88,16 +88,19 @@ def wait(
       tidegate wait --bootstrap 127.0.0.1:9092 --topic orders
     """
     try:
-        caught_up = wait_caught_up(
+        waiting = prepare(
             map(str, servers) if servers else None,
             brokers=brokers,
             topics=topics,
             effective=effective,
             timeout_s=timeout_s,
             command_config=command_config,
+            security=None,
             address_map=address_map,
             require_guarantee=require_guarantee,
+            interface="options",
         )
+        caught_up = run_blocking(waiting)
     except (NotCaughtUp, GuaranteeTooLow, ClusterUnreachable) as error:
         lines = str(error).splitlines()
         for line in lines:
