@@ -127,7 +127,7 @@ def load_any(path: str | Path) -> SidecarConfig | BackendConfig | Cluster:
     from tidegate.config.backend import BackendConfig
 
     content = read_bytes(path)
-    if (keys := _from_properties(path, content)) is not None:
+    if (keys := _from_properties(path, content, is_check=True)) is not None:
         cluster = Cluster.model_validate({"bootstrap_servers": "localhost", **keys})
         return cluster if "bootstrap_servers" in keys else cluster.model_copy(update={"bootstrap_servers": ()})
     document = _document(text_of(path, content), str(path))
@@ -169,8 +169,14 @@ def _from_properties(
     needs_servers: bool = False,
     command: Sequence[str] = (),
     interface: Interface = "config",
+    *,
+    is_check: bool = False,
 ) -> dict[str, Any] | None:
-    """Return the keys of `cluster` for a client's properties; None if the file has something else."""
+    """Return the keys of `cluster` for a client's properties; None if the file has something else.
+
+    Args:
+        is_check: the user asks about the file, and so also hears of protocols that are unused for a good reason.
+    """
     # Imported here: a sidecar without such a file starts sooner.
     from tidegate.config.clients.client_settings import cluster_keys
     from tidegate.config.clients.properties import are_properties, read_properties
@@ -179,7 +185,15 @@ def _from_properties(
     if not are_properties(content, Path(path).name):
         return None
     file = read_properties(content, str(path))
-    keys = cluster_keys(client_properties(file, needs_servers=needs_servers, command=command), system_properties())
+    warned: set[str] = set()
+    properties = client_properties(file, needs_servers=needs_servers, command=command, warned=warned)
+    keys = cluster_keys(properties, system_properties())
+    # If a file has told its brokers or its protocol, any further protocol is likely that of a second cluster.
+    is_understood = "bootstrap_servers" in keys or "security.protocol" in properties
+    if keys["security"].protocol == "PLAINTEXT" and (is_check or not is_understood):
+        from tidegate.config.frameworks.unused_protocols import warn_of_unused_protocols
+
+        warn_of_unused_protocols(file, os.environ, warned, in_all_profiles=is_check)
     form: Form = "application" if file.may_be_of_application else "properties"
     origin = Origin(interface=interface, form=form, is_command_config=True)
     return {**keys, "security": keys["security"].with_origin(origin)}

@@ -7,6 +7,7 @@
     clients                          which of them the sidecar takes
     own_prefixes                     whether a protocol that the framework does not read is for the same brokers
     own_selection                    whether another framework's own selection of files settles the doubts
+    unused_protocols                 which protocols deserve a warning if the result is plaintext
 
 Only what ordinary projects use is followed. Whatever else could set a value gives it a `doubt`, and a setting with a
 doubt is refused if it is needed. tests/differential/test_frameworks.py compares the results with the frameworks' own.
@@ -24,13 +25,14 @@ from tidegate.config.clients.properties import PropertiesFile, Property
 
 
 def client_properties(
-    file: PropertiesFile, *, needs_servers: bool = False, command: Sequence[str] = ()
+    file: PropertiesFile, *, needs_servers: bool = False, command: Sequence[str] = (), warned: set[str] | None = None
 ) -> dict[str, Property]:
     """Return the properties of a client, under Kafka's names; those of a plain client's file as they are.
 
     Args:
         needs_servers: no brokers are named elsewhere. Otherwise a doubt about the file's is only a warning.
         command: the arguments of the application, if they are known.
+        warned: receives the warnings that are logged.
 
     Raises:
         ConfigError: a file is invalid, or the brokers or the login depend on something that is not followed.
@@ -40,4 +42,6 @@ def client_properties(
     # Imported here: the sidecar of a plain client starts sooner, and does without a parser of YAML.
     from tidegate.config.frameworks.application import application_properties
 
-    return application_properties(file, os.environ, command, needs_servers=needs_servers)
+    return application_properties(
+        file, os.environ, command, needs_servers=needs_servers, warned=set() if warned is None else warned
+    )

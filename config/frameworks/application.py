@@ -56,9 +56,17 @@ _PROFILE_OPTIONS_MAX: Final = 3
 
 
 def application_properties(
-    given: PropertiesFile, environment: Mapping[str, str], command: Sequence[str], *, needs_servers: bool
+    given: PropertiesFile,
+    environment: Mapping[str, str],
+    command: Sequence[str],
+    *,
+    needs_servers: bool,
+    warned: set[str],
 ) -> dict[str, Property]:
     """Return the properties of a client, under Kafka's names; those of a plain client's file as they are.
+
+    Args:
+        warned: receives the warnings that are logged.
 
     Raises:
         ConfigError: the brokers or the login depend on something that is not followed.
@@ -71,7 +79,13 @@ def application_properties(
     if dialect is None or (is_plain and not (is_evident and dialect != "unknown")):
         return plain
     application = Application(
-        file=file, content=content, dialect=dialect, environment=environment, command=command, other_framework=other
+        file=file,
+        content=content,
+        dialect=dialect,
+        environment=environment,
+        command=command,
+        other_framework=other,
+        warnings=warned,
     )
     read = partial(_read, plain=plain, needs_servers=needs_servers, is_guess=dialect == "unknown" and other is None)
     try:

@@ -4,6 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 from tidegate.cli.group import tidegate
+from tidegate.config.load import from_arguments
 
 NOTHING = "no brokers, PLAINTEXT, no login"
 RSYSLOG = """module(load="omkafka")
@@ -52,3 +53,62 @@ def test_tls_prefix_without_protocol_warns(tmp_path, caplog, protocol, warns):
     result = check(tmp_path, "a.properties", f"bootstrap.servers=SSL://kafka:9093\n{protocol}")
     assert result.exit_code == 0
     assert ("connections are in plaintext" in caplog.text + result.stderr) == warns
+
+
+AKHQ = """akhq:
+  connections:
+    {name}:
+      properties:
+        bootstrap.servers: "broker:9093"
+        security.protocol: {protocol}
+        sasl.jaas.config: Module required password="hunter2";
+"""
+SECURE_AKHQ = AKHQ.format(name="prod", protocol="SASL_SSL")
+OWN_BROKERS = "spring.kafka.bootstrap-servers=a:1\n"
+
+
+def warned_lines(caplog):
+    assert "hunter2" not in caplog.text
+    return [int(message.split(":")[1]) for message in caplog.messages]
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "lines"),
+    [
+        ("application.yml", SECURE_AKHQ, [6]),
+        ("application.yml", SECURE_AKHQ.replace("\n", "\r\n"), [6]),
+        ("application.yml", f"micronaut:\n  server.port: 1\n{SECURE_AKHQ}", [8]),
+        ("application.yml", f"{SECURE_AKHQ}    test:\n      security:\n        protocol: ssl\n", [6, 10]),
+        ("application.yml", f"a: 1\na: 2\n{SECURE_AKHQ}", [8]),
+        ("application.yml", AKHQ.format(name="prod", protocol="${UNSET_PROTOCOL:SSL}"), [6]),
+        ("application.yml", AKHQ.format(name="prod", protocol="${BROKERS_PROTOCOL}"), [6]),
+        ("application.yml", AKHQ.format(name="prod", protocol="${UNSET_SSL_PROTOCOL:PLAINTEXT}"), []),
+        ("application.yml", AKHQ.format(name="prod", protocol="PLAINTEXT"), []),
+        ("application.yml", "ui:\n  clusters:\n    - name: a\n      securityProtocol: SASL_PLAINTEXT\n", [4]),
+        ("application.properties", f"{OWN_BROKERS}events.security-protocol=SSL\n", [2]),
+        ("application.properties", f"{OWN_BROKERS}audit.kafka.security.protocol=SSL\n", [2]),
+        ("application.properties", f"{OWN_BROKERS}java.naming.security.protocol=ssl\n", []),
+        ("application.properties", "spring.kafka.security.protocol=SSL\nevents.security.protocol=SSL\n", []),
+        ("application.properties", "quarkus.http.port=1\n%stage.kafka.security.protocol=SSL\n", [2]),
+        ("connect.properties", "security.protocol=PLAINTEXT\nproducer.security.protocol=SSL\n", [2]),
+        ("kcat.conf", "security.protocol=PLAINTEXT\nsasl.password=\\u\nold.security.protocol=SSL\n", [3]),
+    ],
+)
+def test_unused_protocol_warns_once_with_its_line(tmp_path, caplog, monkeypatch, name, text, lines):
+    monkeypatch.setenv("BROKERS_PROTOCOL", "SASL_SSL")
+    result = check(tmp_path, name, text)
+    assert (result.exit_code, warned_lines(caplog)) == (0, lines)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "lines"),
+    [
+        ("application.yml", SECURE_AKHQ, [6]),
+        ("application.properties", f"{OWN_BROKERS}events.security-protocol=SSL\n", []),
+        ("application.properties", "quarkus.http.port=1\n%stage.kafka.security.protocol=SSL\n", []),
+    ],
+)
+def test_other_commands_warn_only_if_the_file_told_nothing(tmp_path, caplog, name, text, lines):
+    (tmp_path / name).write_text(text)
+    from_arguments(bootstrap="broker", command_config=tmp_path / name)
+    assert warned_lines(caplog) == lines
