@@ -79,6 +79,7 @@ class FakeBroker:
         connections_max: Kafka's `max.connections.per.ip`: further connections are accepted, and closed unread.
         carries_state: Whether it implements the proposal: flexible responses contain cluster id and position.
         queue_s: How long requests wait in its request queue. As in Kafka, a login and the requests before it do not.
+        on_login: Gets the message of each SaslAuthenticate before the broker checks it; may raise `HangUp`.
     """
 
     def __init__(self, cluster: "FakeCluster", node_id: int) -> None:
@@ -99,6 +100,7 @@ class FakeBroker:
         self.connections_max: int | None = None
         self.carries_state = False
         self.queue_s = 0.0
+        self.on_login: Callable[[bytes], None] = lambda message: None
         self._encoded_api_versions: tuple[int, Mapping[str, Any], bytes] = -1, {}, b""
         self._cluster = cluster
         self._server: asyncio.Server | None = None
@@ -196,6 +198,8 @@ class FakeBroker:
         self.asked.append(request)
         handler = self.handlers.get(key)
         if session is not None and key in (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE):
+            if key == ApiKey.SASL_AUTHENTICATE and request.body is not None:
+                self.on_login(bytes(request.body["auth_bytes"]))
             respond = session.handshake if key == ApiKey.SASL_HANDSHAKE else session.authenticate
             handler = handler or (lambda request: respond(request.body or {}))
             session.takes_raw_tokens = key == ApiKey.SASL_HANDSHAKE and version == 0

@@ -22,7 +22,7 @@ Connect = Callable[[Login], Awaitable[BrokerUnavailable | None]]
 """Makes a trial connection with this login; returns why that has failed, or None."""
 
 
-def is_rejection(error: BrokerUnavailable) -> bool:
+def may_be_rejection(error: BrokerUnavailable) -> bool:
     """Returns whether a connection with a login has failed at that login. Some servers reject a login by closing."""
     return error.cause in ("login", "closed") and not error.is_early_close
 
@@ -49,7 +49,7 @@ class LoginTurns:
         async def attempt(credentials: Credentials) -> None:
             nonlocal failure
             failure = await connect(credentials)
-            if failure is not None and is_rejection(failure):
+            if failure is not None and may_be_rejection(failure):
                 self._paused_until_s[_secret_of(credentials)] = self._now_s() + PAUSE_S_MAX
 
         async with self._turn:

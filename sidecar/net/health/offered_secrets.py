@@ -5,11 +5,13 @@ use is rejected: where two secrets are valid, the offered one may be the next to
 another principal. Each trial has a connection of its own, at one broker:
 
     a secret is offered                            the secret in use is tried, because no login may have met a rotation
+    a probe cannot log in                          the same, because a token endpoint's rejection reaches no broker
     the secret in use is rejected                  the spare secrets are tried, the newest first
-    the broker accepts a spare                     new logins use it; open connections stay as they are
+    the broker accepts a spare                     new logins use it, which is logged; open connections stay as they are
     a secret is replaced                           it becomes a spare after `PAUSE_S`, for a rotation that is undone
     the broker rejects a spare                     it is not tried again for `PAUSE_S`
-    no broker responds                             it is tried again soon
+    no broker responds, or the login is closed     that is no verdict, and the secret is tried again soon
+    `CLOSES_MAX` logins in a row are closed        one trial in `PAUSE_S`; a rejection, unless the login is lent
     a new secret is not taken, and nobody waits    that is logged, once
 
 Knows nothing of how offers arrive.
@@ -20,6 +22,7 @@ import contextlib
 import logging
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass
 from typing import Final, final
 
 from tidegate.config.faults import ConfigError
@@ -34,8 +37,14 @@ log = logging.getLogger("tidegate.access")
 SPARES_MAX: Final = 3
 REVIEW_INTERVAL_S: Final = 0.5
 """While there are spare secrets, how often the sidecar checks whether it needs one."""
-RECONNECT_S: Final = 2.0
-"""How long the result of an offer waits for the probes to log in with the new secret."""
+RESULT_S: Final = 2.5
+"""How long the result of an offer waits for a verdict, and then for the probes' logins. Its client waits 3 s."""
+CLOSES_MAX: Final = 3
+"""Some services reject a login only by closing the connection, and lock an account after a few failed logins."""
+UNCHECKED_CLOSES_MAX: Final = 30
+"""The same once a broker has rejected the secret in use with an error. Such a broker closes a login without checking
+the secret, as when it limits the failed logins that the former secret causes."""
+_RETRY_S: Final = 0.1
 _WAITING_MAX: Final = 100
 _POLL_S: Final = 0.01
 _SPARE: Final = "it is kept as a spare, until a broker rejects the former secret and accepts the new one"
@@ -43,6 +52,33 @@ _LENT: Final = (
     'with identity="sidecar", it is tried only until a broker gives a verdict; if the former secret still works or '
     "the new one is rejected, pass it again when that has changed"
 )
+
+
+class _NoVerdict(Exception):
+    """No broker has accepted or rejected a secret."""
+
+
+class _Closed(_NoVerdict):
+    """The reason is a closed login, so the next trial may well bring a verdict."""
+
+
+@dataclass(slots=True)
+class _History:
+    """What the trials of one secret have met.
+
+    Attributes:
+        closes: the logins that were closed since the last verdict.
+    """
+
+    closes: int = 0
+    paused_until_s: float = -math.inf
+
+    @property
+    def is_paused(self) -> bool:
+        return _now_s() < self.paused_until_s
+
+    def pause(self) -> None:
+        self.paused_until_s = _now_s() + PAUSE_S
 
 
 @final
@@ -73,8 +109,10 @@ class OfferedSecrets:
         self._on_change = on_change
         self._in_use = self._access.inline_secret
         self._is_lent = is_lent
-        # Maps each spare secret to the time before which that secret is not tried.
-        self._spares = dict.fromkeys(spares, -math.inf)
+        self._history = _History()
+        # Until this time, a probe that cannot log in is no reason for another trial of the secret in use.
+        self._trusted_until_s = -math.inf
+        self._spares = {secret: _History() for secret in spares}
         self._unreviewed: set[str] = set()
         self._unawaited: set[str] = set()
         # With a lent login, the secret that a running client has offered last, until a broker gives a verdict.
@@ -92,7 +130,8 @@ class OfferedSecrets:
             self._keep(secret)
             self._unreviewed = {secret, *self._unreviewed.intersection(self._spares)}
         if on_result is None and self._is_lent:
-            may_be_tried = is_spare and self._spares[secret] <= asyncio.get_running_loop().time()
+            history = self._spares.get(secret)
+            may_be_tried = history is not None and (history.closes > 0 or not history.is_paused)
             self._without_verdict = secret if may_be_tried else None
         if on_result is not None and is_spare and len(self._waiting) < _WAITING_MAX:
             self._waiting.append((secret, on_result))
@@ -113,7 +152,7 @@ class OfferedSecrets:
             self._unreviewed = set()
             unawaited = self._unawaited
             self._unawaited = set()
-            await self._review(offered)
+            await self._review_until(offered, _now_s() + RESULT_S, is_awaited=bool(waiting))
             if unawaited - {self._in_use}:
                 log.warning("the sidecar has not taken a client's new secret: %s", _LENT if self._is_lent else _SPARE)
             for secret, on_result in waiting:
@@ -122,86 +161,102 @@ class OfferedSecrets:
     def _keep(self, secret: str) -> None:
         """Makes a client's secret the newest spare."""
         is_new = secret not in self._spares
-        paused_until_s = self._spares.pop(secret, -math.inf)
+        history = self._spares.pop(secret, _History())
         if secret == self._replaced:
             self._replaced = None
-            paused_until_s = -math.inf
-        self._spares[secret] = paused_until_s
+            history = _History()
+        self._spares[secret] = history
         self._spares = dict(list(self._spares.items())[-SPARES_MAX:])
         # Only new secrets are reported. A report for each offer would fill the pipe of a program that reads none.
         if is_new:
             self._on_change(self._in_use, list(self._spares))
 
-    async def _review(self, offered: Collection[str]) -> None:
-        now_s = asyncio.get_running_loop().time
+    async def _review_until(self, offered: Collection[str], until_s: float, *, is_awaited: bool) -> None:
+        """Repeats a review that a close has ended, because the offer of a client that waits may be its only one."""
+        while True:
+            try:
+                await self._review(offered, until_s)
+            except _NoVerdict as error:
+                if is_awaited and isinstance(error, _Closed) and _now_s() + _RETRY_S < until_s:
+                    await asyncio.sleep(_RETRY_S)
+                    continue
+            return
+
+    async def _review(self, offered: Collection[str], until_s: float) -> None:
+        """Adopts a spare secret if the secret in use is rejected; raises `_NoVerdict`."""
         open_offers = offered if self._without_verdict is None else {*offered, self._without_verdict}
         usable = [
-            secret
-            for secret, paused_until_s in reversed(self._spares.items())
-            if paused_until_s <= now_s() and (secret in open_offers or not self._is_lent)
+            (secret, history)
+            for secret, history in reversed(self._spares.items())
+            if not history.is_paused and (secret in open_offers or not self._is_lent)
         ]
-        if not usable or not (self._is_rejected or (open_offers and await self._is_rejected_in_trial())):
+        if not usable or not await self._is_rejected(has_offers=bool(open_offers)):
             return
-        for secret in usable:
-            # The check above also counts a connection that was closed during the login as a rejection.
-            # A lent secret is tried repeatedly only after a broker has answered that the secret in use is wrong.
-            # Otherwise the first trial that is not closed could replace a secret that is still valid.
-            is_repeated = self._is_lent and secret not in offered
-            if is_repeated and not (secret == self._without_verdict and self._access.is_rejected):
-                continue
+        for secret, history in usable:
             try:
-                accepted = await self._try(secret)
+                accepted = await self._try(secret, history)
             except (NotLoggedIn, ConfigError) as error:
-                if secret == self._without_verdict:
-                    # A broker that limits failed logins closes the connection without a look at the secret.
-                    if isinstance(error, NotLoggedIn) and error.cause == "closed":
-                        continue
-                    self._without_verdict = None
                 log.warning("a login with a spare secret fails too, so the sidecar keeps its own: %s", error)
-                if secret in self._spares:
-                    self._spares[secret] = now_s() + PAUSE_S
+                history.pause()
+                if secret == self._without_verdict:
+                    self._without_verdict = None
                 continue
-            if accepted is not None:
-                await self._adopt(secret, accepted)
+            await self._adopt(secret, accepted)
+            await self._reconnect(until_s)
             return
 
-    async def _is_rejected_in_trial(self) -> bool:
-        """Returns whether a broker rejects the secret in use now."""
+    async def _is_rejected(self, *, has_offers: bool) -> bool:
+        """Returns whether the secret in use is rejected, after a trial if that is in doubt; raises `_NoVerdict`."""
+        if self._access.is_rejected:
+            return True
+        # This is no verdict, because a probe counts as refused also if its logins were only closed.
+        refused = self._pool.cluster.obstacles.refused_logins
+        if not (has_offers or self._history.closes or (refused and self._trusted_until_s <= _now_s())):
+            return False
         try:
-            accepted = await self._try(self._in_use)
+            (await self._try(self._in_use, self._history)).close()
         except NotLoggedIn:
             return True
-        if accepted is not None:
-            accepted.close()
-            self._without_verdict = None
+        self._without_verdict = None
+        if refused:
+            self._trusted_until_s = _now_s() + PAUSE_S
         return False
 
-    @property
-    def _is_rejected(self) -> bool:
-        """The second clause covers a token endpoint, whose rejection no broker sees."""
-        return self._access.is_rejected or bool(self._pool.cluster.obstacles.refused_logins)
-
-    async def _try(self, secret: str) -> Access | None:
-        """Returns the login with this secret if a broker accepts it; None if no broker responds.
+    async def _try(self, secret: str, history: _History) -> Access:
+        """Returns the login with this secret if a broker accepts it. Only this method tells a close from a rejection.
 
         Raises:
             NotLoggedIn, ConfigError: the secret is rejected.
+            _NoVerdict: neither.
         """
+        closes_max = UNCHECKED_CLOSES_MAX if self._access.is_rejected else CLOSES_MAX
         access = self._access.with_secret(secret)
         connector = self._pool.connector.with_access(access)
         with contextlib.ExitStack() as unused:
             unused.callback(access.close)
             for server in self._servers():
+                if history.is_paused:
+                    break
                 try:
                     connection = await connector.connect(server)
-                except NotLoggedIn:
-                    raise
+                except NotLoggedIn as error:
+                    if error.cause != "closed":
+                        history.closes = 0
+                        raise
+                    history.closes += 1
+                    if history.closes >= closes_max:
+                        history.pause()
+                    continue
                 except BrokerUnavailable:
                     continue
+                history.closes = 0
                 connection.close()
                 unused.pop_all()
                 return access
-        return None
+        # With a lent login, a wrong guess could give all clients the view of another principal.
+        if history.is_paused and not self._is_lent:
+            raise NotLoggedIn("closed", f"{history.closes} logins in a row were closed")
+        raise _Closed if history.closes else _NoVerdict
 
     def _servers(self) -> list[HostPort]:
         """A broker that rejects the secret in use comes first, because that broker knows of the rotation."""
@@ -218,13 +273,14 @@ class OfferedSecrets:
             offered = list(self._spares)
             self._spares = {each: self._spares[each] for each in offered[offered.index(secret) + 1 :]}
         # Without the pause, a late broker that still accepts the replaced secret would bring that secret back at once.
-        self._spares = {self._in_use: asyncio.get_running_loop().time() + PAUSE_S, **self._spares}
+        self._spares = {self._in_use: _History(paused_until_s=_now_s() + PAUSE_S), **self._spares}
         self._replaced = self._in_use
         self._in_use = secret
+        self._history = _History()
         self._on_change(secret, list(self._spares))
-        await self._reconnect()
+        log.warning("the sidecar has changed to a client's secret, because its former secret is rejected")
 
-    async def _reconnect(self) -> None:
+    async def _reconnect(self, until_s: float) -> None:
         """Ends the backoff of rejected logins, so that the client which has offered the secret gets the guarantee."""
         pool = self._pool
         refused = pool.cluster.obstacles.refused_logins
@@ -233,6 +289,10 @@ class OfferedSecrets:
                 pool.broker(node_id).retry_login()
         pool.discovery.refresh()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(RECONNECT_S):
+            async with asyncio.timeout_at(until_s):
                 while refused or not pool.cluster.logged_in:  # noqa: ASYNC110 - the core has no event for this
                     await asyncio.sleep(_POLL_S)
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()

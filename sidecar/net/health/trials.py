@@ -14,7 +14,7 @@ from tidegate.sidecar.net.brokers.broker_unavailable import BrokerUnavailable, i
 from tidegate.sidecar.net.brokers.probes.broker_monitor import BrokerMonitor
 from tidegate.sidecar.net.brokers.probes.broker_probe import BrokerProbe
 from tidegate.sidecar.net.credentials.sasl import Login, TrialLogin
-from tidegate.sidecar.net.health.login_turns import LoginTurns, is_rejection
+from tidegate.sidecar.net.health.login_turns import LoginTurns, may_be_rejection
 
 log = logging.getLogger("tidegate.links")
 
@@ -129,7 +129,7 @@ class Trials:
         server = broker.address.server
         dialled = self._monitor.connector.hosts.mapped(server) or server
         cause = text.replace(str(dialled), "").replace(server.host, "")
-        is_login = broker.login is not None and is_rejection(error)
+        is_login = broker.login is not None and may_be_rejection(error)
         return Fault(text=text, cause=cause, is_login=is_login)
 
     def _record(self, node_id: NodeId, fault: Fault | None) -> None:

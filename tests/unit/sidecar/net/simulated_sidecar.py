@@ -132,10 +132,10 @@ class SimulatedSidecar:
         running: the task of `App.run`.
     """
 
-    def __init__(self, network, cluster, config):
+    def __init__(self, network, cluster, config, attempts=None):
         self.cluster = cluster
         self.brokers = cluster.brokers
-        self.app = App(config, lambda line: None)
+        self.app = App(config, lambda line: None, attempts=attempts)
         self.counters = self.app.driver.counters
         self.running = asyncio.create_task(self.app.run())
         self.clients = []
@@ -222,7 +222,9 @@ class SimulatedSidecar:
 
 
 @contextlib.asynccontextmanager
-async def simulated(network, *, broker_count=2, sasl=None, carries_state=False, listener=None, **sections):
+async def simulated(
+    network, *, broker_count=2, sasl=None, carries_state=False, listener=None, attempts=None, **sections
+):
     """Yields a `SimulatedSidecar` with these sections of the configuration; almost no time has passed by then."""
     cluster = await network.cluster(broker_count, sasl=sasl)
 
@@ -248,7 +250,7 @@ async def simulated(network, *, broker_count=2, sasl=None, carries_state=False, 
     # The admin listener needs a real socket.
     loop.create_server = partial(asyncio.BaseEventLoop.create_server, loop)
     fail_test = loop.get_exception_handler()
-    sidecar = SimulatedSidecar(network, cluster, SidecarConfig.model_validate(tree))
+    sidecar = SimulatedSidecar(network, cluster, SidecarConfig.model_validate(tree), attempts)
     try:
         await instant()
         del loop.create_server
