@@ -8,15 +8,23 @@ One of the `routes` says where the clients connect, and adapts their options. Th
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
 from functools import cached_property, partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from tidegate.arguments import address_mappings, check_security
 from tidegate.child_sidecar import ChildSidecar
-from tidegate.client_libraries import Library, Role, client_class, create_client, flushing, with_serializers
+from tidegate.client_libraries import (
+    Library,
+    OnCredentials,
+    Role,
+    client_class,
+    create_client,
+    flushing,
+    with_serializers,
+)
 from tidegate.client_libraries.client_options.brokers import warn_of_tls_prefix
 from tidegate.client_libraries.client_options.reading import ClientOptions, read_options, split_brokers
 from tidegate.client_libraries.open_clients import OpenClients
@@ -35,6 +43,10 @@ if TYPE_CHECKING:
     import confluent_kafka.admin
     import kafka
 
+_Made = TypeVar("_Made")
+_Make = Callable[[dict[str, Any], OnCredentials | None], _Made]
+"""Makes a method's result from the options that lead to the sidecar; see `create_client` for the second argument."""
+
 
 class Factory:
     """Creates Kafka clients of which none reads older metadata than another has read or written.
@@ -45,9 +57,10 @@ class Factory:
             admin.create_topics([NewTopic("orders", 3)])["orders"].result()
             producer = factory.producer(config)      # was: Producer(config); it sees the topic
 
-    The clients are those of confluent-kafka, kafka-python or aiokafka, unchanged. They connect through a sidecar: one
-    that runs already, or a process that lives as long as the factory. The factory closes its open clients with itself.
-    An admin client or a producer that the program drops is released once it has no call or record outstanding.
+    The clients connect through a sidecar: one that runs already, or a process that lives as long as the factory.
+    Those of confluent-kafka and kafka-python are of subclasses of the library's classes, so that the factory can close
+    them with itself. An admin client or a producer that the program drops is released once it has no call or record
+    outstanding. Clients of aiokafka are the library's own. Any other client joins with `options`.
 
     A factory that is given brokers starts its sidecar at once. Otherwise its first client does, with that client's
     brokers, and with its TLS and login unless `security` or `command_config` has them.
@@ -146,7 +159,7 @@ class Factory:
 
     @cached_property
     def bootstrap(self) -> str:
-        """The `bootstrap.servers` of clients that the factory does not create.
+        """The `bootstrap.servers` that leads to the sidecar; `options` also adapts a client's TLS and login.
 
         Raises:
             ValueError: the factory has no brokers yet. Afterwards, an attribute of the instance hides this function.
@@ -286,6 +299,21 @@ class Factory:
         """
         return self._create(library, "consumer", options, key_deserializer, value_deserializer)
 
+    def options(
+        self, options: Mapping[str, Any] | None = None, *, library: Library = "confluent-kafka"
+    ) -> dict[str, Any]:
+        """Return the copy of a client's options that leads to the sidecar, for a client that the caller creates.
+
+            producer = AIOProducer(factory.options(config))      # was: AIOProducer(config)
+
+        This counts as creating a client, so it may start the sidecar, offers a new password, and blocks and raises
+        as `admin`. The sidecar then stays until the factory is closed, whatever becomes of the client.
+
+        The caller flushes and closes that client, before the factory. The client's `set_sasl_credentials` does not
+        reach the sidecar: call `options` with the new password too.
+        """
+        return self._join(library, "producer", options, lambda adapted, _on_credentials: adapted)
+
     def close(self) -> None:
         """Close the clients, keep in the store what they have seen, and end the factory's own sidecar.
 
@@ -302,25 +330,28 @@ class Factory:
     def _create(
         self, library: Library, role: Role, options: Mapping[str, Any] | None, of_key: Any = None, of_value: Any = None
     ) -> Any:
+        def create(adapted: dict[str, Any], on_credentials: OnCredentials | None) -> Any:
+            return create_client(library, role, adapted, self._clients, on_credentials)
+
+        return self._join(library, role, with_serializers(library, role, options, of_key, of_value), create)
+
+    def _join(self, library: Library, role: Role, options: Mapping[str, Any] | None, make: _Make[_Made]) -> _Made:
+        """Check a client's options, start the sidecar if there is none yet, and call `make` with the adapted copy."""
         self._check_open()
         # No sidecar starts for a library that is missing.
         client_class(library, role)
-        client = read_options(library, with_serializers(library, role, options, of_key, of_value))
+        client = read_options(library, dict(options or {}))
         if self._route is None:
             with self._first_client_turns.setdefault(os.getpid(), FirstClientTurns()).turn(client):
                 self._check_open()
                 if self._route is None:
-                    return self._create_first(library, role, client)
-        return self._create_on(self._route, self.bootstrap, library, role, client)
+                    return self._join_first(client, make)
+        return _make_on(self._route, self.bootstrap, client, make)
 
-    def _create_on(self, route: Route, bootstrap: str, library: Library, role: Role, client: ClientOptions) -> Any:
-        on_credentials = route.on_credentials(client) if isinstance(route, ThroughChild) else None
-        return create_client(library, role, route.options_for(client, bootstrap), self._clients, on_credentials)
-
-    def _create_first(self, library: Library, role: Role, client: ClientOptions) -> Any:
-        """Factory and store only learn of the cluster once the client exists, so a failure leaves nothing behind."""
+    def _join_first(self, client: ClientOptions, make: _Make[_Made]) -> _Made:
+        """Factory and store only learn of the cluster once `make` has returned, so a failure leaves nothing behind."""
         if not self._store.gates:
-            made = create_client(library, role, client.given, self._clients)
+            made = make(dict(client.given), None)
             if client.brokers:
                 self._use(Direct(",".join(client.brokers), were_given=False), ExitStack())
             return made
@@ -331,7 +362,7 @@ class Factory:
                 # A client of kafka-python reads metadata in its constructor.
                 self._store.tell(SidecarAdmin(child.admin))
             route = ThroughChild(child, self._arguments, client)
-            made = self._create_on(route, route.bootstrap, library, role, client)
+            made = _make_on(route, route.bootstrap, client, make)
             self._join_child(child, resources)
             self._use(route, resources)
         if self._is_closed:
@@ -397,6 +428,11 @@ class Factory:
         closing.callback(flushing.close_producers, producers, interrupted=interrupted)
         # Clients are told of an exception: a consumer may then leave the offset of its last record uncommitted.
         closing.__exit__(kind, error, trace)
+
+
+def _make_on(route: Route, bootstrap: str, client: ClientOptions, make: _Make[_Made]) -> _Made:
+    on_credentials = route.on_credentials(client) if isinstance(route, ThroughChild) else None
+    return make(route.options_for(client, bootstrap), on_credentials)
 
 
 def _close_sidecar(child: ChildSidecar, _kind: object, error: BaseException | None, _trace: object) -> None:

@@ -48,7 +48,8 @@ func main() {
 def test_python_clients_produce_and_consume_at_once(kafka: KafkaCluster, topic_name: str) -> None:
     factory_example.restrict(kafka, [topic_name])
     kafka.lag(factory_example.LAG_MS)
-    first, _service, _security, with_aiokafka, text, second = factory_example.code_blocks(kafka, topic_name)
+    code = factory_example.code_blocks(kafka, topic_name)
+    first, with_options, _service, _security, with_aiokafka, text, second = code
     shown: list[Any] = []
     variables: dict[str, Any] = {"print": shown.append}
     exec(first + text, variables)  # noqa: S102 - the page is ours
@@ -56,8 +57,9 @@ def test_python_clients_produce_and_consume_at_once(kafka: KafkaCluster, topic_n
     other = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, text=True, check=True)
     assert shown == [b"first"]
     assert other.stdout == "b'second'\n"
-    third = subprocess.run([sys.executable, "-c", with_aiokafka], stdout=subprocess.PIPE, text=True, check=True)
-    assert third.stdout == f"{topic_name}\n"
+    for program in (with_aiokafka, with_options):
+        ended = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, text=True, check=True)
+        assert ended.stdout == f"{topic_name}\n"
 
 
 def test_example_needs_the_sidecar(kafka, topic_name):

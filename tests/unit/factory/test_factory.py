@@ -135,3 +135,21 @@ def test_close_delivers_pending_records():
             "orders", b"record", on_delivery=lambda error, record: delivered.append(error or record.value())
         )
     assert delivered == [b"record"]
+
+
+def test_options_of_an_empty_store_are_a_copy():
+    config = {"bootstrap.servers": "127.0.0.1:9", "security.protocol": "SSL"}
+    with Factory(ConsistencyContextStore.empty()) as factory:
+        for _first_and_later in range(2):
+            options = factory.options(config)
+            assert options == config
+            assert options is not config
+        assert factory.options(library="aiokafka") == {"bootstrap_servers": "127.0.0.1:9"}
+
+
+def test_options_need_an_open_factory_and_a_known_library(factory):
+    with pytest.raises(ValueError, match="library must be one of"):
+        factory.options(library="librdkafka")
+    factory.close()
+    with pytest.raises(ValueError, match="the factory is closed"):
+        factory.options()
