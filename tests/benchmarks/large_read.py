@@ -2,8 +2,7 @@
 
 One client is connected to each of three brokers. The first client reads twice, so that a sidecar routes the reads of
 the other two to the first broker. The second client then sends the large read, and 30 ms later the third client sends
-the small read. The routes take turns, and the sidecar has its default settings. The results are in
-docs/reference/measurements.md.
+the small read. The routes take turns, and the sidecar has its default settings.
 
 A probe between the reads lets clients return to their own brokers. So a sidecar runs more rounds, until it has routed
 both reads to one broker often enough. A round also does not count if the small read overtakes the large read while the
