@@ -1,9 +1,11 @@
 # `promtool test rules deploy/monitoring/rules.test.yaml`: when each alert fires, and that it does not fire before.
+# As in real scrapes, samples fall between the evaluations, hence the interval of 59 s. Prometheus 2 counts a sample at
+# the very start of a range, and Prometheus 3 does not.
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
   - name: TidegateDown
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'up{job="kafka-sidecar", instance="app-1:9464"}', values: "1 0+0x9"}
       - {series: 'tidegate_build_info{job="kafka-sidecar", instance="app-1:9464", version="1"}', values: "1 _x9"}
@@ -16,7 +18,7 @@ tests:
             value: 1
 
   - name: TidegateNotReady
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_ready{job="kafka-sidecar", instance="app-1:9464"}', values: "1 0+0x9"}
     promql_expr_test:
@@ -28,7 +30,7 @@ tests:
             value: 1
 
   - name: TidegateGuaranteeReduced
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_guarantee{job="kafka-sidecar", instance="app-1:9464"}', values: "1 0.5x9"}
     promql_expr_test:
@@ -40,7 +42,7 @@ tests:
             value: 1
 
   - name: TidegateNewConnectionsFail
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_brokers_failing_new_connections{job="kafka-sidecar", instance="app-1:9464"}', values: "0 1 3x5 0"}
     promql_expr_test:
@@ -53,7 +55,7 @@ tests:
       - {eval_time: 8m, expr: 'ALERTS{alertstate="firing"}'}
 
   - name: TidegateBrokerDown
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_build_info{job="kafka-sidecar", instance="app-1:9464", version="1"}', values: "1+0x90"}
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "1 0+0x9 stale"}
@@ -87,7 +89,7 @@ tests:
       - {eval_time: 80m, expr: 'ALERTS{alertstate="firing"}'}
 
   - name: TidegateBrokerFlapping
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "1 0x2 1x4 0x2 1x4 0x2 1x10"}
       # Restarted twice.
@@ -102,7 +104,7 @@ tests:
       - {eval_time: 29m, expr: 'ALERTS{alertstate="firing"}'}
 
   - name: TidegateBrokerFenced
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_broker_fenced{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 1x6 0"}
       - {series: 'tidegate_broker_up{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "1x8"}
@@ -119,7 +121,7 @@ tests:
       - {eval_time: 8m, expr: 'ALERTS{alertstate="firing"}'}
 
   - name: TidegateBrokerBehind
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="2"}', values: "0 9 11 0 11 0 11x5"}
       # It was paused once.
@@ -133,7 +135,7 @@ tests:
             value: 1
 
   - name: TidegateAllBrokersBehind
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_lag_relative{job="kafka-sidecar", instance="app-1:9464"}', values: "0x8"}
       - {series: 'tidegate_broker_lag_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "0 11x6 0"}
@@ -151,11 +153,14 @@ tests:
       - {eval_time: 8m, expr: 'ALERTS{alertstate="firing"}'}
 
   - name: TidegateBrokerLate
-    interval: 1m
+    interval: 59s
     input_series:
-      # Late for every change, of which there is one in five minutes.
-      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0x4 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4 9x4"}
+      # Late for every change, of which there is one in four minutes.
+      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="3"}', values: "0x3 1x3 2x3 3x3 4x3 5x3 6x3 7x3 8x3 9x3 10x3 11x3 12x1"}
       - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="3", le="0.1"}', values: "0x49"}
+      # The same with one change in five minutes, which is too few: some ranges have only two.
+      - {series: 'tidegate_broker_delay_seconds_count{job="kafka-sidecar", instance="app-1:9464", node_id="6"}', values: "0x4 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4 9x4"}
+      - {series: 'tidegate_broker_delay_seconds_bucket{job="kafka-sidecar", instance="app-1:9464", node_id="6", le="0.1"}', values: "0x49"}
       # Late for nine minutes, with an estimate that falls below half a second after five.
       - {series: 'tidegate_broker_typical_delay_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="5"}', values: "0.6x4 0.4x3 0x40"}
       # Healthy: late for one change in ten; paused once, on an idle cluster; without any sample.
@@ -180,7 +185,7 @@ tests:
             value: 1
 
   - name: TidegateReadsTimeOut
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_holds_total{job="kafka-sidecar", instance="app-1:9464", api="Metadata", why="own write", outcome="error"}', values: "1 1 2x9"}
       - {series: 'tidegate_holds_total{job="kafka-sidecar", instance="app-1:9464", api="Metadata", why="own write", outcome="proven"}', values: "0+9x9"}
@@ -193,7 +198,7 @@ tests:
             value: 1
 
   - name: TidegateReadsMayBeStale
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_requests_total{job="kafka-sidecar", instance="app-1:9464", api="Metadata", decision="unproven"}', values: "0 0 1x9"}
       - {series: 'tidegate_requests_total{job="kafka-sidecar", instance="app-1:9464", api="Metadata", decision="route"}', values: "0+9x9"}
@@ -210,7 +215,7 @@ tests:
             value: 1
 
   - name: TidegateDataDelayed
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_head_of_line_seconds_sum{job="kafka-sidecar", instance="app-1:9464", api="Fetch"}', values: "0+12x15"}
       - {series: 'tidegate_head_of_line_seconds_sum{job="kafka-sidecar", instance="app-1:9464", api="Metadata"}', values: "0+60x15"}
@@ -224,7 +229,7 @@ tests:
             value: 1
 
   - name: TidegateWriteBarrierGivenUp
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_write_barrier_given_up_total{job="kafka-sidecar", instance="app-1:9464", node_id="2", cause="late"}', values: "0 0 1x9"}
     promql_expr_test:
@@ -236,7 +241,7 @@ tests:
             value: 1
 
   - name: TidegateBrokerWithoutPort
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_brokers_without_port{job="kafka-sidecar", instance="app-1:9464"}', values: "0 1x9"}
     promql_expr_test:
@@ -248,7 +253,7 @@ tests:
             value: 1
 
   - name: TidegateLimitReached
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_connections_closed_total{job="kafka-sidecar", instance="app-1:9464", side="client", cause="too_many_held"}', values: "0 0 1x9"}
       - {series: 'tidegate_connections_closed_total{job="kafka-sidecar", instance="app-1:9464", side="client", cause="client_closed"}', values: "0+9x9"}
@@ -261,7 +266,7 @@ tests:
             value: 1
 
   - name: TidegateCertificateEnds
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_certificate_expiration_timestamp_seconds{job="kafka-sidecar", instance="app-1:9464", file="own.pem"}', values: "604920x9"}
     promql_expr_test:
@@ -273,7 +278,7 @@ tests:
             value: 1
 
   - name: TidegateBrokerCertificateEnds
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_broker_certificate_expiration_timestamp_seconds{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "3600x9"}
       - {series: 'tidegate_broker_certificate_ending{job="kafka-sidecar", instance="app-1:9464", node_id="1"}', values: "0 0 1x7"}
@@ -286,7 +291,7 @@ tests:
             value: 1
 
   - name: TidegateReloadRefused
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_reloads_total{job="kafka-sidecar", instance="app-1:9464", outcome="refused"}', values: "0 0 1x9"}
       - {series: 'tidegate_reloads_total{job="kafka-sidecar", instance="app-1:9464", outcome="done"}', values: "0+1x9"}
@@ -299,7 +304,7 @@ tests:
             value: 1
 
   - name: TidegateAuditEventsLost
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_audit_events_lost_total{job="kafka-sidecar", instance="app-1:9464"}', values: "0 0 7x9"}
     promql_expr_test:
@@ -311,7 +316,7 @@ tests:
             value: 1
 
   - name: TidegateLogLinesDropped
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_log_lines_dropped_total{job="kafka-sidecar", instance="app-1:9464"}', values: "0 0 7x9"}
     promql_expr_test:
@@ -323,7 +328,7 @@ tests:
             value: 1
 
   - name: TidegateInternalError
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_internal_errors_total{job="kafka-sidecar", instance="app-1:9464"}', values: "0 0 1x9"}
     promql_expr_test:
@@ -335,7 +340,7 @@ tests:
             value: 1
 
   - name: TidegateBackendDown
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'up{job="backend", instance="meta-1:9464"}', values: "1 0x9"}
       - {series: 'tidegate_backend_head_offset{job="backend", instance="meta-1:9464"}', values: "7 stale"}
@@ -348,7 +353,7 @@ tests:
             value: 1
 
   - name: TidegateBackendNoLeader
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_backend_has_leader{job="backend", instance="meta-1:9464", node_id="1"}', values: "1 0x9"}
       # Scraped during an ordinary election.
@@ -362,7 +367,7 @@ tests:
             value: 1
 
   - name: TidegateBackendLeaderChanges
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_backend_leader_epoch{job="backend", instance="meta-1:9464", node_id="1"}', values: "40+1x9"}
       # A new node learns the epoch in one step.
@@ -376,7 +381,7 @@ tests:
             value: 1
 
   - name: TidegateBackendSlowDisk
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="1", le="0.5"}', values: "0+90x15"}
       - {series: 'tidegate_backend_sync_duration_seconds_bucket{job="backend", instance="meta-1:9464", node_id="1", le="1.0"}', values: "0+100x15"}
@@ -394,7 +399,7 @@ tests:
             value: 1
 
   - name: TidegateBackendBrokerBehind
-    interval: 1m
+    interval: 59s
     input_series:
       - {series: 'tidegate_backend_broker_lag_records{job="backend", instance="meta-1:9464", node_id="1"}', values: "0+120x9"}
       # It catches up with a bulk job.

@@ -113,8 +113,8 @@ groups:
           description: >-
             Metadata reads go to other brokers; partitions that this one leads wait for a new leader. The sidecar's log
             has the address and the cause. If only one sidecar reports it, check the network between the two. A broker that
-            was removed for good is reported until it is unregistered. With Kafka 3.9, or a sidecar up to 0.6.0, a broker
-            that the cluster no longer lists is reported for an hour.
+            was removed for good is reported until it is unregistered. With Kafka 3.9, a broker that the cluster no longer
+            lists is reported for an hour.
 
       - alert: TidegateBrokerFlapping
         expr: >-
@@ -166,7 +166,8 @@ groups:
       - alert: TidegateBrokerLate
         # A delay has to last for longer than a sidecar needs to notice its end. Together with `for`, that is four
         # minutes above half a second, and eleven minutes above 100 ms. If no sidecar knows the delay, because all have
-        # too few samples or are 0.6.0 or older, it is twenty minutes by their histograms.
+        # too few samples or are 0.6.0 or older, it is twenty minutes by their histograms. These need three changes in
+        # each range. Its samples span less than 15 minutes, so that takes a change every four minutes, not every five.
         # An idle sidecar's estimate varies, and may fall below half a second again. So a firing alert lasts for as long
         # as the delay is above 100 ms.
         expr: >-

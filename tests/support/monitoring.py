@@ -2,9 +2,11 @@
 
 import contextlib
 import json
+import os
 import re
 import subprocess
 import sys
+from functools import partial
 from urllib.request import ProxyHandler, build_opener
 
 import yaml
@@ -19,6 +21,22 @@ VARIABLES = {"$__rate_interval": "5m", "$__range_s": "300", "$__range": "5m"}
 PACKAGE = "Debian's package prometheus"
 STARTED = "process_start_time_seconds"
 EVER_FIRED = 'group by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1d]))'
+BUILD_TIMEOUT_S = 1800
+"""A first build takes six minutes of processor time; Go caches most of it."""
+
+
+def build_promtool(folder):
+    """Returns the promtool of the Prometheus that the Compose stack runs; Debian has only Prometheus 2."""
+    image = re.search(r"prom/prometheus:v(\d+)\.(\d+)\.(\d+)", (ROOT / "deploy/compose.yaml").read_text())
+    major, minor, patch = map(int, image.groups())
+    # Prometheus 3.5.3 is the module's v0.305.3.
+    module = f"github.com/prometheus/prometheus@v0.{major}{minor:02}.{patch}"
+    go = program("go", "Go")
+    run = partial(subprocess.run, env=os.environ | {"CGO_ENABLED": "0"}, timeout=BUILD_TIMEOUT_S, check=True)
+    source = json.loads(run([go, "mod", "download", "-json", module], cwd=folder, stdout=subprocess.PIPE).stdout)
+    # `go install` refuses a module whose go.mod replaces another module.
+    run([go, "build", "-o", folder / "promtool", "./cmd/promtool"], cwd=source["Dir"])
+    return folder / "promtool"
 
 
 def rules():

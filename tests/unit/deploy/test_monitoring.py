@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.monitoring import MONITORING, PACKAGE
+from tests.support.monitoring import BUILD_TIMEOUT_S, MONITORING, PACKAGE, build_promtool
 from tests.support.programs import program
 from tests.support.recipes import ROOT, blocks
 from tidegate.config.load import parse_sidecar
@@ -16,11 +16,22 @@ def read(name: str) -> Any:
     return yaml.safe_load((MONITORING / name).read_text())
 
 
-@pytest.mark.ci
-def test_each_alert_fires_in_time_and_not_before() -> None:
-    command = [program("promtool", PACKAGE), "test", "rules", str(MONITORING / "rules.test.yaml")]
+def check_rules(promtool):
+    command = [promtool, "test", "rules", str(MONITORING / "rules.test.yaml")]
     result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert result.returncode == 0, result.stdout + result.stderr
+
+
+@pytest.mark.ci
+def test_each_alert_fires_in_time_and_not_before() -> None:
+    check_rules(program("promtool", PACKAGE))
+
+
+@pytest.mark.slow
+@pytest.mark.no_cover
+@pytest.mark.timeout(BUILD_TIMEOUT_S + 120)
+def test_alerts_on_the_prometheus_of_compose(tmp_path):
+    check_rules(build_promtool(tmp_path))
 
 
 def test_each_alert_has_a_test_and_an_explanation() -> None:
