@@ -25,7 +25,8 @@ def check(ctx: click.Context, file: str | None, config_file: str | None, files: 
     FILE may be for the sidecar or for the backend, or a client's properties; its keys tell. If it is not
     valid, the exit code is 2, and the first twenty errors are printed on standard error:
     `FILE:LINE: key.path: reason`. Of a client's properties, it prints what it has understood, such as
-    `no brokers, PLAINTEXT, no login`.
+    `no brokers, PLAINTEXT, no login`. With PLAINTEXT, it warns of each security.protocol with TLS or SASL
+    that is not used.
 
     \b
     Example:

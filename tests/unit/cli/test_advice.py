@@ -79,6 +79,14 @@ async def test_sidecar_of_options(tmp_path):
 
 
 @pytest.mark.ci
+async def test_wait_names_its_option(tls):
+    async with FakeCluster(tls=tls) as cluster:
+        words = ["wait", "--bootstrap", str(cluster.brokers[1].address), "--timeout", "3s"]
+        result = await asyncio.to_thread(CliRunner().invoke, tidegate, words)
+    assert f"set security.protocol to SSL or SASL_SSL {NO_FILE}" in result.stderr
+
+
+@pytest.mark.ci
 async def test_library_names_its_argument(tls):
     async with FakeCluster(tls=tls) as cluster:
         with pytest.raises(
