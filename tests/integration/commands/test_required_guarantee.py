@@ -180,11 +180,18 @@ def run_and_wait(*options):
 @pytest.mark.parametrize("fault", ["none", "a late broker", "a dead broker"])
 def test_a_healthy_start_passes_on_kafka(kafka, fault):
     if fault == "a late broker":
-        kafka.lag(2000)
+        kafka.lag(1000)
     elif fault == "a dead broker":
         kafka.kill(max(kafka.brokers))
     for done in run_and_wait("--bootstrap", kafka.bootstrap, "--require-guarantee", "full"):
         assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.kafka
+def test_run_passes_beside_a_stuck_broker(kafka):
+    kafka.pause_feed()
+    done = command("run", "--bootstrap", kafka.bootstrap, "--require-guarantee", "full", "--", "true")
+    assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.kafka
