@@ -26,11 +26,17 @@ from tidegate.sidecar.core.cluster.ids import NodeId
 
 TOPICS_MAX: Final = 100_000
 _EVICTED_SHARE: Final = 16
-"""A full table frees one in so many places, because finding the topics to evict takes a pass over all."""
+"""When the table is full, 1/16 of its topics are evicted at once.
+
+Finding the least recently listed topics takes a pass over the whole table, which is too slow to do for each new topic.
+"""
 _KNOWN_PAUSE_BYTES: Final = PAUSE_BYTES * (32 if COMPILED else 4)
-"""So many bytes of known topics are passed over between two pauses."""
+"""How many bytes of known topics a search skips before it pauses, so that other clients are served."""
 _SUMMED_BYTES_MAX: Final = 262_144
-"""Compiled, a longer response gets no checksum: it seldom repeats, and to search it takes no longer than to sum it."""
+"""The largest response for which the compiled build computes a checksum, to recognize a response that it has searched.
+
+A larger response seldom repeats, and searching it is as fast as computing its checksum.
+"""
 DELETED_MAX: Final = 256
 """So many deleted topics stay known: late brokers still list them, and they may be created again."""
 _MISSING_MAX: Final = 1024
@@ -218,7 +224,7 @@ class KnownTopics:
                 del self._awaited[name]
 
     def add(self, new: NewTopics) -> None:
-        """No response waits for the leaders of these topics again."""
+        """Records these topics as known, so that later Metadata responses do not wait for their leaders."""
         for name in self._topics.keys() & new.topics.keys():
             self._forget(name)
         self._topics.update(new.topics)
