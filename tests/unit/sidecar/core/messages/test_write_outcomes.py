@@ -26,6 +26,10 @@ def items(*errors):
     return [{"error_code": ErrorCode[name]} for name in errors]
 
 
+def elections(*errors):
+    return {"replica_election_results": [{"partition_result": items(*errors)}]}
+
+
 @pytest.mark.parametrize(
     ("api", "body", "expected"),
     [
@@ -47,6 +51,19 @@ def items(*errors):
         ("DELETE_ACLS", {"filter_results": items("NONE", "INVALID_REQUEST")}, CHANGED),
         ("ELECT_LEADERS", {"error_code": ErrorCode.CLUSTER_AUTHORIZATION_FAILED}, NOTHING),
         ("ALTER_PARTITION_REASSIGNMENTS", {"responses": [{"partitions": items("INVALID_REQUEST")}]}, NOTHING),
+        ("UPDATE_FEATURES", {"error_code": ErrorCode.INVALID_UPDATE_VERSION}, NOTHING),
+        ("UPDATE_FEATURES", {"error_code": ErrorCode.FEATURE_UPDATE_FAILED}, FAILED),
+        ("ELECT_LEADERS", elections("PREFERRED_LEADER_NOT_AVAILABLE", "ELIGIBLE_LEADERS_NOT_AVAILABLE"), NOTHING),
+        ("ELECT_LEADERS", elections("PREFERRED_LEADER_NOT_AVAILABLE", "NONE"), CHANGED),
+        ("CREATE_DELEGATION_TOKEN", {"error_code": ErrorCode.INVALID_PRINCIPAL_TYPE}, NOTHING),
+        ("RENEW_DELEGATION_TOKEN", {"error_code": ErrorCode.DELEGATION_TOKEN_EXPIRED}, NOTHING),
+        ("RENEW_DELEGATION_TOKEN", {"error_code": ErrorCode.DELEGATION_TOKEN_NOT_FOUND}, NOTHING),
+        ("EXPIRE_DELEGATION_TOKEN", {"error_code": ErrorCode.DELEGATION_TOKEN_NOT_FOUND}, ALREADY_SO),
+        ("UNREGISTER_BROKER", {"error_code": ErrorCode.BROKER_ID_NOT_REGISTERED}, ALREADY_SO),
+        ("UNREGISTER_CONTROLLER", {"error_code": ErrorCode.CONTROLLER_ID_NOT_REGISTERED}, ALREADY_SO),
+        ("ADD_RAFT_VOTER", {"error_code": ErrorCode.INCONSISTENT_CLUSTER_ID}, NOTHING),
+        ("ADD_RAFT_VOTER", {"error_code": ErrorCode.DUPLICATE_VOTER}, ALREADY_SO),
+        ("REMOVE_RAFT_VOTER", {"error_code": ErrorCode.VOTER_NOT_FOUND}, ALREADY_SO),
     ],
 )
 def test_outcome_by_error_codes(api, body, expected):
