@@ -66,10 +66,13 @@ class Backlog:
     Attributes:
         has_departed: the client has closed its side, or the connection is broken.
         is_abandoned: a direct connection would lose the backlog at the broker's next response. This is never undone.
+        has_delivered_late: within the credit, the broker has got to a request that was waiting when the client left.
     """
 
     has_departed: bool = False
     is_abandoned: bool = False
+    has_delivered_late: bool = False
+    _at_broker: tuple[int, ...] | None = None
     _is_held: bool = False
     _earned_ms: float = 0.0
     _spent_ms: float = 0.0
@@ -115,6 +118,20 @@ class Backlog:
             self._earned_ms = min(CREDIT_MS_MAX, self._earned_ms + elapsed_ms)
         elif self.has_departed:
             self._spent_ms = min(self._earned_ms, self._spent_ms + elapsed_ms)
+
+    def note_progress(self, unanswered: Sequence[Exchange]) -> None:
+        """Sets `has_delivered_late`. Call this after the departure, and before each `review`.
+
+        A broker works on the first unanswered request only. So it has got to a further request if another request is
+        first now, or if it has answered several.
+
+        Args:
+            unanswered: the requests at the client's own broker.
+        """
+        before = self._at_broker
+        self._at_broker = tuple(each.correlation_id for each in unanswered[:2])
+        if before is not None and self.has_credit:
+            self.has_delivered_late |= self._at_broker[:1] != before[:1] if unanswered else len(before) > 1
 
     def abandon_if_due(self, unanswered: Sequence[Exchange]) -> None:
         """Abandons the backlog of a departed client once the credit is used up. Call this after `review`.

@@ -39,6 +39,10 @@ def discards(caplog):
     return [line for line in logged(caplog) if "may be lost" in line[1]]
 
 
+def late_deliveries(caplog):
+    return [line for line in logged(caplog) if "after it had left" in line[1]]
+
+
 @contextlib.asynccontextmanager
 async def late_leader(network, **sections):
     """Yields a sidecar, and a producer whose first use waits until `catch_up`."""
@@ -69,6 +73,35 @@ async def test_next_response_ends_backlog(network, caplog, limits, waits_s):
         assert_had(taken, waits_s)
         assert producer.upstream.ended
     assert discards(caplog) == [("WARNING", DISCARD)]
+    assert late_deliveries(caplog) == []
+
+
+@pytest.mark.logs("delivered after it had left")
+@pytest.mark.parametrize("count", [1, 9, REQUESTS])
+@in_simulated_time
+async def test_late_delivery_is_logged_once(network, caplog, count):
+    async with late_leader(network) as (sidecar, producer):
+        taken = answer_in_turn(sidecar, producer)
+        await producer.send(ACKS_ONE * count)
+        await wait(1)
+        producer.close()
+        await wait(15)
+        assert taken
+    text = f"connection from {PEER} had requests delivered after it had left, because the sidecar had delayed them"
+    assert late_deliveries(caplog) == [("WARNING", text)]
+
+
+@pytest.mark.parametrize("sent", [ACKS_ONE, ACKS_ZERO * 9], ids=["at the broker already", "acks=0"])
+@in_simulated_time
+async def test_unused_credit_is_not_logged(network, caplog, sent):
+    async with late_leader(network) as (sidecar, producer):
+        taken = answer_in_turn(sidecar, producer)
+        await producer.send(sent)
+        await wait(1)
+        await end_hold(sidecar, taken)
+        producer.close()
+        await wait(15)
+    assert late_deliveries(caplog) == []
 
 
 @pytest.mark.parametrize("limits", [{}, FEW_IN_FLIGHT], ids=["all in flight", "above the limit"])
